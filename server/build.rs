@@ -1,4 +1,5 @@
-//! Makes an optimised binary smaller with two options of the linker, each only where a test program shows that it works.
+//! Makes an optimised binary smaller with two options of the linker, each only where a test program
+//! shows that it works.
 
 #![allow(clippy::print_stdout, reason = "a build script speaks to cargo on stdout")]
 
@@ -6,7 +7,8 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Folds identical functions, of which generic code has many; and packs the relocations, which needs glibc 2.36.
+/// Folds identical functions, of which generic code has many; and packs the relocations, which
+/// needs glibc 2.36.
 const OPTIONS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
 
 fn main() {
@@ -28,6 +30,12 @@ fn works(option: &str) -> Option<bool> {
     let mut rustc = Command::new(env::var_os("RUSTC")?);
     rustc.args(flags.split('\u{1f}').filter(|flag| !flag.is_empty()));
     rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-    let built = rustc.arg(format!("-Clink-arg={option}")).arg("-o").arg(&program).arg(&source).output().ok()?;
+    let built = rustc
+        .arg(format!("-Clink-arg={option}"))
+        .arg("-o")
+        .arg(&program)
+        .arg(&source)
+        .output()
+        .ok()?;
     Some(built.status.success() && Command::new(&program).status().ok()?.success())
 }

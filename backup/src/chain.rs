@@ -1,4 +1,5 @@
-//! The backups of a location, and those that lead to a moment: a full one, and the incremental ones after it.
+//! The backups of a location, and those that lead to a moment: a full one, and the incremental ones
+//! after it.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +17,18 @@ const READS_MAX: usize = 16;
 /// Microseconds since 1970 UTC of a time with its offset, as PostgreSQL or RFC 3339 writes it.
 pub fn parse_moment(text: &str) -> std::result::Result<i64, String> {
     let plain = text.trim().replace(" UTC", "Z").replacen('T', " ", 1);
-    let parsed = ["%F %T%.f%#z", "%F %T%.f %#z", "%F %R%#z"].into_iter().find_map(|format| DateTime::parse_from_str(&plain, format).ok());
-    parsed.map(|time| time.timestamp_micros()).ok_or_else(|| "expected a time with its offset, as in \"2031-05-04 17:30:00+02\"".to_owned())
+    let parsed = ["%F %T%.f%#z", "%F %T%.f %#z", "%F %R%#z"]
+        .into_iter()
+        .find_map(|format| DateTime::parse_from_str(&plain, format).ok());
+    parsed.map(|time| time.timestamp_micros()).ok_or_else(|| {
+        "expected a time with its offset, as in \"2031-05-04 17:30:00+02\"".to_owned()
+    })
 }
 
 /// As [`parse_moment`] reads it.
 pub(crate) fn show_moment(micros: i64) -> String {
-    DateTime::from_timestamp_micros(micros).map_or_else(|| micros.to_string(), |time| time.format("%F %T%.6f+00").to_string())
+    DateTime::from_timestamp_micros(micros)
+        .map_or_else(|| micros.to_string(), |time| time.format("%F %T%.6f+00").to_string())
 }
 
 /// What a location has.
@@ -52,12 +58,19 @@ impl Backups {
         let latest = match location.find::<u32>(LATEST).await? {
             None if numbers.is_empty() => return Ok(None),
             None => return Err(BackupError::Missing(location.name_of(LATEST))),
-            Some(latest) if numbers.last().is_some_and(|last| *last > latest) => return Err(location.damaged(LATEST, "it is an old copy")),
+            Some(latest) if numbers.last().is_some_and(|last| *last > latest) => {
+                return Err(location.damaged(LATEST, "it is an old copy"));
+            }
             Some(latest) => latest,
         };
-        let read = |number: u32| async move { Ok(location.find(&manifest_file(number)).await?.map(|manifest| (number, manifest))) };
+        let read = |number: u32| async move {
+            Ok(location.find(&manifest_file(number)).await?.map(|manifest| (number, manifest)))
+        };
         let found = futures::stream::iter(numbers.clone()).map(read).buffered(READS_MAX);
-        let manifests = found.try_filter_map(|found| std::future::ready(Ok::<_, BackupError>(found))).try_collect().await?;
+        let manifests = found
+            .try_filter_map(|found| std::future::ready(Ok::<_, BackupError>(found)))
+            .try_collect()
+            .await?;
         Ok(Some(Self { location: location.clone(), latest, manifests, numbers }))
     }
 
@@ -77,14 +90,24 @@ impl Backups {
     /// A sentence.
     pub(crate) fn covered(&self) -> String {
         let mut spans: Vec<(i64, i64)> = Vec::new();
-        for manifest in self.manifests.iter().filter(|(number, _)| self.chain(**number).is_ok()).map(|(_, manifest)| manifest) {
+        for manifest in self
+            .manifests
+            .iter()
+            .filter(|(number, _)| self.chain(**number).is_ok())
+            .map(|(_, manifest)| manifest)
+        {
             match (spans.last_mut(), Self::first_micros(manifest)) {
                 (Some((_, end)), first) if *end == first => *end = manifest.moment.micros,
                 (_, first) => spans.push((first, manifest.moment.micros)),
             }
         }
-        let show =
-            |(first, last)| if first == last { show_moment(last) } else { format!("{} to {}", show_moment(first), show_moment(last)) };
+        let show = |(first, last)| {
+            if first == last {
+                show_moment(last)
+            } else {
+                format!("{} to {}", show_moment(first), show_moment(last))
+            }
+        };
         let spans: Vec<String> = spans.into_iter().map(show).collect();
         if spans.is_empty() {
             "No moment can be restored.".to_owned()
@@ -96,7 +119,9 @@ impl Backups {
     pub(crate) fn manifest(&self, number: u32) -> Result<&Manifest> {
         let file = || self.location.name_of(&manifest_file(number));
         match self.manifests.get(&number) {
-            None if number == self.latest => Err(BackupError::Incomplete { file: file(), covered: self.covered() }),
+            None if number == self.latest => {
+                Err(BackupError::Incomplete { file: file(), covered: self.covered() })
+            }
             found => found.ok_or_else(|| BackupError::Missing(file())),
         }
     }
@@ -104,8 +129,13 @@ impl Backups {
     /// The backup that has a moment; without one, the last.
     pub(crate) fn covering(&self, micros: Option<i64>) -> Result<u32> {
         let Some(micros) = micros else { return self.manifest(self.latest).map(|_| self.latest) };
-        let found = self.manifests.iter().find(|(_, manifest)| (Self::first_micros(manifest)..=manifest.moment.micros).contains(&micros));
-        found.map(|(number, _)| *number).ok_or_else(|| BackupError::NotCovered { moment: show_moment(micros), covered: self.covered() })
+        let found = self.manifests.iter().find(|(_, manifest)| {
+            (Self::first_micros(manifest)..=manifest.moment.micros).contains(&micros)
+        });
+        found.map(|(number, _)| *number).ok_or_else(|| BackupError::NotCovered {
+            moment: show_moment(micros),
+            covered: self.covered(),
+        })
     }
 
     /// The backups that a complete one needs, itself last.
@@ -114,7 +144,10 @@ impl Backups {
         while let Some(after) = &self.manifest(first)?.after {
             first = first.saturating_sub(1);
             if self.manifest(first)?.moment != *after {
-                return Err(self.location.damaged(&manifest_file(first), "it is not the backup that the next one continues"));
+                return Err(self.location.damaged(
+                    &manifest_file(first),
+                    "it is not the backup that the next one continues",
+                ));
             }
         }
         Ok(first..=last)
@@ -125,14 +158,22 @@ impl Backups {
         let (manifest, location) = (self.manifest(number)?.clone(), &self.location);
         let (plan, _): (Plan, _) = location.get(&plan_file(number)).await?;
         if plan.moment() != manifest.moment || plan.ranges.len() != manifest.pieces.len() {
-            return Err(location.damaged(&plan_file(number), "it does not belong to the manifest beside it"));
+            return Err(location
+                .damaged(&plan_file(number), "it does not belong to the manifest beside it"));
         }
         let sizes = location.sizes(&folder(number)).await?;
         for (range, pieces) in manifest.pieces.iter().enumerate() {
-            for (file, size) in pieces.iter().enumerate().map(|(piece, size)| (piece_file(number, range, piece), size)) {
+            for (file, size) in pieces
+                .iter()
+                .enumerate()
+                .map(|(piece, size)| (piece_file(number, range, piece), size))
+            {
                 match sizes.get(&file) {
                     None => return Err(BackupError::Missing(location.name_of(&file))),
-                    Some(found) if found != size => return Err(location.damaged(&file, format!("it has {found} bytes instead of {size}"))),
+                    Some(found) if found != size => {
+                        return Err(location
+                            .damaged(&file, format!("it has {found} bytes instead of {size}")));
+                    }
                     Some(_) => {}
                 }
             }
@@ -149,12 +190,21 @@ impl Backup {
         ranges: impl Iterator<Item = usize> + 'a,
         at_once: usize,
     ) -> impl Stream<Item = Result<Rows>> + 'a {
-        let pieces = ranges.flat_map(|range| (0..self.manifest.pieces[range].len()).map(move |piece| (range, piece)));
+        let pieces = ranges.flat_map(|range| {
+            (0..self.manifest.pieces[range].len()).map(move |piece| (range, piece))
+        });
         let read = move |(range, piece): (usize, usize)| async move {
-            let (file, place, wanted) = (piece_file(self.number, range, piece), location.clone(), self.plan.ranges[range].clone());
+            let (file, place, wanted) = (
+                piece_file(self.number, range, piece),
+                location.clone(),
+                self.plan.ranges[range].clone(),
+            );
             let (name, first) = (file.clone(), (piece == 0).then(|| wanted.lo.clone()));
             // In a task, so that it goes on while the caller does something else.
-            let rows = common::tasks::spawn("read_backup", async move { Rows::read(&place, file, &wanted).await }).await;
+            let rows = common::tasks::spawn("read_backup", async move {
+                Rows::read(&place, file, &wanted).await
+            })
+            .await;
             Ok((rows.map_err(|error| location.damaged(&name, error.to_string()))??, first))
         };
         let mut expected = None;
@@ -173,8 +223,12 @@ mod tests {
     #[test]
     fn a_moment_needs_its_offset() {
         let micros = 1_935_675_000_250_000;
-        for text in ["2031-05-04 15:30:00.25+00", "2031-05-04T15:30:00.250Z", "2031-05-04 21:00:00.25+05:30", "2031-05-04 15:30:00.25 UTC"]
-        {
+        for text in [
+            "2031-05-04 15:30:00.25+00",
+            "2031-05-04T15:30:00.250Z",
+            "2031-05-04 21:00:00.25+05:30",
+            "2031-05-04 15:30:00.25 UTC",
+        ] {
             assert_eq!(parse_moment(text), Ok(micros), "{text}");
         }
         assert_eq!(parse_moment(&show_moment(micros + 1)), Ok(micros + 1));

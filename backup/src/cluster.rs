@@ -1,4 +1,5 @@
-//! Connections to a cluster. Every request can be repeated, so one whose node goes away is sent again, to any host of the URL.
+//! Connections to a cluster. Every request can be repeated, so one whose node goes away is sent
+//! again, to any host of the URL.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use crate::location::Location;
 const RECONNECT_TIME: Duration = Duration::from_secs(30);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 /// Whatever the role or the database has stored.
-const SETTINGS: &str = "SET statement_timeout = 0; SET idle_session_timeout = 0; SET search_path = pg_catalog";
+const SETTINGS: &str =
+    "SET statement_timeout = 0; SET idle_session_timeout = 0; SET search_path = pg_catalog";
 
 /// A cluster, as one backup or restore reaches it.
 #[derive(Debug)]
@@ -30,14 +32,24 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Opens so many connections now, because a restore replaces the roles.
-    pub(crate) async fn connect(mut config: Config, application: &str, location: &Location, connections: usize) -> Result<Self> {
+    pub(crate) async fn connect(
+        mut config: Config,
+        application: &str,
+        location: &Location,
+        connections: usize,
+    ) -> Result<Self> {
         config.application_name(application);
         let (guard, _) = open(&config).await?;
         let key = xxh3_64(location.name().as_bytes()).cast_signed();
-        if !guard.query_one("SELECT pg_try_advisory_lock($1::int8)", &[&key]).await?.try_get::<_, bool>(0)? {
+        if !guard
+            .query_one("SELECT pg_try_advisory_lock($1::int8)", &[&key])
+            .await?
+            .try_get::<_, bool>(0)?
+        {
             return Err(BackupError::InUse(location.name().to_owned()));
         }
-        let idle = futures::future::try_join_all((0..connections).map(|_| open(&config))).await?.into();
+        let idle =
+            futures::future::try_join_all((0..connections).map(|_| open(&config))).await?.into();
         Ok(Self { config, guard, idle })
     }
 
@@ -46,7 +58,9 @@ impl Cluster {
         loop {
             match self.attempt(&request).await {
                 Err(BackupError::Cluster(error))
-                    if is_lost(&error) && Instant::now() < *deadline.get_or_insert(Instant::now() + RECONNECT_TIME) =>
+                    if is_lost(&error)
+                        && Instant::now()
+                            < *deadline.get_or_insert(Instant::now() + RECONNECT_TIME) =>
                 {
                     tokio::time::sleep(RECONNECT_PAUSE).await;
                 }
@@ -68,7 +82,8 @@ impl Cluster {
 
     /// Ends the sessions of other applications.
     pub(crate) async fn end_other_sessions(&self) -> Result<()> {
-        let others = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name <> current_setting('application_name')";
+        let others = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE \
+                      application_name <> current_setting('application_name')";
         Ok(self.guard.batch_execute(others).await?)
     }
 }

@@ -13,7 +13,10 @@ pub enum BackupError {
     Missing(String),
     #[error("{file} is damaged: {what}")]
     Damaged { file: String, what: String },
-    #[error("{file} is missing, so that backup is incomplete: run \"partita backup\" again to finish it. {covered}")]
+    #[error(
+        "{file} is missing, so that backup is incomplete: run \"partita backup\" again to finish \
+         it. {covered}"
+    )]
     Incomplete { file: String, covered: String },
     #[error("no backup covers {moment}. {covered}")]
     NotCovered { moment: String, covered: String },
@@ -23,7 +26,9 @@ pub enum BackupError {
     InUse(String),
     #[error("{}", cause(.0))]
     Cluster(#[from] tokio_postgres::Error),
-    #[error("the cluster's answer cannot be read: this program and the cluster must be of one release")]
+    #[error(
+        "the cluster's answer cannot be read: this program and the cluster must be of one release"
+    )]
     Answer,
     #[error(transparent)]
     Catalog(#[from] catalog::error::CatalogError),

@@ -59,7 +59,11 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn moment(&self) -> Moment {
-        Moment { hold: self.image.hold.name.clone(), at: self.image.hold.at, micros: self.image.micros }
+        Moment {
+            hold: self.image.hold.name.clone(),
+            at: self.image.hold.at,
+            micros: self.image.micros,
+        }
     }
 }
 
@@ -69,7 +73,8 @@ pub(crate) struct Manifest {
     pub(crate) cluster: ClusterId,
     pub(crate) moment: Moment,
     pub(crate) after: Option<Moment>,
-    /// The rows of a table that was dropped at this time were gone with their worker, so no earlier moment of this backup can be restored.
+    /// The rows of a table that was dropped at this time were gone with their worker, so no earlier
+    /// moment of this backup can be restored.
     pub(crate) lost_before: Option<Timestamp>,
     /// For each range, the sizes of its pieces.
     pub(crate) pieces: Vec<Vec<u64>>,
@@ -108,21 +113,32 @@ impl Rows {
     pub(crate) async fn read(location: &Location, file: String, range: &Versions) -> Result<Self> {
         let (Piece { at, lo, frame, next }, size) = location.get(&file).await?;
         let version = |(_, record)| match record {
-            Record::Write { at, mut changes } => {
-                changes.pop().filter(|change| change.relation == range.relation).map(|Change { key, value, .. }| (key, at, value))
-            }
+            Record::Write { at, mut changes } => changes
+                .pop()
+                .filter(|change| change.relation == range.relation)
+                .map(|Change { key, value, .. }| (key, at, value)),
             _ => None,
         };
-        let versions = storage::decode_body(&frame).and_then(|frame| frame.into_iter().map(version).collect::<Option<Vec<Version>>>());
-        let is_sound =
-            |versions: &Vec<Version>| at == range.to && versions.is_sorted_by(|left, right| (&left.0, left.1) < (&right.0, right.1));
-        let versions = versions.filter(is_sound).ok_or_else(|| location.damaged(&file, "it does not belong to this backup"))?;
+        let versions = storage::decode_body(&frame)
+            .and_then(|frame| frame.into_iter().map(version).collect::<Option<Vec<Version>>>());
+        let is_sound = |versions: &Vec<Version>| {
+            at == range.to
+                && versions.is_sorted_by(|left, right| (&left.0, left.1) < (&right.0, right.1))
+        };
+        let versions = versions
+            .filter(is_sound)
+            .ok_or_else(|| location.damaged(&file, "it does not belong to this backup"))?;
         Ok(Self { file, size, lo, next, versions })
     }
 
     /// Refuses a piece that does not begin at `expected`, which becomes where the next one must.
     pub(crate) fn follow(&self, location: &Location, expected: &mut Option<Bytes>) -> Result<()> {
-        let follows = std::mem::replace(expected, self.next.clone()).is_some_and(|lo| lo == self.lo);
-        if follows { Ok(()) } else { Err(location.damaged(&self.file, "it does not continue the file before it")) }
+        let follows =
+            std::mem::replace(expected, self.next.clone()).is_some_and(|lo| lo == self.lo);
+        if follows {
+            Ok(())
+        } else {
+            Err(location.damaged(&self.file, "it does not continue the file before it"))
+        }
     }
 }

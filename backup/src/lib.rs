@@ -1,7 +1,9 @@
-//! Backups of a running cluster in a folder or an S3-compatible store, and restores from them. It is a client: it reaches the cluster through SQL.
+//! Backups of a running cluster in a folder or an S3-compatible store, and restores from them. It
+//! is a client: it reaches the cluster through SQL.
 //!
-//! A *location* holds numbered backups. A full one has all rows at one timestamp; an incremental one has every version since the backup before it, and
-//! the catalog's history (`catalog::backup`). So a restore can stop at any moment in between.
+//! A *location* holds numbered backups. A full one has all rows at one timestamp; an incremental
+//! one has every version since the backup before it, and the catalog's history (`catalog::backup`).
+//! So a restore can stop at any moment in between.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -12,7 +14,8 @@
 //! | `cluster` | connections to the cluster |
 //! | [`pace`] | the limit of the rate, and progress |
 //!
-//! Invariants: a file is written whole and never changed, but for `LATEST`. A backup's manifest is written after all its other files are durable.
+//! Invariants: a file is written whole and never changed, but for `LATEST`. A backup's manifest is
+//! written after all its other files are durable.
 
 mod chain;
 mod cluster;

@@ -40,32 +40,65 @@ pub struct Location {
 }
 
 impl Location {
-    /// A path, a `file://` URL, or `s3://BUCKET/PREFIX` with the `AWS_` variables of the environment. With `creates`, a missing folder is made.
+    /// A path, a `file://` URL, or `s3://BUCKET/PREFIX` with the `AWS_` variables of the
+    /// environment. With `creates`, a missing folder is made.
     pub fn open(text: &str, creates: bool) -> Result<Self> {
-        let refused = |cause: &dyn std::fmt::Display| BackupError::Location { location: text.to_owned(), cause: cause.to_string() };
-        let url = text.contains("://").then(|| Url::parse(text)).transpose().map_err(|error| refused(&error))?;
+        let refused = |cause: &dyn std::fmt::Display| BackupError::Location {
+            location: text.to_owned(),
+            cause: cause.to_string(),
+        };
+        let url = text
+            .contains("://")
+            .then(|| Url::parse(text))
+            .transpose()
+            .map_err(|error| refused(&error))?;
         let folder = match url {
-            Some(url) if !url.username().is_empty() || url.password().is_some() || url.query().is_some() => {
-                let cause = "credentials and options go into the environment, as in AWS_ACCESS_KEY_ID".to_owned();
-                return Err(BackupError::Location { location: format!("{}://", url.scheme()), cause });
+            Some(url)
+                if !url.username().is_empty()
+                    || url.password().is_some()
+                    || url.query().is_some() =>
+            {
+                let cause = "credentials and options go into the environment, as in \
+                             AWS_ACCESS_KEY_ID"
+                    .to_owned();
+                return Err(BackupError::Location {
+                    location: format!("{}://", url.scheme()),
+                    cause,
+                });
             }
             Some(url) if url.scheme() == "s3" => {
-                let (bucket, prefix) =
-                    (url.host_str().unwrap_or_default(), Path::from_url_path(url.path()).map_err(|error| refused(&error))?);
+                let (bucket, prefix) = (
+                    url.host_str().unwrap_or_default(),
+                    Path::from_url_path(url.path()).map_err(|error| refused(&error))?,
+                );
                 let retry = RetryConfig { retry_timeout: RETRY_TIME, ..RetryConfig::default() };
-                let store =
-                    AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry).build().map_err(|error| refused(&error))?;
+                let store = AmazonS3Builder::from_env()
+                    .with_bucket_name(bucket)
+                    .with_retry(retry)
+                    .build()
+                    .map_err(|error| refused(&error))?;
                 let name = format!("s3://{bucket}/{prefix}").trim_end_matches('/').into();
-                return Ok(Self { name, store: Arc::new(PrefixStore::new(store, prefix)), folder: None });
+                return Ok(Self {
+                    name,
+                    store: Arc::new(PrefixStore::new(store, prefix)),
+                    folder: None,
+                });
             }
-            Some(url) if url.scheme() == "file" => url.to_file_path().map_err(|()| refused(&"it names no folder of this machine"))?,
+            Some(url) if url.scheme() == "file" => {
+                url.to_file_path().map_err(|()| refused(&"it names no folder of this machine"))?
+            }
             Some(_) => return Err(refused(&"a location is a folder, or s3://BUCKET/PREFIX")),
             None => PathBuf::from(text),
         };
         let created = if creates { std::fs::create_dir_all(&folder) } else { Ok(()) };
-        let folder = created.and_then(|()| folder.canonicalize()).map_err(|error| refused(&error))?;
+        let folder =
+            created.and_then(|()| folder.canonicalize()).map_err(|error| refused(&error))?;
         let store = LocalFileSystem::new_with_prefix(&folder).map_err(|error| refused(&error))?;
-        Ok(Self { name: folder.to_string_lossy().into(), store: Arc::new(store), folder: Some(folder) })
+        Ok(Self {
+            name: folder.to_string_lossy().into(),
+            store: Arc::new(store),
+            folder: Some(folder),
+        })
     }
 
     /// As messages name it.
@@ -82,21 +115,39 @@ impl Location {
         BackupError::Damaged { file: self.name_of(file), what: what.into() }
     }
 
-    fn failed(&self, action: &'static str, file: &str, cause: impl std::fmt::Display) -> BackupError {
-        BackupError::Store { action, file: self.name_of(file), cause: cause.to_string().replace('\n', " ") }
+    fn failed(
+        &self,
+        action: &'static str,
+        file: &str,
+        cause: impl std::fmt::Display,
+    ) -> BackupError {
+        BackupError::Store {
+            action,
+            file: self.name_of(file),
+            cause: cause.to_string().replace('\n', " "),
+        }
     }
 
     /// Writes a file durably. Answers its size.
     pub(crate) async fn put(&self, file: &str, value: &impl Serialize) -> Result<u64> {
-        let (head, body) = ([MAGIC.as_slice(), &FORMAT.to_be_bytes()].concat(), catalog::backup::encode(value));
+        let (head, body) =
+            ([MAGIC.as_slice(), &FORMAT.to_be_bytes()].concat(), catalog::backup::encode(value));
         let sum = checksum(file, &[&head, &body]).to_vec();
         let payload = PutPayload::from_iter([head.into(), body, sum.into()]);
         let size = payload.content_length() as u64;
-        self.store.put(&Path::from(file), payload).await.map_err(|error| self.failed("write", file, error))?;
+        self.store
+            .put(&Path::from(file), payload)
+            .await
+            .map_err(|error| self.failed("write", file, error))?;
         if let Some(folder) = &self.folder {
             let (path, levels) = (folder.join(file), file.split('/').count() + 1);
-            let sync = move || path.ancestors().take(levels).try_for_each(|path| std::fs::File::open(path)?.sync_all());
-            let synced = common::tasks::blocking(sync).await.map_err(std::io::Error::other).flatten();
+            let sync = move || {
+                path.ancestors()
+                    .take(levels)
+                    .try_for_each(|path| std::fs::File::open(path)?.sync_all())
+            };
+            let synced =
+                common::tasks::blocking(sync).await.map_err(std::io::Error::other).flatten();
             synced.map_err(|error| self.failed("sync", file, error))?;
         }
         Ok(size)
@@ -105,15 +156,29 @@ impl Location {
     /// Reads a file that [`Self::put`] has written, with its size.
     pub(crate) async fn get<T: DeserializeOwned>(&self, file: &str) -> Result<(T, u64)> {
         let bytes = match async { self.store.get(&Path::from(file)).await?.bytes().await }.await {
-            Err(object_store::Error::NotFound { .. }) => return Err(BackupError::Missing(self.name_of(file))),
+            Err(object_store::Error::NotFound { .. }) => {
+                return Err(BackupError::Missing(self.name_of(file)));
+            }
             read => read.map_err(|error| self.failed("read", file, error))?,
         };
-        let intact = bytes.split_last_chunk().filter(|(rest, sum)| checksum(file, &[rest]) == **sum);
+        let intact =
+            bytes.split_last_chunk().filter(|(rest, sum)| checksum(file, &[rest]) == **sum);
         let parts = intact.and_then(|(rest, _)| rest.strip_prefix(MAGIC)?.split_first_chunk());
-        let (format, body) = parts.ok_or_else(|| self.damaged(file, "its checksum does not match"))?;
+        let (format, body) =
+            parts.ok_or_else(|| self.damaged(file, "its checksum does not match"))?;
         match u32::from_be_bytes(*format) {
-            FORMAT => Ok((catalog::backup::decode(body).map_err(|error| self.damaged(file, error.to_string()))?, bytes.len() as u64)),
-            other => Err(self.failed("read", file, format_args!("it has format {other}, and this release reads formats up to {FORMAT}"))),
+            FORMAT => Ok((
+                catalog::backup::decode(body)
+                    .map_err(|error| self.damaged(file, error.to_string()))?,
+                bytes.len() as u64,
+            )),
+            other => Err(self.failed(
+                "read",
+                file,
+                format_args!(
+                    "it has format {other}, and this release reads formats up to {FORMAT}"
+                ),
+            )),
         }
     }
 
@@ -127,18 +192,28 @@ impl Location {
 
     /// The names of the folders at its top.
     pub(crate) async fn folders(&self) -> Result<Vec<String>> {
-        let listed = self.store.list_with_delimiter(None).await.map_err(|error| self.failed("list", "", error))?;
+        let listed = self
+            .store
+            .list_with_delimiter(None)
+            .await
+            .map_err(|error| self.failed("list", "", error))?;
         Ok(listed.common_prefixes.iter().map(Path::to_string).collect())
     }
 
     /// The files in a folder, with their sizes.
     pub(crate) async fn sizes(&self, folder: &str) -> Result<HashMap<String, u64>> {
-        let files = self.store.list(Some(&Path::from(folder))).map_ok(|file| (file.location.to_string(), file.size));
+        let files = self
+            .store
+            .list(Some(&Path::from(folder)))
+            .map_ok(|file| (file.location.to_string(), file.size));
         files.try_collect().await.map_err(|error| self.failed("list", folder, error))
     }
 
     pub(crate) async fn remove(&self, file: &str) -> Result<()> {
-        self.store.delete(&Path::from(file)).await.map_err(|error| self.failed("remove", file, error))
+        self.store
+            .delete(&Path::from(file))
+            .await
+            .map_err(|error| self.failed("remove", file, error))
     }
 }
 

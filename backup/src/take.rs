@@ -1,4 +1,5 @@
-//! `partita backup`: begins a backup or goes on with an interrupted one, copies its ranges, and writes its manifest.
+//! `partita backup`: begins a backup or goes on with an interrupted one, copies its ranges, and
+//! writes its manifest.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
@@ -15,7 +16,9 @@ use rpc::upkeep_api::Versions;
 use crate::chain::{Backups, show_moment};
 use crate::cluster::Cluster;
 use crate::error::{BackupError, Result};
-use crate::files::{LATEST, Manifest, Moment, Piece, Plan, Rows, folder, manifest_file, piece_file, plan_file};
+use crate::files::{
+    LATEST, Manifest, Moment, Piece, Plan, Rows, folder, manifest_file, piece_file, plan_file,
+};
 use crate::location::Location;
 use crate::pace::Pace;
 
@@ -52,7 +55,9 @@ pub async fn run(
 ) -> Result<()> {
     let cluster = Cluster::connect(config, "partita backup", location, 0).await?;
     let backups = Backups::find(location).await?;
-    let number = backups.as_ref().map_or(1, |backups| backups.latest + u32::from(backups.manifests.contains_key(&backups.latest)));
+    let number = backups.as_ref().map_or(1, |backups| {
+        backups.latest + u32::from(backups.manifests.contains_key(&backups.latest))
+    });
     let previous = backups.as_ref().and_then(|backups| backups.manifests.get(&(number - 1)));
     let run = Run { cluster, location, pace, options, number, say };
     let plan = match run.interrupted().await? {
@@ -65,7 +70,8 @@ pub async fn run(
             run.renew(&plan).await?;
         }
     };
-    let manifest = tokio::select! { manifest = run.copy(&plan) => manifest, failed = renewals => failed }?;
+    let manifest =
+        tokio::select! { manifest = run.copy(&plan) => manifest, failed = renewals => failed }?;
     location.put(&manifest_file(number), &manifest).await?;
     run.keep(&manifest.moment.hold, options.hold).await?;
     if let Some(previous) = previous {
@@ -109,25 +115,42 @@ impl Run<'_> {
             (self.say)(format!("Backup {} was interrupted, and goes on.", self.number));
             return Ok(Some(plan));
         }
-        (self.say)(format!("Backup {} was interrupted, and its hold has ended: it begins again.", self.number));
+        (self.say)(format!(
+            "Backup {} was interrupted, and its hold has ended: it begins again.",
+            self.number
+        ));
         self.keep(&plan.image.hold.name, Duration::ZERO).await.map(|_| None)
     }
 
     async fn begin(&self, backups: Option<&Backups>) -> Result<Plan> {
         let (name, location) = (uuid::Uuid::new_v4().to_string(), self.location.name().to_owned());
-        let previous = match backups.filter(|backups| self.options.is_incremental && backups.manifests.contains_key(&(self.number - 1))) {
+        let previous = match backups.filter(|backups| {
+            self.options.is_incremental && backups.manifests.contains_key(&(self.number - 1))
+        }) {
             Some(backups) => Some(backups.open(*backups.chain(self.number - 1)?.end()).await?.plan),
             None => None,
         };
-        let (after, seconds) = (previous.as_ref().map(|plan| plan.image.hold.name.clone()), self.options.hold.max(HOLD_MIN).as_secs());
-        let begun = self.cluster.call(&Request::Catalog(Call::Begin { name: name.clone(), location, seconds, after })).await?;
+        let (after, seconds) = (
+            previous.as_ref().map(|plan| plan.image.hold.name.clone()),
+            self.options.hold.max(HOLD_MIN).as_secs(),
+        );
+        let begun = self
+            .cluster
+            .call(&Request::Catalog(Call::Begin { name: name.clone(), location, seconds, after }))
+            .await?;
         let Reply::Begun { image, history } = begun else { return Err(BackupError::Answer) };
         if self.options.is_incremental && history.is_none() {
-            let reason = if previous.is_some() { "The hold of the last backup has ended" } else { "There is no backup to continue" };
+            let reason = if previous.is_some() {
+                "The hold of the last backup has ended"
+            } else {
+                "There is no backup to continue"
+            };
             (self.say)(format!("{reason}, so this one is full."));
         }
         let written = async {
-            if backups.is_some_and(|backups| backups.manifests.values().any(|manifest| manifest.cluster != image.cluster)) {
+            if backups.is_some_and(|backups| {
+                backups.manifests.values().any(|manifest| manifest.cluster != image.cluster)
+            }) {
                 return Err(BackupError::OtherCluster(self.location.name().to_owned()));
             }
             let plan = plan(*image, previous.as_ref().zip(history))?;
@@ -147,18 +170,33 @@ impl Run<'_> {
     async fn copy(&self, plan: &Plan) -> Result<Manifest> {
         let sizes = &self.location.sizes(&folder(self.number)).await?;
         self.pace.total.store(plan.ranges.len() as u64, Ordering::Relaxed);
-        let copies = futures::stream::iter(plan.ranges.iter().enumerate())
-            .map(|(at, range)| self.copy_range(at, range, sizes).map_ok(move |copied| (at, copied)));
-        let mut copied: Vec<(usize, _)> = copies.buffer_unordered(self.pace.jobs).try_collect().await?;
+        let copies = futures::stream::iter(plan.ranges.iter().enumerate()).map(|(at, range)| {
+            self.copy_range(at, range, sizes).map_ok(move |copied| (at, copied))
+        });
+        let mut copied: Vec<(usize, _)> =
+            copies.buffer_unordered(self.pace.jobs).try_collect().await?;
         copied.sort_unstable_by_key(|(at, _)| *at);
         let lost_before = copied.iter().filter_map(|(_, (_, lost))| *lost).max();
         let pieces = copied.into_iter().map(|(_, (pieces, _))| pieces).collect();
-        Ok(Manifest { cluster: plan.image.cluster, moment: plan.moment(), after: plan.after.clone(), lost_before, pieces })
+        Ok(Manifest {
+            cluster: plan.image.cluster,
+            moment: plan.moment(),
+            after: plan.after.clone(),
+            lost_before,
+            pieces,
+        })
     }
 
     /// The sizes of the pieces that an earlier run has written, and where the next one begins.
-    async fn written(&self, at: usize, range: &Versions, sizes: &HashMap<String, u64>) -> Result<(Vec<u64>, Option<Bytes>)> {
-        let mut pieces: Vec<u64> = (0..).map_while(|piece| sizes.get(&piece_file(self.number, at, piece)).copied()).collect();
+    async fn written(
+        &self,
+        at: usize,
+        range: &Versions,
+        sizes: &HashMap<String, u64>,
+    ) -> Result<(Vec<u64>, Option<Bytes>)> {
+        let mut pieces: Vec<u64> = (0..)
+            .map_while(|piece| sizes.get(&piece_file(self.number, at, piece)).copied())
+            .collect();
         while let Some(last) = pieces.len().checked_sub(1) {
             match Rows::read(self.location, piece_file(self.number, at, last), range).await {
                 // The power has failed before it was synced.
@@ -169,18 +207,35 @@ impl Run<'_> {
         Ok((pieces, Some(range.lo.clone())))
     }
 
-    /// Answers the sizes of its pieces, and the time of its drop if its rows are lost. A piece is written while the next one is read.
-    async fn copy_range(&self, at: usize, range: &Versions, sizes: &HashMap<String, u64>) -> Result<(Vec<u64>, Option<Timestamp>)> {
+    /// Answers the sizes of its pieces, and the time of its drop if its rows are lost. A piece is
+    /// written while the next one is read.
+    async fn copy_range(
+        &self,
+        at: usize,
+        range: &Versions,
+        sizes: &HashMap<String, u64>,
+    ) -> Result<(Vec<u64>, Option<Timestamp>)> {
         let (mut pieces, mut next) = self.written(at, range, sizes).await?;
         let (mut unwritten, mut lost): (Option<Piece>, _) = (None, None);
         while next.is_some() || unwritten.is_some() {
             let (file, last) = (piece_file(self.number, at, pieces.len()), unwritten.take());
-            let writing = async { OptionFuture::from(last.as_ref().map(|piece| self.location.put(&file, piece))).await.transpose() };
-            let reading = async { OptionFuture::from(next.take().map(|lo| self.read_piece(range, lo))).await.transpose() };
+            let writing = async {
+                OptionFuture::from(last.as_ref().map(|piece| self.location.put(&file, piece)))
+                    .await
+                    .transpose()
+            };
+            let reading = async {
+                OptionFuture::from(next.take().map(|lo| self.read_piece(range, lo)))
+                    .await
+                    .transpose()
+            };
             let (size, read) = tokio::try_join!(writing, reading)?;
             pieces.extend(size);
             match read {
-                Some(Ok(piece)) => (next, unwritten) = (piece.next.clone(), Some(piece).filter(|piece| !piece.frame.is_empty())),
+                Some(Ok(piece)) => {
+                    (next, unwritten) =
+                        (piece.next.clone(), Some(piece).filter(|piece| !piece.frame.is_empty()))
+                }
                 Some(Err(dropped)) => lost = Some(dropped),
                 None => {}
             }
@@ -190,14 +245,19 @@ impl Run<'_> {
     }
 
     /// Only the last piece of a range can be empty. The inner error is as [`Reply::Lost`].
-    async fn read_piece(&self, range: &Versions, lo: Bytes) -> Result<std::result::Result<Piece, Timestamp>> {
+    async fn read_piece(
+        &self,
+        range: &Versions,
+        lo: Bytes,
+    ) -> Result<std::result::Result<Piece, Timestamp>> {
         let (mut frame, mut next) = (Vec::new(), Some(lo.clone()));
         while let Some(lo) = next.take_if(|_| frame.len() < PIECE_BYTES) {
-            let exported = match self.cluster.call(&Request::Read(Versions { lo, ..range.clone() })).await? {
-                Reply::Rows(exported) => exported,
-                Reply::Lost(dropped) => return Ok(Err(dropped)),
-                _ => return Err(BackupError::Answer),
-            };
+            let exported =
+                match self.cluster.call(&Request::Read(Versions { lo, ..range.clone() })).await? {
+                    Reply::Rows(exported) => exported,
+                    Reply::Lost(dropped) => return Ok(Err(dropped)),
+                    _ => return Err(BackupError::Answer),
+                };
             frame.extend_from_slice(&exported.frame);
             next = exported.next;
             self.pace.pay(exported.scanned).await;
@@ -210,7 +270,8 @@ fn all_copied(state: &CatalogState) -> BTreeSet<RelationId> {
     state.tables().flat_map(|table| copied(state, table)).collect()
 }
 
-/// An incremental backup copies every key space that has existed since the `previous` one, and all of those that that one lacks.
+/// An incremental backup copies every key space that has existed since the `previous` one, and all
+/// of those that that one lacks.
 fn plan(image: Image, previous: Option<(&Plan, Vec<Revision>)>) -> Result<Plan> {
     let (state, to) = (state_of(&image.objects)?, image.hold.at);
     let (mut relations, mut known) = (all_copied(&state), BTreeSet::new());
@@ -223,12 +284,14 @@ fn plan(image: Image, previous: Option<(&Plan, Vec<Revision>)>) -> Result<Plan> 
             revision.tables(&then).for_each(|table| relations.extend(copied(&then, &table)));
         }
     }
-    let (after, history): (Option<Moment>, _) = previous.map(|(plan, history)| (Some(plan.moment()), history)).unwrap_or_default();
+    let (after, history): (Option<Moment>, _) =
+        previous.map(|(plan, history)| (Some(plan.moment()), history)).unwrap_or_default();
     let (from, mut ranges) = (after.as_ref().map_or(to, |after| after.at), Vec::new());
     for relation in relations {
-        let lowers = state
-            .partition_map(relation)
-            .map_or_else(|| vec![Bytes::new()], |map| map.partitions.iter().map(|partition| partition.lower.clone()).collect());
+        let lowers = state.partition_map(relation).map_or_else(
+            || vec![Bytes::new()],
+            |map| map.partitions.iter().map(|partition| partition.lower.clone()).collect(),
+        );
         let uppers = lowers.iter().skip(1).cloned().map(Some).chain([None]);
         ranges.extend(lowers.iter().cloned().zip(uppers).map(|(lo, hi)| Versions {
             relation,

@@ -15,20 +15,31 @@ use crate::pace::Pace;
 pub async fn run(location: &Location, pace: &Pace, say: &(dyn Fn(String) + Sync)) -> Result<()> {
     let backups = Backups::require(location).await?;
     pace.total.store(backups.manifests.values().map(Manifest::bytes).sum(), Ordering::Relaxed);
-    for number in backups.numbers.iter().copied().filter(|number| *number != backups.latest).chain([backups.latest]) {
+    for number in backups
+        .numbers
+        .iter()
+        .copied()
+        .filter(|number| *number != backups.latest)
+        .chain([backups.latest])
+    {
         backups.chain(number)?;
         let backup = backups.open(number).await?;
-        state_of(&backup.plan.image.objects).map_err(|error| location.damaged(&plan_file(number), error.to_string()))?;
-        let (mut pieces, mut versions) = (std::pin::pin!(backup.rows(location, 0..backup.plan.ranges.len(), pace.jobs)), 0);
+        state_of(&backup.plan.image.objects)
+            .map_err(|error| location.damaged(&plan_file(number), error.to_string()))?;
+        let (mut pieces, mut versions) =
+            (std::pin::pin!(backup.rows(location, 0..backup.plan.ranges.len(), pace.jobs)), 0);
         while let Some(rows) = pieces.try_next().await? {
             versions += rows.versions.len();
             pace.advance(rows.size);
             pace.pay(rows.size).await;
         }
-        let (kind, moment) =
-            (if backup.manifest.after.is_some() { "incremental" } else { "full" }, show_moment(backup.manifest.moment.micros));
+        let (kind, moment) = (
+            if backup.manifest.after.is_some() { "incremental" } else { "full" },
+            show_moment(backup.manifest.moment.micros),
+        );
         say(format!(
-            "Backup {number} ({kind}, as of {moment}) is intact: {versions} row version(s), {:.1} MB.",
+            "Backup {number} ({kind}, as of {moment}) is intact: {versions} row version(s), {:.1} \
+             MB.",
             backup.manifest.bytes() as f64 / 1e6
         ));
     }

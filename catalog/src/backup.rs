@@ -1,10 +1,12 @@
 //! The catalog's part in backups and restores.
 //!
-//! A backup begins by placing a [`Hold`]. The version that has it is the backup's moment, and the backup gets an [`Image`] of that version. While there is a
-//! hold, the catalog stores a [`Revision`] with each change. An incremental backup gets the revisions since the hold of the one before, so it knows the
-//! schema at every moment in between.
+//! A backup begins by placing a [`Hold`]. The version that has it is the backup's moment, and the
+//! backup gets an [`Image`] of that version. While there is a hold, the catalog stores a
+//! [`Revision`] with each change. An incremental backup gets the revisions since the hold of the
+//! one before, so it knows the schema at every moment in between.
 //!
-//! Neither has anything that belongs to the machines: workers, groups, plans, the cluster's settings, or uncommitted schema changes.
+//! Neither has anything that belongs to the machines: workers, groups, plans, the cluster's
+//! settings, or uncommitted schema changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,8 +31,19 @@ pub const FIRST_PROTOCOL: u32 = 5;
 /// The application name of the only sessions that a cluster admits while it is restored.
 pub const RESTORE_APPLICATION: &str = "partita restore";
 /// The kinds of entries that belong to one cluster's machines.
-const OF_MACHINES: [&str; 11] =
-    ["worker", "group", "settings", "coordinator", "plan", "steps", "handover", "former", "hold", "restore", "dropped"];
+const OF_MACHINES: [&str; 11] = [
+    "worker",
+    "group",
+    "settings",
+    "coordinator",
+    "plan",
+    "steps",
+    "handover",
+    "former",
+    "hold",
+    "restore",
+    "dropped",
+];
 
 /// What the command line asks of a coordinator, through `partita.backup_call`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,13 +60,15 @@ pub enum Request {
 /// What is asked of the catalog. Each can be repeated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Call {
-    /// Places a hold for so many seconds. The answer has the history since the hold `after`, if that is still there.
+    /// Places a hold for so many seconds. The answer has the history since the hold `after`, if
+    /// that is still there.
     Begin { name: String, location: String, seconds: u64, after: Option<String> },
     /// Lets a hold last so many seconds from now; 0 ends it.
     Keep { name: String, seconds: u64 },
     /// Where a key space was when it was dropped.
     LastMap(RelationId),
-    /// Puts the objects into a new cluster, unless that restore has begun already. `ids` and `at` are what the counters must pass.
+    /// Puts the objects into a new cluster, unless that restore has begun already. `ids` and `at`
+    /// are what the counters must pass.
     BeginRestore { name: String, objects: Vec<Entry>, ids: u64, at: Timestamp },
     /// Notes how far the restore is; `None` ends it.
     GoOn { name: String, reached: Option<(RelationId, Bytes)> },
@@ -96,12 +111,14 @@ pub struct Image {
 pub struct Revision {
     pub at: Timestamp,
     pub entries: Vec<Entry>,
-    /// Whether a transaction may from now on have committed its rows, and not yet its schema changes.
+    /// Whether a transaction may from now on have committed its rows, and not yet its schema
+    /// changes.
     pub is_preparing: bool,
     /// Where the sequences stood that it changes or drops.
     pub stands: Vec<(Oid, Stand)>,
     pub dropped_maps: Vec<PartitionMap>,
-    /// Since the last revision: clock readings with the last timestamp at each, where the oracle was ahead of the clock, as it is after a failover.
+    /// Since the last revision: clock readings with the last timestamp at each, where the oracle
+    /// was ahead of the clock, as it is after a failover.
     pub readings: Vec<(i64, Timestamp)>,
 }
 
@@ -117,7 +134,9 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CatalogError> {
 
 /// The entries that a backup keeps.
 pub(crate) fn objects(delta: Delta) -> Vec<Entry> {
-    let is_kept = |entry: &Entry| entry.key.split_once('/').is_some_and(|(kind, _)| !OF_MACHINES.contains(&kind));
+    let is_kept = |entry: &Entry| {
+        entry.key.split_once('/').is_some_and(|(kind, _)| !OF_MACHINES.contains(&kind))
+    };
     delta.entries.into_iter().filter(is_kept).collect()
 }
 
@@ -128,7 +147,13 @@ pub fn state_of(objects: &[Entry]) -> Result<CatalogState, CatalogError> {
 
 fn delta(from: CatalogVersion, entries: &[Entry]) -> Delta {
     let version = CatalogVersion(from.0 + 1);
-    Delta { from, version, schema_version: version, made_at: Timestamp::MIN, entries: entries.to_vec() }
+    Delta {
+        from,
+        version,
+        schema_version: version,
+        made_at: Timestamp::MIN,
+        entries: entries.to_vec(),
+    }
 }
 
 impl Revision {
@@ -147,32 +172,55 @@ impl Revision {
     }
 }
 
-/// The key spaces of a table that a backup copies: its rows, and its synchronous global indexes. The other indexes are built from the rows.
-pub fn copied<'a>(state: &'a CatalogState, table: &'a Table) -> impl Iterator<Item = RelationId> + 'a {
+/// The key spaces of a table that a backup copies: its rows, and its synchronous global indexes.
+/// The other indexes are built from the rows.
+pub fn copied<'a>(
+    state: &'a CatalogState,
+    table: &'a Table,
+) -> impl Iterator<Item = RelationId> + 'a {
     let is_temporary = state.schema(table.schema).is_none_or(|schema| schema.owner.is_some());
-    let indexes = state.indexes_of(table).filter(|index| index.state == IndexState::Ready && !index.is_asynchronous());
+    let indexes = state
+        .indexes_of(table)
+        .filter(|index| index.state == IndexState::Ready && !index.is_asynchronous());
     let storages = std::iter::once(table.storage).chain(indexes.map(|index| index.storage));
     storages.filter(move |storage| !is_temporary && state.partition_map(*storage).is_some())
 }
 
-/// What is restored of a state: its objects without temporary ones and unfinished indexes, and the key spaces to fill. `stand` finds where a sequence stood.
-pub fn restored(state: &CatalogState, stand: impl Fn(Oid) -> Option<Stand>) -> Result<(Vec<Entry>, BTreeSet<RelationId>), CatalogError> {
+/// What is restored of a state: its objects without temporary ones and unfinished indexes, and the
+/// key spaces to fill. `stand` finds where a sequence stood.
+pub fn restored(
+    state: &CatalogState,
+    stand: impl Fn(Oid) -> Option<Stand>,
+) -> Result<(Vec<Entry>, BTreeSet<RelationId>), CatalogError> {
     let state = state.apply(&state.abandoned(|_| false), Timestamp::MIN)?;
     let mut changes = Vec::new();
     for table in state.tables() {
-        let unfinished: Vec<Oid> =
-            state.indexes_of(table).filter(|index| index.state == IndexState::Building).map(|index| index.oid).collect();
+        let unfinished: Vec<Oid> = state
+            .indexes_of(table)
+            .filter(|index| index.state == IndexState::Building)
+            .map(|index| index.oid)
+            .collect();
         if !unfinished.is_empty() {
             let mut table = Table::clone(table);
             table.uniques.retain(|key| !matches!(key.enforced_by, Enforcement::Index(index) if unfinished.contains(&index)));
             table.forget_key_checks();
-            changes.extend([Change::AlterTable(table)].into_iter().chain(unfinished.into_iter().map(Change::DropIndex)));
+            changes.extend(
+                [Change::AlterTable(table)]
+                    .into_iter()
+                    .chain(unfinished.into_iter().map(Change::DropIndex)),
+            );
         }
     }
     for sequence in state.contents().sequences.values() {
-        let position = stand(sequence.oid).unwrap_or_else(|| Stand::first(sequence)).brought_up_to(sequence).position;
+        let position = stand(sequence.oid)
+            .unwrap_or_else(|| Stand::first(sequence))
+            .brought_up_to(sequence)
+            .position;
         changes.push(Change::PutSequence(Sequence::clone(sequence).restarted(position)));
     }
     let state = state.apply(&changes, Timestamp::MIN)?;
-    Ok((objects(state.snapshot()), state.tables().flat_map(|table| copied(&state, table)).collect()))
+    Ok((
+        objects(state.snapshot()),
+        state.tables().flat_map(|table| copied(&state, table)).collect(),
+    ))
 }

@@ -1,6 +1,7 @@
 //! The newest catalog state at a node.
 //!
-//! A node that cannot follow the catalog does not go on with an old state: the cache [fails](CatalogCache::failed), and the process stops.
+//! A node that cannot follow the catalog does not go on with an old state: the cache
+//! [fails](CatalogCache::failed), and the process stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,14 +35,24 @@ pub struct CatalogCache {
 }
 
 impl CatalogCache {
-    /// Reads the first state and follows the later ones until `stop`; a catalog that is not there yet is waited for.
-    pub async fn start(api: Arc<dyn CatalogApi>, stop: CancellationToken) -> Result<Arc<Self>, Report> {
+    /// Reads the first state and follows the later ones until `stop`; a catalog that is not there
+    /// yet is waited for.
+    pub async fn start(
+        api: Arc<dyn CatalogApi>,
+        stop: CancellationToken,
+    ) -> Result<Arc<Self>, Report> {
         let stopped = || Report::from(rpc::error::RpcError::Stopping);
-        let (first, updates) = stop.run_until_cancelled(connect(api.as_ref())).await.ok_or_else(stopped)??;
-        let cache = Self::new(first.cluster, Arc::new(CatalogState::from_snapshot(&decode(&first)?)?), first.position);
+        let (first, updates) =
+            stop.run_until_cancelled(connect(api.as_ref())).await.ok_or_else(stopped)??;
+        let cache = Self::new(
+            first.cluster,
+            Arc::new(CatalogState::from_snapshot(&decode(&first)?)?),
+            first.position,
+        );
         let follower = Arc::clone(&cache);
         common::tasks::spawn("catalog_cache", async move {
-            if let Some(Err(error)) = stop.run_until_cancelled(follower.follow(api, updates)).await {
+            if let Some(Err(error)) = stop.run_until_cancelled(follower.follow(api, updates)).await
+            {
                 follower.fail(error);
             }
         });
@@ -51,7 +62,8 @@ impl CatalogCache {
     /// Follows a catalog in the same process until `stop`, and shares its states.
     pub fn beside(service: &CatalogService, stop: CancellationToken) -> Arc<Self> {
         let (run, mut states) = (service.run(), service.subscribe());
-        let position = move |state: &CatalogState| CatalogPosition { run, version: state.version() };
+        let position =
+            move |state: &CatalogState| CatalogPosition { run, version: state.version() };
         let first = Arc::clone(&states.borrow_and_update());
         let cache = Self::new(service.cluster(), Arc::clone(&first), position(&first));
         let follower = Arc::clone(&cache);
@@ -66,14 +78,27 @@ impl CatalogCache {
 
     fn new(cluster: ClusterId, state: Arc<CatalogState>, position: CatalogPosition) -> Arc<Self> {
         let version = watch::Sender::new(state.version());
-        Arc::new(Self { cluster, state: ArcSwap::new(state), position: position.into(), version, failure: SetOnce::new() })
+        Arc::new(Self {
+            cluster,
+            state: ArcSwap::new(state),
+            position: position.into(),
+            version,
+            failure: SetOnce::new(),
+        })
     }
 
     /// Ends only with the reason why the catalog cannot be followed.
-    async fn follow(&self, api: Arc<dyn CatalogApi>, mut updates: UpdateStream) -> Result<(), Report> {
+    async fn follow(
+        &self,
+        api: Arc<dyn CatalogApi>,
+        mut updates: UpdateStream,
+    ) -> Result<(), Report> {
         loop {
             while let Some(Ok(update)) = updates.next().await {
-                self.publish(update.position, Arc::new(self.current().with_delta(&decode(&update)?)?));
+                self.publish(
+                    update.position,
+                    Arc::new(self.current().with_delta(&decode(&update)?)?),
+                );
             }
             tokio::time::sleep(RETRY_PAUSE).await;
             let first;
@@ -82,7 +107,9 @@ impl CatalogCache {
             let current = self.current();
             let state = match first.position.version == current.version() {
                 true => current,
-                false => Arc::new(current.with_delta(&CatalogState::from_snapshot(&decode(&first)?)?.delta_from(&current))?),
+                false => Arc::new(current.with_delta(
+                    &CatalogState::from_snapshot(&decode(&first)?)?.delta_from(&current),
+                )?),
             };
             self.publish(first.position, state);
         }
@@ -91,7 +118,9 @@ impl CatalogCache {
     fn publish(&self, position: CatalogPosition, state: Arc<CatalogState>) {
         self.state.store(state);
         *self.position.lock() = position;
-        self.version.send_if_modified(|version| std::mem::replace(version, position.version) != position.version);
+        self.version.send_if_modified(|version| {
+            std::mem::replace(version, position.version) != position.version
+        });
     }
 
     /// The cluster whose catalog it is.
@@ -115,7 +144,11 @@ impl CatalogCache {
     }
 
     /// The first state at or above `version` that arrives; 08006 after `limit`.
-    pub async fn wait_for(&self, version: CatalogVersion, limit: Duration) -> Result<Arc<CatalogState>, Report> {
+    pub async fn wait_for(
+        &self,
+        version: CatalogVersion,
+        limit: Duration,
+    ) -> Result<Arc<CatalogState>, Report> {
         if self.state.load().version() < version {
             let mut versions = self.version.subscribe();
             let arrived = tokio::time::timeout(limit, versions.wait_for(|v| *v >= version)).await;
@@ -137,13 +170,17 @@ impl CatalogCache {
     }
 }
 
-/// Begins a watch, however long the catalog is away; fails if the catalog will never serve this node.
+/// Begins a watch, however long the catalog is away; fails if the catalog will never serve this
+/// node.
 async fn connect(api: &dyn CatalogApi) -> Result<(CatalogUpdate, UpdateStream), Report> {
     let (mut pause, mut logged) = (RETRY_PAUSE, String::new());
     loop {
         let attempt = async {
             let mut updates = api.watch().await?;
-            let first = updates.next().await.ok_or_else(|| Report::internal("the catalog ended the watch"))??;
+            let first = updates
+                .next()
+                .await
+                .ok_or_else(|| Report::internal("the catalog ended the watch"))??;
             Ok::<_, Report>((first, updates))
         };
         match attempt.await {
@@ -176,13 +213,23 @@ mod tests {
     async fn a_state_that_cannot_be_read_ends_the_following() {
         let directory = tempfile::tempdir().unwrap();
         let service = CatalogService::open(directory.path(), Arc::new(SystemClock::new())).unwrap();
-        let cache = CatalogCache::start(Arc::clone(&service) as _, CancellationToken::new()).await.unwrap();
+        let cache =
+            CatalogCache::start(Arc::clone(&service) as _, CancellationToken::new()).await.unwrap();
         let version = cache.current().version();
         let entries = vec![Entry { key: "a_later_kind/1".to_owned(), value: Some(vec![0].into()) }];
-        let delta = Delta { from: version, version: CatalogVersion(version.0 + 1), entries, ..service.state().snapshot() };
-        let update =
-            CatalogUpdate { cluster: cache.cluster(), position: cache.position(), delta: rmp_serde::to_vec_named(&delta).unwrap().into() };
-        let error = cache.follow(service, futures::stream::iter([Ok(update)]).boxed()).await.unwrap_err();
+        let delta = Delta {
+            from: version,
+            version: CatalogVersion(version.0 + 1),
+            entries,
+            ..service.state().snapshot()
+        };
+        let update = CatalogUpdate {
+            cluster: cache.cluster(),
+            position: cache.position(),
+            delta: rmp_serde::to_vec_named(&delta).unwrap().into(),
+        };
+        let error =
+            cache.follow(service, futures::stream::iter([Ok(update)]).boxed()).await.unwrap_err();
         assert!(error.message.contains("a_later_kind/1"), "{error}");
         assert_eq!(cache.current().version(), version);
     }

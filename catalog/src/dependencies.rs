@@ -1,8 +1,10 @@
-//! What the binding of a statement depends on, so that it can be kept while other parts of the catalog change.
+//! What the binding of a statement depends on, so that it can be kept while other parts of the
+//! catalog change.
 //!
-//! A binding depends on the names and relations that were looked up for it, whether they were found or not, and on everything that is no relation:
-//! roles, schemas, functions, operators, casts and types. Each stored definition has a stamp; the hash of the stamps of all these is the
-//! binding's fingerprint. It refers to no object, so it keeps no state alive.
+//! A binding depends on the names and relations that were looked up for it, whether they were found
+//! or not, and on everything that is no relation: roles, schemas, functions, operators, casts and
+//! types. Each stored definition has a stamp; the hash of the stamps of all these is the binding's
+//! fingerprint. It refers to no object, so it keeps no state alive.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -38,11 +40,14 @@ impl Dependencies {
 }
 
 fn fingerprint(state: &CatalogState, lookups: &[Lookup], writes: bool) -> u128 {
-    let mut stamps = Stamps { contents: state.contents(), hasher: Xxh3::new(), seen: HashSet::new(), writes };
+    let mut stamps =
+        Stamps { contents: state.contents(), hasher: Xxh3::new(), seen: HashSet::new(), writes };
     stamps.add(state.shared_stamp());
     for lookup in lookups {
         match lookup {
-            Lookup::Name { schema, name } => stamps.add_name(state.schema_named(schema).map(|schema| schema.oid), name),
+            Lookup::Name { schema, name } => {
+                stamps.add_name(state.schema_named(schema).map(|schema| schema.oid), name)
+            }
             Lookup::Relation(oid) => stamps.add_relation(*oid),
             Lookup::AllRelations => stamps.add(state.stamp()),
         }
@@ -69,7 +74,10 @@ impl Stamps<'_> {
         self.add(contents.schemas.stamp(&schema));
         self.add(contents.rights.stamp(&schema));
         // A key constraint has the name of an index.
-        contents.tables.keys_of(Term::constraint(schema, name)).for_each(|table| self.add(contents.tables.stamp(table)));
+        contents
+            .tables
+            .keys_of(Term::constraint(schema, name))
+            .for_each(|table| self.add(contents.tables.stamp(table)));
         match contents.relation_named(schema, name) {
             Some(relation) => self.add_relation(relation),
             None => self.add(0),
@@ -89,7 +97,13 @@ impl Stamps<'_> {
                 self.add_table(oid);
                 waiting.extend(contents.tables.keys_of(Term::parent(oid)));
             } else {
-                self.add(contents.views.stamp(&oid).max(contents.sequences.stamp(&oid)).max(contents.indexes.stamp(&oid)));
+                self.add(
+                    contents
+                        .views
+                        .stamp(&oid)
+                        .max(contents.sequences.stamp(&oid))
+                        .max(contents.indexes.stamp(&oid)),
+                );
             }
         }
         self.add_ancestors(relation);
@@ -105,7 +119,10 @@ impl Stamps<'_> {
             self.add(contents.maps.stamp(&index.storage));
         }
         table.mirror().into_iter().for_each(|mirror| self.add_table(mirror));
-        contents.policies.keys_of(Term::table(oid)).for_each(|policy| self.add(contents.policies.stamp(policy)));
+        contents
+            .policies
+            .keys_of(Term::table(oid))
+            .for_each(|policy| self.add(contents.policies.stamp(policy)));
         if table.parents.len() > 1 {
             self.add_ancestors(oid);
         }
@@ -113,24 +130,41 @@ impl Stamps<'_> {
             let referenced = table.foreign_keys.iter().map(|key| &key.referenced);
             referenced.for_each(|other| self.add(contents.tables.stamp(other)));
             // The keys to a partitioned table are keys to its partitions.
-            let whole = |table: &Oid| contents.tables.get(table).filter(|table| table.partition_bound.is_some())?.parents.first().copied();
+            let whole = |table: &Oid| {
+                contents
+                    .tables
+                    .get(table)
+                    .filter(|table| table.partition_bound.is_some())?
+                    .parents
+                    .first()
+                    .copied()
+            };
             for named in std::iter::successors(Some(oid), whole) {
-                contents.tables.keys_of(Term::references(named)).for_each(|other| self.add(contents.tables.stamp(other)));
+                contents
+                    .tables
+                    .keys_of(Term::references(named))
+                    .for_each(|other| self.add(contents.tables.stamp(other)));
             }
         }
     }
 
-    /// Their bounds and triggers apply to the table's rows; a default partition takes what its siblings do not.
+    /// Their bounds and triggers apply to the table's rows; a default partition takes what its
+    /// siblings do not.
     fn add_ancestors(&mut self, table: Oid) {
         let contents = self.contents;
         let (mut waiting, mut seen) = (vec![table], HashSet::new());
         while let Some(oid) = waiting.pop() {
-            let Some(table) = contents.tables.get(&oid).filter(|_| seen.insert(oid)) else { continue };
+            let Some(table) = contents.tables.get(&oid).filter(|_| seen.insert(oid)) else {
+                continue;
+            };
             for parent in &table.parents {
                 self.add(contents.tables.stamp(parent));
                 self.add(contents.rights.stamp(parent));
                 if table.partition_bound == Some(PartitionBound::Default) {
-                    contents.tables.keys_of(Term::parent(*parent)).for_each(|sibling| self.add(contents.tables.stamp(sibling)));
+                    contents
+                        .tables
+                        .keys_of(Term::parent(*parent))
+                        .for_each(|sibling| self.add(contents.tables.stamp(sibling)));
                 }
                 waiting.push(*parent);
             }

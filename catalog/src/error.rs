@@ -44,7 +44,9 @@ pub enum CatalogError {
     Uncertain { path: String, source: io::Error },
     #[error("catalog file \"{path}\" is damaged or outdated: {what}")]
     Damaged { path: String, what: String },
-    #[error("catalog file \"{path}\" has format {found}; this version reads formats up to {expected}")]
+    #[error(
+        "catalog file \"{path}\" has format {found}; this version reads formats up to {expected}"
+    )]
     Format { path: String, found: u64, expected: u64 },
     #[error(transparent)]
     Mismatch(#[from] Mismatch),
@@ -70,7 +72,9 @@ pub enum CatalogError {
     Preparing,
     #[error("worker {0} runs an earlier release, which has no backups")]
     OldWorker(WorkerId),
-    #[error("a backup is restored only into a new cluster, and this one has or had objects of its own")]
+    #[error(
+        "a backup is restored only into a new cluster, and this one has or had objects of its own"
+    )]
     NotNew,
     #[error("the cluster is being restored from {0}")]
     Restoring(String),
@@ -83,22 +87,38 @@ pub enum CatalogError {
 pub enum Mismatch {
     #[error("this data directory belongs to cluster {found}, but the catalog to cluster {known}")]
     Cluster { found: ClusterId, known: ClusterId },
-    #[error("this data directory is that of worker {0}, which the catalog does not know: they belong to different clusters")]
+    #[error(
+        "this data directory is that of worker {0}, which the catalog does not know: they belong \
+         to different clusters"
+    )]
     UnknownWorker(WorkerId),
-    #[error("this data directory claims to be worker {worker}, but is node {found}; the catalog knows worker {worker} as node {known}")]
+    #[error(
+        "this data directory claims to be worker {worker}, but is node {found}; the catalog knows \
+         worker {worker} as node {known}"
+    )]
     OtherDirectory { worker: WorkerId, found: NodeId, known: NodeId },
-    #[error("this data directory is an old copy of worker {worker}: its log ends at {found}, but the worker had reached {known}")]
+    #[error(
+        "this data directory is an old copy of worker {worker}: its log ends at {found}, but the \
+         worker had reached {known}"
+    )]
     OldDirectory { worker: WorkerId, found: LogPosition, known: LogPosition },
     #[error(
-        "this data directory is new, but {address} is the address of worker {worker}, which holds partitions: \
-         start that worker with its own directory, or drop its tables, or give this one another address"
+        "this data directory is new, but {address} is the address of worker {worker}, which holds \
+         partitions: start that worker with its own directory, or drop its tables, or give this \
+         one another address"
     )]
     EmptyDirectory { worker: WorkerId, address: String },
-    #[error("worker {0} was removed from the cluster: to join again, start this node with an empty data directory")]
+    #[error(
+        "worker {0} was removed from the cluster: to join again, start this node with an empty \
+         data directory"
+    )]
     Removed(WorkerId),
     #[error("another process has registered as worker {0}, with a copy of this data directory")]
     Superseded(WorkerId),
-    #[error("the catalog's directory is an old copy: this node has seen version {seen}, which is not in its history")]
+    #[error(
+        "the catalog's directory is an old copy: this node has seen version {seen}, which is not \
+         in its history"
+    )]
     OldCatalog { seen: CatalogVersion },
 }
 
@@ -113,11 +133,20 @@ impl SqlError for CatalogError {
             Self::NeededWorker { .. } => SqlState::OBJECT_IN_USE,
             Self::Moved => NOT_LEADER,
             Self::SchemaNotEmpty(_) => SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            Self::Stale { .. } | Self::Preparing | Self::Discarded | Self::ChangedGroup(_) => SqlState::SERIALIZATION_FAILURE,
-            Self::NoWorkers | Self::OldWorker(_) | Self::NotNew | Self::Restoring(_) => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            Self::Stale { .. } | Self::Preparing | Self::Discarded | Self::ChangedGroup(_) => {
+                SqlState::SERIALIZATION_FAILURE
+            }
+            Self::NoWorkers | Self::OldWorker(_) | Self::NotNew | Self::Restoring(_) => {
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+            }
             Self::TooSlow(_) => SqlState::CONNECTION_FAILURE,
             Self::Malformed(_) => SqlState::INTERNAL_ERROR,
-            Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            Self::Io { source, .. }
+                if matches!(
+                    source.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                ) =>
+            {
                 SqlState::DISK_FULL
             }
             Self::Io { .. } => SqlState::IO_ERROR,
@@ -125,22 +154,25 @@ impl SqlError for CatalogError {
             Self::Storage { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Self::Format { .. } | Self::Mismatch(_) => MISMATCH,
             Self::MemberOfItself(_) => SqlState::INVALID_TABLE_DEFINITION,
-            Self::OutOfIds | Self::TooManyPlans(_) | Self::TooManyHolds(_) => SqlState::PROGRAM_LIMIT_EXCEEDED,
+            Self::OutOfIds | Self::TooManyPlans(_) | Self::TooManyHolds(_) => {
+                SqlState::PROGRAM_LIMIT_EXCEEDED
+            }
         }
     }
 
     fn detail(&self) -> Option<String> {
         match self {
-            Self::Stale { proposed_on, current } => {
-                Some(format!("The statement was planned on version {proposed_on}; the catalog is at {current}."))
-            }
+            Self::Stale { proposed_on, current } => Some(format!(
+                "The statement was planned on version {proposed_on}; the catalog is at {current}."
+            )),
             Self::Discarded => Some("The coordinator was silent for too long.".to_owned()),
             _ => None,
         }
     }
 
     fn hint(&self) -> Option<String> {
-        let hint = "Start the missing workers or add another, drop the tables of that group, or run \"partita recover\" on the survivors.";
+        let hint = "Start the missing workers or add another, drop the tables of that group, or \
+                    run \"partita recover\" on the survivors.";
         matches!(self, Self::NeededWorker { .. }).then(|| hint.to_owned())
     }
 

@@ -14,8 +14,9 @@
 //! | [`store`] | the catalog node's disk (redb); every change is durable before it is visible |
 //! | [`client`] | [`client::CatalogCache`], the newest state at any other node; a node that cannot follow the catalog stops |
 //!
-//! Invariant: a state never changes; a change creates a new one with the next version. Readers hold a snapshot by `Arc` and take no lock.
-//! States share what they have in common, and no step from one to the next scans the objects that it leaves alone.
+//! Invariant: a state never changes; a change creates a new one with the next version. Readers hold
+//! a snapshot by `Arc` and take no lock. States share what they have in common, and no step from
+//! one to the next scans the objects that it leaves alone.
 
 pub mod backup;
 pub mod client;

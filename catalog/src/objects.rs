@@ -1,9 +1,12 @@
-//! The definitions of catalog objects: plain values that are serialised into the catalog's store and sent to every node.
+//! The definitions of catalog objects: plain values that are serialised into the catalog's store
+//! and sent to every node.
 //!
-//! Schemas, tables, columns, constraints, indexes, views, sequences, partition maps and nodes are exported here. The other kinds of object have public
-//! modules of their own. Nothing in this folder depends on [`crate::state`].
+//! Schemas, tables, columns, constraints, indexes, views, sequences, partition maps and nodes are
+//! exported here. The other kinds of object have public modules of their own. Nothing in this
+//! folder depends on [`crate::state`].
 //!
-//! SQL expressions (defaults, checks) are stored as SQL text, as PostgreSQL deparses them; whoever needs one binds it once per catalog version.
+//! SQL expressions (defaults, checks) are stored as SQL text, as PostgreSQL deparses them; whoever
+//! needs one binds it once per catalog version.
 
 pub mod backups;
 pub mod databases;
@@ -29,9 +32,14 @@ mod views;
 
 pub use columns::{Column, Generated, Inheritance};
 pub use constraints::{Check, Enforcement, ForeignKey, ReferentialAction, UniqueConstraint};
-pub use indexes::{Damage, Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation};
+pub use indexes::{
+    Damage, Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation,
+};
 pub use nodes::{ClusterSettings, Coordinator, Group, RebalanceMode, Worker, WorkerState};
-pub use partitioning::{Arrival, FIRST_EPOCH, Origin, Partition, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning};
+pub use partitioning::{
+    Arrival, FIRST_EPOCH, Origin, Partition, PartitionMap, PartitionMethod, PartitionPolicy,
+    Partitioning,
+};
 pub use schemas::{Comment, Schema, SchemaOwner};
 pub use sequences::{Sequence, SequenceOwner, SequencePosition, SequenceRestart};
 pub use tables::{AUTO_SALT, Mirroring, OnCommit, REFERENCE, Table};

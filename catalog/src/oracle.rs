@@ -1,7 +1,9 @@
-//! The timestamp oracle: increasing 64-bit timestamps, physical time in the upper bits and a counter in the lower ones.
+//! The timestamp oracle: increasing 64-bit timestamps, physical time in the upper bits and a
+//! counter in the lower ones.
 //!
-//! Its high-water mark is durable before any timestamp below it is used; after a restart it begins at the mark. Workers tell the highest
-//! timestamp in their logs when they register, and the oracle goes on above it.
+//! Its high-water mark is durable before any timestamp below it is used; after a restart it begins
+//! at the mark. Workers tell the highest timestamp in their logs when they register, and the oracle
+//! goes on above it.
 
 use std::sync::Arc;
 
@@ -12,12 +14,14 @@ use parking_lot::Mutex;
 use crate::error::CatalogError;
 use crate::store::{Backend, Counter};
 
-/// The counter's bits: a thousand timestamps in a microsecond before the oracle runs ahead of the clock.
+/// The counter's bits: a thousand timestamps in a microsecond before the oracle runs ahead of the
+/// clock.
 const COUNTER_BITS: u32 = 10;
 /// How far ahead the mark is stored: ten seconds.
 pub(crate) const WINDOW: u64 = 10_000_000 << COUNTER_BITS;
 
-/// While the oracle is ahead of the clock, it keeps one reading for each interval of this length, and no more than cover a window.
+/// While the oracle is ahead of the clock, it keeps one reading for each interval of this length,
+/// and no more than cover a window.
 const READING_MICROS: i64 = 250;
 const READINGS_MAX: usize = 50_000;
 
@@ -42,7 +46,11 @@ impl Oracle {
     /// An oracle that begins above everything that was ever given out.
     pub(crate) fn open(store: Arc<dyn Backend>, clock: Arc<dyn Clock>) -> Self {
         let mark = store.mark(Counter::Oracle);
-        Self { store, clock, state: Mutex::new(OracleState { last: mark, mark, readings: Vec::new() }) }
+        Self {
+            store,
+            clock,
+            state: Mutex::new(OracleState { last: mark, mark, readings: Vec::new() }),
+        }
     }
 
     /// The first of `count` consecutive timestamps, above all that were given before.
@@ -72,7 +80,8 @@ impl Oracle {
         std::mem::take(&mut self.state.lock().readings)
     }
 
-    /// Lowers the mark to what was given out, so that the next run does not begin ahead of the clock.
+    /// Lowers the mark to what was given out, so that the next run does not begin ahead of the
+    /// clock.
     pub fn return_window(&self) -> Result<(), CatalogError> {
         let mut state = self.state.lock();
         state.mark = state.mark.min(state.last + 1);

@@ -10,29 +10,52 @@ use crate::error::CatalogError;
 use crate::objects::{FIRST_EPOCH, Group, Partition, PartitionMap};
 use crate::state::CatalogState;
 
-/// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over the live groups, and over each group's shards.
-/// `first_id` is the first of as many reserved ids.
-pub fn place(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first_id: u64) -> Result<PartitionMap, CatalogError> {
+/// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over
+/// the live groups, and over each group's shards. `first_id` is the first of as many reserved ids.
+pub fn place(
+    state: &CatalogState,
+    relation: RelationId,
+    lowers: &[Bytes],
+    first_id: u64,
+) -> Result<PartitionMap, CatalogError> {
     let groups = open_groups(state);
     place_in(&groups, &mut loads(state, &groups), relation, lowers, first_id)
 }
 
-/// The same in the *home group*, the oldest live one. Tables that ask for no partitioning begin there, so that an application which has only
-/// such tables commits in one group.
-pub fn place_at_home(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first_id: u64) -> Result<PartitionMap, CatalogError> {
+/// The same in the *home group*, the oldest live one. Tables that ask for no partitioning begin
+/// there, so that an application which has only such tables commits in one group.
+pub fn place_at_home(
+    state: &CatalogState,
+    relation: RelationId,
+    lowers: &[Bytes],
+    first_id: u64,
+) -> Result<PartitionMap, CatalogError> {
     let home = open_groups(state).into_iter().min_by_key(|group| group.id);
     place_in(home.as_slice(), &mut loads(state, home.as_slice()), relation, lowers, first_id)
 }
 
-/// The maps of a `backup` for the groups of this cluster, with their bounds. Relations that were cut alike and lay together stay together.
-/// `first_id` is the first of as many reserved ids as they have partitions.
-pub(crate) fn place_restored(state: &CatalogState, backup: &CatalogState, mut first_id: u64) -> Result<Vec<PartitionMap>, CatalogError> {
+/// The maps of a `backup` for the groups of this cluster, with their bounds. Relations that were
+/// cut alike and lay together stay together. `first_id` is the first of as many reserved ids as
+/// they have partitions.
+pub(crate) fn place_restored(
+    state: &CatalogState,
+    backup: &CatalogState,
+    mut first_id: u64,
+) -> Result<Vec<PartitionMap>, CatalogError> {
     let groups = open_groups(state);
-    let (mut loads, mut placed, mut maps) = (loads(state, &groups), HashMap::new(), Vec::<PartitionMap>::new());
+    let (mut loads, mut placed, mut maps) =
+        (loads(state, &groups), HashMap::new(), Vec::<PartitionMap>::new());
     for old in backup.partition_maps() {
-        let places: Vec<_> = old.partitions.iter().map(|partition| (&partition.lower, partition.group, partition.shard)).collect();
-        let lowers: Vec<Bytes> = old.partitions.iter().map(|partition| partition.lower.clone()).collect();
-        let is_unasked = backup.table_of_storage(old.relation).is_some_and(|table| table.partitioning.is_unasked());
+        let places: Vec<_> = old
+            .partitions
+            .iter()
+            .map(|partition| (&partition.lower, partition.group, partition.shard))
+            .collect();
+        let lowers: Vec<Bytes> =
+            old.partitions.iter().map(|partition| partition.lower.clone()).collect();
+        let is_unasked = backup
+            .table_of_storage(old.relation)
+            .is_some_and(|table| table.partitioning.is_unasked());
         let mut map = match *placed.entry(places).or_insert(maps.len()) {
             alike if alike < maps.len() => colocate(&maps[alike], old.relation, first_id),
             _ if is_unasked && lowers.len() == 1 && !groups.is_empty() => {
@@ -40,7 +63,10 @@ pub(crate) fn place_restored(state: &CatalogState, backup: &CatalogState, mut fi
             }
             _ => place_in(&groups, &mut loads, old.relation, &lowers, first_id)?,
         };
-        map.partitions.iter_mut().zip(&old.partitions).for_each(|(new, old)| new.is_cut_by_policy = old.is_cut_by_policy);
+        map.partitions
+            .iter_mut()
+            .zip(&old.partitions)
+            .for_each(|(new, old)| new.is_cut_by_policy = old.is_cut_by_policy);
         first_id += lowers.len() as u64;
         maps.push(map);
     }
@@ -54,7 +80,10 @@ fn loads(state: &CatalogState, groups: &[&Arc<Group>]) -> Vec<usize> {
 /// The live groups that take new partitions: one for each worker that stays, or else any.
 fn open_groups(state: &CatalogState) -> Vec<&Arc<Group>> {
     let homes = state.homes();
-    let open: Vec<_> = state.live_groups().filter(|group| homes.iter().any(|(_, home)| *home == group.id)).collect();
+    let open: Vec<_> = state
+        .live_groups()
+        .filter(|group| homes.iter().any(|(_, home)| *home == group.id))
+        .collect();
     if open.is_empty() { state.live_groups().collect() } else { open }
 }
 
@@ -81,6 +110,11 @@ fn place_in(
 /// A map for a new relation with the ranges, groups and shards of another.
 pub fn colocate(map: &PartitionMap, relation: RelationId, first_id: u64) -> PartitionMap {
     let partitions = map.partitions.iter().zip(first_id..);
-    let partitions = partitions.map(|(p, id)| Partition { id: PartitionId(id), epoch: FIRST_EPOCH, arrival: None, ..p.clone() });
+    let partitions = partitions.map(|(p, id)| Partition {
+        id: PartitionId(id),
+        epoch: FIRST_EPOCH,
+        arrival: None,
+        ..p.clone()
+    });
     PartitionMap::new(relation, partitions.collect())
 }

@@ -1,10 +1,13 @@
 //! Where sequences stand, and the arithmetic of their next values.
 //!
-//! What a sequence is ([`Sequence`]) is a part of the catalog state. Where it stands is not: it changes with every run of values, and no plan depends
-//! on it. The catalog node keeps it beside the state, durable before a run of values leaves the node, so that no value is given twice. A coordinator
-//! takes a run and hands out its values one by one; what it has left when it dies is a gap, as after a crash of PostgreSQL.
+//! What a sequence is ([`Sequence`]) is a part of the catalog state. Where it stands is not: it
+//! changes with every run of values, and no plan depends on it. The catalog node keeps it beside
+//! the state, durable before a run of values leaves the node, so that no value is given twice. A
+//! coordinator takes a run and hands out its values one by one; what it has left when it dies is a
+//! gap, as after a crash of PostgreSQL.
 //!
-//! A sequence's *generation* rises with each change of it; runs of an older generation are thrown away by whoever holds them.
+//! A sequence's *generation* rises with each change of it; runs of an older generation are thrown
+//! away by whoever holds them.
 
 use common::error::Report;
 use common::ids::Oid;
@@ -27,7 +30,8 @@ impl Stand {
         Self { generation: sequence.generation, position: sequence.restart.position }
     }
 
-    /// The stand in the sequence's own generation: begun again, where the sequence was restarted since.
+    /// The stand in the sequence's own generation: begun again, where the sequence was restarted
+    /// since.
     #[must_use]
     pub fn brought_up_to(self, sequence: &Sequence) -> Self {
         if sequence.restart.generation > self.generation {
@@ -69,13 +73,23 @@ pub fn take(sequence: &Sequence, stand: Stand, count: u32) -> Result<(Run, Stand
 
 /// The value after `last`.
 fn next(sequence: &Sequence, last: i64) -> Result<i64, Report> {
-    let next = last.checked_add(sequence.increment).filter(|n| *n <= sequence.max && *n >= sequence.min);
+    let next =
+        last.checked_add(sequence.increment).filter(|n| *n <= sequence.max && *n >= sequence.min);
     match next {
         Some(next) => Ok(next),
-        None if sequence.cycle => Ok(if sequence.increment > 0 { sequence.min } else { sequence.max }),
+        None if sequence.cycle => {
+            Ok(if sequence.increment > 0 { sequence.min } else { sequence.max })
+        }
         None => {
-            let (which, bound) = if sequence.increment > 0 { ("maximum", sequence.max) } else { ("minimum", sequence.min) };
-            let message = format!("nextval: reached {which} value of sequence \"{}\" ({bound})", sequence.name);
+            let (which, bound) = if sequence.increment > 0 {
+                ("maximum", sequence.max)
+            } else {
+                ("minimum", sequence.min)
+            };
+            let message = format!(
+                "nextval: reached {which} value of sequence \"{}\" ({bound})",
+                sequence.name
+            );
             Err(Report::new(SqlState::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, message))
         }
     }
@@ -84,8 +98,10 @@ fn next(sequence: &Sequence, last: i64) -> Result<i64, Report> {
 /// The sequence as `setval` leaves it.
 pub fn set(sequence: &Sequence, value: i64, is_called: bool) -> Result<Sequence, Report> {
     if value < sequence.min || value > sequence.max {
-        let message =
-            format!("setval: value {value} is out of bounds for sequence \"{}\" ({}..{})", sequence.name, sequence.min, sequence.max);
+        let message = format!(
+            "setval: value {value} is out of bounds for sequence \"{}\" ({}..{})",
+            sequence.name, sequence.min, sequence.max
+        );
         return Err(Report::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
     }
     Ok(sequence.clone().restarted(SequencePosition { last: value, is_called }))
@@ -118,7 +134,10 @@ mod tests {
             cycle,
             owner: None,
             generation: 1,
-            restart: SequenceRestart { generation: 1, position: SequencePosition { last: start, is_called: false } },
+            restart: SequenceRestart {
+                generation: 1,
+                position: SequencePosition { last: start, is_called: false },
+            },
         }
     }
 
@@ -127,7 +146,10 @@ mod tests {
         let s = sequence(5, 5, 17, false);
         let (run, stand) = take(&s, Stand::first(&s), 10).unwrap();
         assert_eq!((run.first, run.count, run.last()), (5, 3, 15));
-        assert_eq!(take(&s, stand, 1).unwrap_err().message, "nextval: reached maximum value of sequence \"s\" (17)");
+        assert_eq!(
+            take(&s, stand, 1).unwrap_err().message,
+            "nextval: reached maximum value of sequence \"s\" (17)"
+        );
         let down = sequence(-1, i64::MIN, i64::MIN + 1, true);
         let (run, stand) = take(&down, Stand::first(&down), 10).unwrap();
         assert_eq!((run.first, run.count), (i64::MIN + 1, 2));

@@ -1,8 +1,8 @@
 //! What a catalog node does.
 //!
-//! Proposals go one after another: apply, make durable, publish. Everything else reads the published state.
-//! [`workers`] has the workers' registration, [`replicas`] the placement of copies, [`horizon`] the oldest snapshot, and [`backups`] what
-//! backups and restores ask for.
+//! Proposals go one after another: apply, make durable, publish. Everything else reads the
+//! published state. [`workers`] has the workers' registration, [`replicas`] the placement of
+//! copies, [`horizon`] the oldest snapshot, and [`backups`] what backups and restores ask for.
 
 mod backups;
 mod horizon;
@@ -24,7 +24,10 @@ use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use futures::StreamExt;
 use parking_lot::Mutex;
-use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
+use rpc::catalog_api::{
+    CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer,
+    SequenceCall, UpdateStream,
+};
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::worker_api::Answer;
 use tokio::sync::watch;
@@ -134,7 +137,10 @@ impl CatalogService {
         proposals.sort_unstable_by_key(|(_, version)| *version);
         Arc::new(Self {
             oracle: Oracle::open(Arc::clone(&store), Arc::clone(&clock)),
-            horizon: Mutex::new(Horizon::new(clock.monotonic(), state.coordinators().map(|known| known.name.clone()))),
+            horizon: Mutex::new(Horizon::new(
+                clock.monotonic(),
+                state.coordinators().map(|known| known.name.clone()),
+            )),
             published: watch::Sender::new(Arc::clone(&state)),
             state: ArcSwap::new(state),
             unread_below: AtomicU64::new(0),
@@ -169,7 +175,8 @@ impl CatalogService {
 
     /// Refuses a position that is not in this catalog's history.
     pub fn require_position(&self, seen: CatalogPosition) -> Result<(), CatalogError> {
-        let is_known = seen.run == self.run() || self.runs.get(&seen.run).is_some_and(|last| seen.version <= *last);
+        let is_known = seen.run == self.run()
+            || self.runs.get(&seen.run).is_some_and(|last| seen.version <= *last);
         if is_known { Ok(()) } else { Err(Mismatch::OldCatalog { seen: seen.version }.into()) }
     }
 
@@ -180,13 +187,17 @@ impl CatalogService {
 
     /// Stores what is only written from time to time; every change is durable already.
     pub fn shut_down(&self) {
-        if let Err(error) = self.save_nodes().and_then(|()| self.store.repair()).and_then(|()| self.oracle.return_window()) {
+        if let Err(error) = self
+            .save_nodes()
+            .and_then(|()| self.store.repair())
+            .and_then(|()| self.oracle.return_window())
+        {
             tracing::warn!(%error, "the catalog was not closed cleanly");
         }
     }
 
-    /// Makes the changes that `work_out` finds for the newest state; none leave it as it is. One caller at a time, so that what was worked
-    /// out still holds.
+    /// Makes the changes that `work_out` finds for the newest state; none leave it as it is. One
+    /// caller at a time, so that what was worked out still holds.
     pub(crate) fn change(
         &self,
         work_out: impl FnOnce(&CatalogState) -> Result<Vec<Change>, CatalogError>,
@@ -225,15 +236,30 @@ impl CatalogService {
 
     /// Gives a new cluster its settings.
     pub fn initialize(&self, replicas: u32) -> Result<(), CatalogError> {
-        self.change(|state| Ok(vec![Change::PutClusterSettings(ClusterSettings { replicas, ..state.cluster_settings() })])).map(drop)
+        self.change(|state| {
+            Ok(vec![Change::PutClusterSettings(ClusterSettings {
+                replicas,
+                ..state.cluster_settings()
+            })])
+        })
+        .map(drop)
     }
 
     /// As [`CatalogApi::propose`], for a proposal with an id that may have been sent before.
-    pub fn propose_once(&self, proposal: u64, base: CatalogVersion, changes: &[u8]) -> Answer<CatalogVersion> {
+    pub fn propose_once(
+        &self,
+        proposal: u64,
+        base: CatalogVersion,
+        changes: &[u8],
+    ) -> Answer<CatalogVersion> {
         let changes = changes::deserialize(changes)?;
-        let moves_replicas = changes.iter().any(|change| matches!(change, Change::PutClusterSettings(_)));
+        let moves_replicas =
+            changes.iter().any(|change| matches!(change, Change::PutClusterSettings(_)));
         let version = self.change_once(proposal, |current| {
-            let must_wait = current.is_preparing() && changes.iter().any(|change| change.is_schema_change() && !change.ends_preparation());
+            let must_wait = current.is_preparing()
+                && changes
+                    .iter()
+                    .any(|change| change.is_schema_change() && !change.ends_preparation());
             if base < current.schema_version() || must_wait {
                 return Err(CatalogError::Stale { proposed_on: base, current: current.version() });
             }
@@ -256,7 +282,11 @@ impl CatalogService {
         let mut stands = self.stands.lock();
         let state = self.state();
         let sequence = state.sequence(oid).ok_or_else(|| sequences::missing(oid))?;
-        let stand = stands.get(&oid).copied().unwrap_or_else(|| Stand::first(&sequence)).brought_up_to(&sequence);
+        let stand = stands
+            .get(&oid)
+            .copied()
+            .unwrap_or_else(|| Stand::first(&sequence))
+            .brought_up_to(&sequence);
         let SequencePosition { last, is_called } = stand.position;
         let answer = SequenceAnswer {
             version: state.version(),
@@ -278,7 +308,8 @@ impl CatalogService {
                 if *generation != sequence.generation || !is_called || last != *end {
                     return Ok(answer);
                 }
-                let stand = Stand { position: SequencePosition { last: *back, is_called: true }, ..stand };
+                let stand =
+                    Stand { position: SequencePosition { last: *back, is_called: true }, ..stand };
                 self.store.set_stand(oid, stand)?;
                 stands.insert(oid, stand);
                 Ok(SequenceAnswer { value: *back, ..answer })
@@ -288,7 +319,9 @@ impl CatalogService {
 
     fn heard_of_coordinator(&self, name: String, address: String) -> Result<(), CatalogError> {
         self.heard_coordinators.lock().0.insert(name.clone(), self.clock.monotonic());
-        let is_known = |state: &CatalogState| state.coordinators().any(|known| known.name == name && known.address == address);
+        let is_known = |state: &CatalogState| {
+            state.coordinators().any(|known| known.name == name && known.address == address)
+        };
         if !is_known(&self.state.load()) {
             let coordinator = Coordinator { name, address };
             self.change(|_| Ok(vec![Change::PutCoordinator(coordinator)]))?;
@@ -318,11 +351,21 @@ impl CatalogService {
     fn silent_coordinators(&self, state: &CatalogState) -> Vec<Change> {
         let now = self.clock.monotonic();
         let heard = &mut self.heard_coordinators.lock().0;
-        let open = state.shadows().filter(|(_, shadow)| shadow.prepared.is_none()).map(|(_, shadow)| &shadow.node);
-        let known: BTreeSet<&String> = state.coordinators().map(|coordinator| &coordinator.name).chain(open).collect();
+        let open = state
+            .shadows()
+            .filter(|(_, shadow)| shadow.prepared.is_none())
+            .map(|(_, shadow)| &shadow.node);
+        let known: BTreeSet<&String> =
+            state.coordinators().map(|coordinator| &coordinator.name).chain(open).collect();
         heard.retain(|name, _| known.contains(name));
-        let mut is_silent = |name: &&&String| now.saturating_sub(*heard.entry((**name).clone()).or_insert(now)) > COORDINATOR_SILENCE;
-        known.iter().filter(|name| is_silent(name)).map(|name| Change::DropCoordinator((*name).clone())).collect()
+        let mut is_silent = |name: &&&String| {
+            now.saturating_sub(*heard.entry((**name).clone()).or_insert(now)) > COORDINATOR_SILENCE
+        };
+        known
+            .iter()
+            .filter(|name| is_silent(name))
+            .map(|name| Change::DropCoordinator((*name).clone()))
+            .collect()
     }
 
     /// Looks for silent workers and coordinators until `stop`.
@@ -355,7 +398,10 @@ impl CatalogService {
             let now = self.clock.monotonic();
             let mut heard = self.coordinators.lock();
             // One that was never heard of has as much time from now on.
-            state.abandoned(|owner| now.saturating_sub(*heard.entry(owner.node.clone()).or_insert(now)) < SNAPSHOT_SILENCE)
+            state.abandoned(|owner| {
+                now.saturating_sub(*heard.entry(owner.node.clone()).or_insert(now))
+                    < SNAPSHOT_SILENCE
+            })
         };
         if abandoned(&self.state.load()).is_empty() {
             return Ok(());
@@ -367,12 +413,16 @@ impl CatalogService {
     fn note_snapshot(&self, node: String, oldest: Timestamp) -> Timestamp {
         let now = self.clock.monotonic();
         self.coordinators.lock().insert(node.clone(), now);
-        // The oracle stands still while nothing happens, and the horizon must pass its last timestamp all the same.
+        // The oracle stands still while nothing happens, and the horizon must pass its last
+        // timestamp all the same.
         let newest = self.oracle.take(1).unwrap_or(Timestamp::MIN);
         let horizon = self.horizon.lock().report(now, newest, node, oldest);
         self.unread_below.store(horizon.0, Ordering::Relaxed);
         let state = self.state();
-        state.holds().map(|hold| hold.at).fold(horizon.min(state.kept_for_handovers()), Timestamp::min)
+        state
+            .holds()
+            .map(|hold| hold.at)
+            .fold(horizon.min(state.kept_for_handovers()), Timestamp::min)
     }
 
     /// Nobody has a snapshot below it.
@@ -391,10 +441,17 @@ impl CatalogApi for CatalogService {
         let (cluster, run) = (self.cluster(), self.run());
         let mut sent: Option<Arc<CatalogState>> = None;
         let updates = WatchStream::new(self.subscribe()).map(move |state| {
-            let delta = sent.as_ref().map_or_else(|| state.snapshot(), |sent| state.delta_from(sent));
+            let delta =
+                sent.as_ref().map_or_else(|| state.snapshot(), |sent| state.delta_from(sent));
             sent = Some(state);
             let position = CatalogPosition { run, version: delta.version };
-            Ok(CatalogUpdate { cluster, position, delta: rmp_serde::to_vec_named(&delta).expect("plain data always serialises").into() })
+            Ok(CatalogUpdate {
+                cluster,
+                position,
+                delta: rmp_serde::to_vec_named(&delta)
+                    .expect("plain data always serialises")
+                    .into(),
+            })
         });
         Ok(updates.boxed())
     }
@@ -436,13 +493,21 @@ impl CatalogApi for CatalogService {
         Ok(self.place_replicas()?)
     }
 
-    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>> {
+    async fn votes_decided(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+    ) -> Answer<Vec<(GroupId, Timestamp)>> {
         let state = self.state();
         let mut decided = self.decided.lock();
         decided.insert(group, up_to);
         // A group that was dropped asks nobody any more.
-        let dropped =
-            state.contents().workers.values().map(|worker| GroupId::founded_by(worker.id)).filter(|id| state.group(*id).is_none());
+        let dropped = state
+            .contents()
+            .workers
+            .values()
+            .map(|worker| GroupId::founded_by(worker.id))
+            .filter(|id| state.group(*id).is_none());
         decided.extend(dropped.map(|id| (id, Timestamp::MAX)));
         Ok(decided.iter().map(|(group, up_to)| (*group, *up_to)).collect())
     }
@@ -485,18 +550,24 @@ mod tests {
         let mut updates = service.watch().await.unwrap();
         updates.next().await.unwrap().unwrap();
         service.heard_of_coordinator("new".to_owned(), "host:1".to_owned()).unwrap();
-        let delta: crate::state::delta::Delta = rmp_serde::from_slice(&updates.next().await.unwrap().unwrap().delta).unwrap();
-        assert_eq!(delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["coordinator/new"]);
+        let delta: crate::state::delta::Delta =
+            rmp_serde::from_slice(&updates.next().await.unwrap().unwrap().delta).unwrap();
+        assert_eq!(
+            delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(),
+            ["coordinator/new"]
+        );
     }
 
     #[test]
     fn what_a_silent_coordinator_has_left_goes() {
         let directory = tempfile::tempdir().unwrap();
         let clock = Arc::new(ManualClock::default());
-        let service = CatalogService::open(directory.path(), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
+        let service =
+            CatalogService::open(directory.path(), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
         let shadow = |node: &str, relation| {
             let (id, epoch, shard) = (PartitionId(relation), Epoch(1), ShardId(0));
-            let partition = Partition { epoch, ..Partition::new(id, Bytes::new(), GroupId(1), shard) };
+            let partition =
+                Partition { epoch, ..Partition::new(id, Bytes::new(), GroupId(1), shard) };
             let map = PartitionMap {
                 relation: RelationId(u32::try_from(relation).unwrap()),
                 partitions: vec![partition],
@@ -504,16 +575,25 @@ mod tests {
                 readable_from: None,
                 origin: None,
             };
-            Step::Shadow(PendingChanges { node: node.to_owned(), maps: vec![map], ..PendingChanges::default() })
+            Step::Shadow(PendingChanges {
+                node: node.to_owned(),
+                maps: vec![map],
+                ..PendingChanges::default()
+            })
         };
-        let take = |id, step| service.change(|_| Ok(vec![Change::OfTransaction(TransactionId(id), step)]));
+        let take =
+            |id, step| service.change(|_| Ok(vec![Change::OfTransaction(TransactionId(id), step)]));
         let prepared = Prepared { participants: vec![GroupId(1)], changes: Vec::new() };
         service.heard_of_coordinator("there".to_owned(), "host:1".to_owned()).unwrap();
         take(1, shadow("there", 70)).unwrap();
         take(2, shadow("gone", 71)).unwrap();
         take(3, Step::Prepare { node: "gone".to_owned(), prepared }).unwrap();
         service.forget_silent_coordinators().unwrap();
-        assert_eq!(service.state().shadows().count(), 3, "who was never heard of has time to speak");
+        assert_eq!(
+            service.state().shadows().count(),
+            3,
+            "who was never heard of has time to speak"
+        );
         clock.advance(2 * COORDINATOR_SILENCE);
         service.forget_silent_coordinators().unwrap();
         assert_eq!(service.state().shadows().count(), 3, "it was the catalog that stood still");
@@ -523,8 +603,18 @@ mod tests {
             service.forget_silent_coordinators().unwrap();
         }
         let state = service.state();
-        assert_eq!(state.shadows().map(|(id, _)| id.0).collect::<Vec<_>>(), [1, 3], "a prepared transaction has others to ask");
-        assert_eq!(state.coordinators().map(|known| known.name.as_str()).collect::<Vec<_>>(), ["there"]);
-        assert!(matches!(take(2, shadow("gone", 71)), Err(CatalogError::Discarded)), "its key space is gone for ever");
+        assert_eq!(
+            state.shadows().map(|(id, _)| id.0).collect::<Vec<_>>(),
+            [1, 3],
+            "a prepared transaction has others to ask"
+        );
+        assert_eq!(
+            state.coordinators().map(|known| known.name.as_str()).collect::<Vec<_>>(),
+            ["there"]
+        );
+        assert!(
+            matches!(take(2, shadow("gone", 71)), Err(CatalogError::Discarded)),
+            "its key space is gone for ever"
+        );
     }
 }

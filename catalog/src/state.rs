@@ -1,6 +1,7 @@
 //! An immutable snapshot of the whole catalog, or of a part of it.
 //!
-//! States share all that they have in common: making the next one costs time and memory in proportion to what changes.
+//! States share all that they have in common: making the next one costs time and memory in
+//! proportion to what changes.
 //!
 //! | modules | contents |
 //! | --- | --- |
@@ -16,10 +17,11 @@
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
 //! | `roles`, `policies`, `statistics`, `temporary` | changes and lookups for these kinds of object |
 //!
-//! Derived data and projections are updated from the difference to the previous state. The same difference is what is stored and sent ([`delta`]).
+//! Derived data and projections are updated from the difference to the previous state. The same
+//! difference is what is stored and sent ([`delta`]).
 //!
-//! A state remembers when a key space was dropped ([`Dropped`]) or its partitions got new epochs, so that a scan with an older snapshot can continue with
-//! its old plan.
+//! A state remembers when a key space was dropped ([`Dropped`]) or its partitions got new epochs,
+//! so that a scan with an older snapshot can continue with its old plan.
 
 pub(crate) mod apply;
 mod backups;
@@ -54,7 +56,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::routines::Routine;
-use crate::objects::{Comment, Coordinator, Index, IndexScope, Partition, PartitionMap, Schema, Sequence, Table, View};
+use crate::objects::{
+    Comment, Coordinator, Index, IndexScope, Partition, PartitionMap, Schema, Sequence, Table, View,
+};
 use crate::state::contents::Contents;
 use crate::state::derived::Derived;
 use crate::state::terms::Term;
@@ -92,7 +96,10 @@ impl CatalogState {
     pub fn new() -> Self {
         let mut contents = Contents { version: CatalogVersion(1), ..Contents::default() };
         let database = crate::objects::databases::POSTGRES;
-        databases::add_public(&mut contents, Schema { oid: PUBLIC_SCHEMA, name: "public".to_owned(), owner: None, database });
+        databases::add_public(
+            &mut contents,
+            Schema { oid: PUBLIC_SCHEMA, name: "public".to_owned(), owner: None, database },
+        );
         databases::add_first(&mut contents);
         Self::from_contents(contents)
     }
@@ -110,7 +117,12 @@ impl CatalogState {
     /// The state of other contents, at the cost of their difference from this one's.
     pub(crate) fn successor(&self, contents: Contents) -> Self {
         let derived = self.derived.updated(&self.contents, &contents);
-        Self { contents: Arc::new(contents), own_database: self.own_database, derived, source: None }
+        Self {
+            contents: Arc::new(contents),
+            own_database: self.own_database,
+            derived,
+            source: None,
+        }
     }
 
     /// The same as a part of `whole`.
@@ -135,7 +147,8 @@ impl CatalogState {
         self.derived.stamp
     }
 
-    /// The same for states that differ only in relations, and in nothing that functions, operators, casts or types depend on.
+    /// The same for states that differ only in relations, and in nothing that functions, operators,
+    /// casts or types depend on.
     pub fn shared_stamp(&self) -> u64 {
         self.derived.shared_stamp
     }
@@ -262,8 +275,13 @@ impl CatalogState {
 
     /// The views that read a relation, by oid; materialized ones too.
     pub fn views_of(&self, relation: Oid) -> Vec<Arc<View>> {
-        let materialized = self.contents.tables.find(Term::reads(relation)).filter_map(|table| table.as_view().map(Arc::new));
-        let mut found: Vec<Arc<View>> = self.contents.views.find(Term::reads(relation)).cloned().chain(materialized).collect();
+        let materialized = self
+            .contents
+            .tables
+            .find(Term::reads(relation))
+            .filter_map(|table| table.as_view().map(Arc::new));
+        let mut found: Vec<Arc<View>> =
+            self.contents.views.find(Term::reads(relation)).cloned().chain(materialized).collect();
         found.sort_by_key(|view| view.oid);
         found
     }
@@ -293,11 +311,22 @@ impl CatalogState {
         self.contents.tables.find(Term::references(table))
     }
 
-    /// The tables with foreign keys to a table or to a partitioned table that it is in, each with the table that it names.
+    /// The tables with foreign keys to a table or to a partitioned table that it is in, each with
+    /// the table that it names.
     pub fn referencing_rows_of(&self, table: &Table) -> Vec<(Oid, &Arc<Table>)> {
-        let whole = |table: &Table| table.parents.first().filter(|_| table.partition_bound.is_some()).and_then(|whole| self.table(*whole));
-        let above = std::iter::successors(whole(table), |table| whole(table)).map(|table| table.oid);
-        std::iter::once(table.oid).chain(above).flat_map(|oid| self.referencing(oid).map(move |child| (oid, child))).collect()
+        let whole = |table: &Table| {
+            table
+                .parents
+                .first()
+                .filter(|_| table.partition_bound.is_some())
+                .and_then(|whole| self.table(*whole))
+        };
+        let above =
+            std::iter::successors(whole(table), |table| whole(table)).map(|table| table.oid);
+        std::iter::once(table.oid)
+            .chain(above)
+            .flat_map(|oid| self.referencing(oid).map(move |child| (oid, child)))
+            .collect()
     }
 
     /// The tables that inherit from a table, by oid.
@@ -305,7 +334,8 @@ impl CatalogState {
         self.contents.tables.find(Term::parent(table))
     }
 
-    /// The tables that inherit from a table, directly or not, each once: those that are nearer come first.
+    /// The tables that inherit from a table, directly or not, each once: those that are nearer come
+    /// first.
     pub fn descendants(&self, table: Oid) -> Vec<Arc<Table>> {
         let mut found: Vec<Arc<Table>> = self.children(table).cloned().collect();
         let mut seen: HashSet<Oid> = found.iter().map(|table| table.oid).collect();
@@ -358,13 +388,24 @@ impl CatalogState {
 
     /// A partition of a relation's map.
     pub fn partition(&self, relation: RelationId, id: PartitionId) -> Option<&Partition> {
-        self.contents.maps.get(&relation)?.partitions.get(*self.derived.places.get(&relation)?.get(&id)?)
+        self.contents
+            .maps
+            .get(&relation)?
+            .partitions
+            .get(*self.derived.places.get(&relation)?.get(&id)?)
     }
 
     /// The keys of a partition, also of a former one.
     pub fn range_of(&self, relation: RelationId, id: PartitionId) -> Option<KeyRange> {
-        let current = self.derived.places.get(&relation).and_then(|places| places.get(&id)).zip(self.derived.bounds.get(&relation));
-        current.map(|(place, bounds)| bounds.range(*place)).or_else(|| Some(self.former(id)?.placed.range()))
+        let current = self
+            .derived
+            .places
+            .get(&relation)
+            .and_then(|places| places.get(&id))
+            .zip(self.derived.bounds.get(&relation));
+        current
+            .map(|(place, bounds)| bounds.range(*place))
+            .or_else(|| Some(self.former(id)?.placed.range()))
     }
 
     /// When this version was made.
@@ -378,24 +419,58 @@ impl CatalogState {
     }
 
     /// Key spaces that versions after `after` dropped.
-    pub fn dropped_since(&self, after: CatalogVersion) -> impl Iterator<Item = (RelationId, Dropped)> + '_ {
-        self.contents.dropped.iter().filter(move |(_, dropped)| dropped.version > after).map(|(relation, dropped)| (*relation, *dropped))
+    pub fn dropped_since(
+        &self,
+        after: CatalogVersion,
+    ) -> impl Iterator<Item = (RelationId, Dropped)> + '_ {
+        self.contents
+            .dropped
+            .iter()
+            .filter(move |(_, dropped)| dropped.version > after)
+            .map(|(relation, dropped)| (*relation, *dropped))
     }
 
     /// Whether a read at a snapshot may name an epoch that has risen only for the sake of writers.
-    pub fn is_still_readable(&self, relation: RelationId, partition: PartitionId, epoch: Epoch, snapshot: Timestamp) -> bool {
+    pub fn is_still_readable(
+        &self,
+        relation: RelationId,
+        partition: PartitionId,
+        epoch: Epoch,
+        snapshot: Timestamp,
+    ) -> bool {
         let readable_from = match self.contents.maps.get(&relation) {
-            Some(map) => map.readable_from.filter(|_| self.partition(relation, partition).is_some()),
-            None => self.contents.dropped.get(&relation).filter(|dropped| snapshot < dropped.at).and_then(|dropped| dropped.readable_from),
+            Some(map) => {
+                map.readable_from.filter(|_| self.partition(relation, partition).is_some())
+            }
+            None => self
+                .contents
+                .dropped
+                .get(&relation)
+                .filter(|dropped| snapshot < dropped.at)
+                .and_then(|dropped| dropped.readable_from),
         };
         readable_from.is_some_and(|first| first <= epoch)
     }
 
-    /// Whether a plan that names this epoch was current at `snapshot`, though it is not any more: what the snapshot sees is as the plan expects it.
-    pub fn was_current(&self, relation: RelationId, partition: PartitionId, epoch: Epoch, snapshot: Timestamp) -> bool {
+    /// Whether a plan that names this epoch was current at `snapshot`, though it is not any more:
+    /// what the snapshot sees is as the plan expects it.
+    pub fn was_current(
+        &self,
+        relation: RelationId,
+        partition: PartitionId,
+        epoch: Epoch,
+        snapshot: Timestamp,
+    ) -> bool {
         match self.contents.maps.get(&relation) {
-            Some(map) => snapshot < map.raised_at && self.partition(relation, partition).is_some_and(|p| p.epoch.0 == epoch.0 + 1),
-            None => self.contents.dropped.get(&relation).is_some_and(|dropped| snapshot < dropped.at && dropped.epoch == Some(epoch)),
+            Some(map) => {
+                snapshot < map.raised_at
+                    && self.partition(relation, partition).is_some_and(|p| p.epoch.0 == epoch.0 + 1)
+            }
+            None => self
+                .contents
+                .dropped
+                .get(&relation)
+                .is_some_and(|dropped| snapshot < dropped.at && dropped.epoch == Some(epoch)),
         }
     }
 }

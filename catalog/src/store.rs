@@ -1,5 +1,5 @@
-//! The catalog node's disk, format 2: `catalog.redb` ([`entries`]) and `MARKS` ([`marks`]). Both are verified and read at the start ([`load`]), and only
-//! written from then on.
+//! The catalog node's disk, format 2: `catalog.redb` ([`entries`]) and `MARKS` ([`marks`]). Both
+//! are verified and read at the start ([`load`]), and only written from then on.
 //!
 //! | key of an entry | value (MessagePack with named fields) |
 //! | --- | --- |
@@ -10,7 +10,8 @@
 //! | `revision/VERSION` | a [`crate::backup::Revision`], while a backup holds it |
 //! | `run/ID` | the last version of an earlier run of the catalog |
 //!
-//! A directory of format 1 ([`format_1`]) is migrated when it is opened: `MARKS` is written first, then one commit replaces the tables.
+//! A directory of format 1 ([`format_1`]) is migrated when it is opened: `MARKS` is written first,
+//! then one commit replaces the tables.
 
 mod entries;
 mod file;
@@ -69,16 +70,34 @@ pub(crate) trait Backend: Send + Sync + std::fmt::Debug {
 
     fn set_mark(&self, counter: Counter, mark: u64) -> Result<(), CatalogError>;
 
-    /// Makes the step from one state to the next durable: writes what differs, the id of the proposal, unless it is 0, and `more`.
-    fn save(&self, from: &CatalogState, to: &CatalogState, proposal: u64, more: Vec<Entry>) -> Result<(), CatalogError> {
+    /// Makes the step from one state to the next durable: writes what differs, the id of the
+    /// proposal, unless it is 0, and `more`.
+    fn save(
+        &self,
+        from: &CatalogState,
+        to: &CatalogState,
+        proposal: u64,
+        more: Vec<Entry>,
+    ) -> Result<(), CatalogError> {
         let delta = to.delta_from(from);
         let head = Head::of(&delta);
         // A coordinator that shares the catalog's process ends with it.
-        let is_transient = |name: &str| to.coordinators().any(|known| known.name == name && known.address.is_empty());
-        let dropped = delta.entries.iter().filter(|entry| entry.value.is_none()).filter_map(|entry| entry.key.strip_prefix("sequence/"));
-        let stands: Vec<Entry> = dropped.map(|oid| Entry { key: format!("stand/{oid}"), value: None }).collect();
-        let objects = delta.entries.into_iter().filter(|entry| !entry.key.strip_prefix("coordinator/").is_some_and(is_transient));
-        let proposal = (proposal != 0).then(|| entry("proposal", head.version.0 % PROPOSALS_KEPT, &(proposal, head.version)));
+        let is_transient = |name: &str| {
+            to.coordinators().any(|known| known.name == name && known.address.is_empty())
+        };
+        let dropped = delta
+            .entries
+            .iter()
+            .filter(|entry| entry.value.is_none())
+            .filter_map(|entry| entry.key.strip_prefix("sequence/"));
+        let stands: Vec<Entry> =
+            dropped.map(|oid| Entry { key: format!("stand/{oid}"), value: None }).collect();
+        let objects = delta
+            .entries
+            .into_iter()
+            .filter(|entry| !entry.key.strip_prefix("coordinator/").is_some_and(is_transient));
+        let proposal = (proposal != 0)
+            .then(|| entry("proposal", head.version.0 % PROPOSALS_KEPT, &(proposal, head.version)));
         self.write(Some(head), objects.chain(stands).chain(proposal).chain(more).collect())
     }
 
@@ -101,7 +120,11 @@ pub(crate) struct Head {
 
 impl Head {
     fn of(delta: &Delta) -> Self {
-        Self { version: delta.version, schema_version: delta.schema_version, made_at: delta.made_at }
+        Self {
+            version: delta.version,
+            schema_version: delta.schema_version,
+            made_at: delta.made_at,
+        }
     }
 }
 
@@ -155,17 +178,29 @@ impl Store {
     pub fn open(directory: &Path) -> Result<(Self, Stored), CatalogError> {
         let failed = |path: &Path, error| Fault::Io(error).at(path);
         let loaded = read(directory)?;
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(|error| failed(directory, error))?;
-        let open = |name| DiskFile::open(&directory.join(name)).map_err(|error| failed(&directory.join(name), error));
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)
+            .map_err(|error| failed(directory, error))?;
+        let open = |name| {
+            DiskFile::open(&directory.join(name))
+                .map_err(|error| failed(&directory.join(name), error))
+        };
         let (entries, marks) = (open(ENTRIES_FILE)?, open(MARKS_FILE)?);
         for created in directory.ancestors().take(2).filter(|path| path.is_dir()) {
-            std::fs::File::open(created).and_then(|opened| opened.sync_all()).map_err(|error| failed(created, error))?;
+            std::fs::File::open(created)
+                .and_then(|opened| opened.sync_all())
+                .map_err(|error| failed(created, error))?;
         }
         Self::start(directory, Arc::new(entries), Box::new(marks), loaded)
     }
 
     /// Opens or creates the catalog in two files that are somewhere else.
-    pub fn open_backends(entries: impl StorageBackend, marks: impl StorageBackend) -> Result<(Self, Stored), CatalogError> {
+    pub fn open_backends(
+        entries: impl StorageBackend,
+        marks: impl StorageBackend,
+    ) -> Result<(Self, Stored), CatalogError> {
         let directory = Path::new("");
         let contents = |file| file::contents(file).map_err(|error| Fault::Io(error).at(directory));
         let loaded = load(directory, contents(&entries)?, &contents(&marks)?)?;
@@ -181,10 +216,15 @@ impl Store {
     /// Refuses a directory in which [`Self::open`] would create a new catalog.
     pub fn require(directory: &Path) -> Result<(), CatalogError> {
         let path = directory.join(ENTRIES_FILE);
-        if path.metadata().is_ok_and(|file| file.len() > 0) { Ok(()) } else { Err(Fault::damaged("it is missing or empty").at(&path)) }
+        if path.metadata().is_ok_and(|file| file.len() > 0) {
+            Ok(())
+        } else {
+            Err(Fault::damaged("it is missing or empty").at(&path))
+        }
     }
 
-    /// Begins a run. Each file records it, so that a copy of one of them from an earlier run does not fit the other.
+    /// Begins a run. Each file records it, so that a copy of one of them from an earlier run does
+    /// not fit the other.
     fn start(
         directory: &Path,
         entries_file: Arc<dyn StorageBackend>,
@@ -194,9 +234,12 @@ impl Store {
         let (cluster, run, state) = (marks.cluster, RunId::random(), &stored.state);
         let entries = match header {
             Some(last) => vec![entry("run", last.run.0, &last.version)],
-            None => {
-                state.snapshot().entries.into_iter().chain(stored.stands.iter().map(|(oid, stand)| entry("stand", oid, stand))).collect()
-            }
+            None => state
+                .snapshot()
+                .entries
+                .into_iter()
+                .chain(stored.stands.iter().map(|(oid, stand)| entry("stand", oid, stand)))
+                .collect(),
         };
         let header = Header {
             format: FORMAT,
@@ -235,11 +278,17 @@ impl Store {
         if self.is_retired.load(Ordering::SeqCst) { Err(CatalogError::Moved) } else { Ok(()) }
     }
 
-    fn commit<'a>(&self, next: impl FnOnce(Header) -> Header, entries: impl Iterator<Item = &'a Entry>) -> Result<(), CatalogError> {
+    fn commit<'a>(
+        &self,
+        next: impl FnOnce(Header) -> Header,
+        entries: impl Iterator<Item = &'a Entry>,
+    ) -> Result<(), CatalogError> {
         let mut writer = self.writer.lock();
         self.require_active()?;
         let header = Header { marks_syncs: self.marks.lock().syncs, ..next(writer.header) };
-        writer.commit(header, entries).map_err(|fault| fault.at(&self.directory.join(ENTRIES_FILE)))?;
+        writer
+            .commit(header, entries)
+            .map_err(|fault| fault.at(&self.directory.join(ENTRIES_FILE)))?;
         let mut marks = self.marks.lock();
         marks.commits = writer.header.commits;
         if let Err(error) = self.marks_file.write(0, &marks.encode()) {
@@ -253,7 +302,8 @@ impl Store {
         self.require_active()?;
         let mut next = Marks { syncs: marks.syncs + 1, ..*marks };
         change(&mut next);
-        let written = self.marks_file.write(0, &next.encode()).and_then(|()| self.marks_file.sync_data());
+        let written =
+            self.marks_file.write(0, &next.encode()).and_then(|()| self.marks_file.sync_data());
         written.map_err(|error| Fault::Io(error).at(&self.directory.join(MARKS_FILE)))?;
         *marks = next;
         Ok(())
@@ -270,8 +320,14 @@ impl Backend for Store {
     }
 
     fn write(&self, head: Option<Head>, entries: Vec<Entry>) -> Result<(), CatalogError> {
-        let next =
-            |last| head.map_or(last, |Head { version, schema_version, made_at }| Header { version, schema_version, made_at, ..last });
+        let next = |last| {
+            head.map_or(last, |Head { version, schema_version, made_at }| Header {
+                version,
+                schema_version,
+                made_at,
+                ..last
+            })
+        };
         self.commit(next, entries.iter())
     }
 

@@ -1,7 +1,9 @@
-//! The catalog as a transaction with uncommitted schema changes sees it, and what workers must know of these changes ([`crate::state::pending`]).
+//! The catalog as a transaction with uncommitted schema changes sees it, and what workers must know
+//! of these changes ([`crate::state::pending`]).
 //!
-//! Adding changes costs in proportion to what is added. All of a transaction's changes are applied again only when somebody else has changed
-//! something that may concern them, or when some of them are undone.
+//! Adding changes costs in proportion to what is added. All of a transaction's changes are applied
+//! again only when somebody else has changed something that may concern them, or when some of them
+//! are undone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,12 +40,16 @@ impl TransactionState {
     pub fn with(&self, changes: &[Change]) -> Result<Self, CatalogError> {
         let mut after = self.after.clone();
         // Epochs rise at the commit; until then the owners know the old ones.
-        apply_all(&mut after, changes.iter().filter(|change| !matches!(change, Change::RaiseEpochs(_))))?;
+        apply_all(
+            &mut after,
+            changes.iter().filter(|change| !matches!(change, Change::RaiseEpochs(_))),
+        )?;
         Ok(Self { transaction: self.transaction, before: Arc::clone(&self.before), after })
     }
 
-    /// The same changes on top of a later public state, at the cost of what others have changed. `None` unless that is plainly independent of
-    /// the transaction: its changes must then be applied again.
+    /// The same changes on top of a later public state, at the cost of what others have changed.
+    /// `None` unless that is plainly independent of the transaction: its changes must then be
+    /// applied again.
     pub fn rebased(&self, public: Arc<CatalogState>) -> Option<Self> {
         let (old, new) = (self.before.contents(), public.contents());
         if public.shared_stamp() != self.before.shared_stamp() || !self.has_room_for(old, new) {
@@ -59,12 +65,18 @@ impl TransactionState {
             )*};
         }
         // The shared stamp stands for all other kinds.
-        take_over!(schemas, tables, indexes, maps, sequences, views, statistics, policies, comments);
+        take_over!(
+            schemas, tables, indexes, maps, sequences, views, statistics, policies, comments
+        );
         take_over!(rights, login_settings, default_privileges, coordinators);
-        Some(Self { transaction: self.transaction, before: Arc::clone(&self.before), after }.at_version_of(public))
+        Some(
+            Self { transaction: self.transaction, before: Arc::clone(&self.before), after }
+                .at_version_of(public),
+        )
     }
 
-    /// Whether the relations that others have changed leave alone the transaction's names, schemas and types.
+    /// Whether the relations that others have changed leave alone the transaction's names, schemas
+    /// and types.
     fn has_room_for(&self, old: &Contents, new: &Contents) -> bool {
         let after = &self.after;
         let is_free = |schema: Oid, name: &str| {
@@ -76,11 +88,15 @@ impl TransactionState {
                 $(new.$field.differences(&old.$field).filter_map(|changed| changed.new).all(|new| is_free(new.schema, &new.name)))&&*
             };
         }
-        // The transaction may have altered a type that they use, or may use a row type that they have altered.
-        let is_plain = |table: &Arc<Table>| table.columns.iter().all(|column| version_of(column.ty) == (0, 0));
+        // The transaction may have altered a type that they use, or may use a row type that they
+        // have altered.
+        let is_plain =
+            |table: &Arc<Table>| table.columns.iter().all(|column| version_of(column.ty) == (0, 0));
         let mut tables = new.tables.differences(&old.tables);
         are_free!(tables, indexes, sequences, views)
-            && tables.all(|changed| changed.new.is_none_or(is_plain) && !after.uses_row_type(*changed.key))
+            && tables.all(|changed| {
+                changed.new.is_none_or(is_plain) && !after.uses_row_type(*changed.key)
+            })
     }
 
     /// The same under the version of a later public state that nobody else has changed.
@@ -108,42 +124,71 @@ impl TransactionState {
 
     /// Whether a key space has the rows of a table that the transaction has created or rewritten.
     pub fn has_created(&self, storage: RelationId) -> bool {
-        let is_new = |table: &Arc<Table>| self.before.table(table.oid).is_none_or(|before| before.storage != storage);
+        let is_new = |table: &Arc<Table>| {
+            self.before.table(table.oid).is_none_or(|before| before.storage != storage)
+        };
         self.after.tables.find(Term::storage(storage)).any(is_new)
     }
 
-    /// What workers must learn when they know the changes of `earlier`, which is based on the same version; `None` for nothing.
+    /// What workers must learn when they know the changes of `earlier`, which is based on the same
+    /// version; `None` for nothing.
     pub fn shadow_since(&self, earlier: &Self, node: &str) -> Option<PendingChanges> {
         let (tables, maps) = touched(&earlier.after, &self.after);
-        let (old, new) = (earlier.shadow_of(&tables, &maps, node), self.shadow_of(&tables, &maps, node));
-        (old != new).then(|| self.in_place_of(new, old.storages(), old.altered.iter().map(|altered| altered.table)))
+        let (old, new) =
+            (earlier.shadow_of(&tables, &maps, node), self.shadow_of(&tables, &maps, node));
+        (old != new).then(|| {
+            self.in_place_of(new, old.storages(), old.altered.iter().map(|altered| altered.table))
+        })
     }
 
     /// What workers must learn in place of everything that `whole` has of the transaction.
     pub fn whole_shadow(&self, whole: &CatalogState, node: &str) -> PendingChanges {
         let (tables, maps) = touched(self.before.contents(), &self.after);
-        let storages = pending::storages_of(whole.contents(), self.transaction).into_iter().collect();
+        let storages =
+            pending::storages_of(whole.contents(), self.transaction).into_iter().collect();
         let altered = pending::altered_by(whole.contents(), self.transaction);
-        self.in_place_of(self.shadow_of(&tables, &maps, node), storages, altered.iter().map(|altered| altered.table))
+        self.in_place_of(
+            self.shadow_of(&tables, &maps, node),
+            storages,
+            altered.iter().map(|altered| altered.table),
+        )
     }
 
     /// A step that first withdraws what was said of some key spaces and tables.
-    fn in_place_of(&self, new: PendingChanges, left: BTreeSet<RelationId>, tables: impl Iterator<Item = Oid>) -> PendingChanges {
-        let altered = tables.map(|table| PendingTable::unchanged(self.transaction, table)).chain(new.altered).collect();
+    fn in_place_of(
+        &self,
+        new: PendingChanges,
+        left: BTreeSet<RelationId>,
+        tables: impl Iterator<Item = Oid>,
+    ) -> PendingChanges {
+        let altered = tables
+            .map(|table| PendingTable::unchanged(self.transaction, table))
+            .chain(new.altered)
+            .collect();
         PendingChanges { left, altered, ..new }
     }
 
     /// What workers must know of some tables with their indexes, and of some more maps.
-    fn shadow_of(&self, tables: &BTreeSet<Oid>, maps: &BTreeSet<RelationId>, node: &str) -> PendingChanges {
+    fn shadow_of(
+        &self,
+        tables: &BTreeSet<Oid>,
+        maps: &BTreeSet<RelationId>,
+        node: &str,
+    ) -> PendingChanges {
         let (before, after) = (self.before.contents(), &self.after);
         let is_new = |storage: RelationId| before.table_of_storage(storage).is_none();
         let mut shadow = PendingChanges { node: node.to_owned(), ..PendingChanges::default() };
         let mut storages = maps.clone();
         for table in tables.iter().filter_map(|oid| after.tables.get(oid)) {
-            storages.extend(after.indexes_of(table).map(|index| index.storage).chain([table.storage]));
+            storages
+                .extend(after.indexes_of(table).map(|index| index.storage).chain([table.storage]));
             let made = after.indexes_of(table).filter(|index| is_new(index.storage));
-            let mut made: Vec<Index> =
-                made.map(|index| Index { name: hidden_name(index.storage.0, &index.name), ..Index::clone(index) }).collect();
+            let mut made: Vec<Index> = made
+                .map(|index| Index {
+                    name: hidden_name(index.storage.0, &index.name),
+                    ..Index::clone(index)
+                })
+                .collect();
             match before.tables.get(&table.oid) {
                 Some(known) if known.storage == table.storage => {
                     made.iter_mut().for_each(|index| index.state = IndexState::Building);
@@ -153,22 +198,40 @@ impl TransactionState {
                 known => {
                     let oid = if known.is_some() { stand_in(table) } else { table.oid };
                     made.iter_mut().for_each(|index| index.table = oid);
-                    shadow.tables.push(Table { oid, name: hidden_name(oid.0, &table.name), indexes: Vec::new(), ..Table::clone(table) });
+                    shadow.tables.push(Table {
+                        oid,
+                        name: hidden_name(oid.0, &table.name),
+                        indexes: Vec::new(),
+                        ..Table::clone(table)
+                    });
                 }
             }
             shadow.indexes.extend(made);
         }
-        let new_maps = storages.iter().filter(|storage| !before.maps.contains_key(storage)).filter_map(|storage| after.maps.get(storage));
+        let new_maps = storages
+            .iter()
+            .filter(|storage| !before.maps.contains_key(storage))
+            .filter_map(|storage| after.maps.get(storage));
         shadow.maps = new_maps.map(|map| PartitionMap::clone(map)).collect();
         shadow
     }
 
-    /// What the transaction's writes must take into account of a table whose rows stay where they are.
+    /// What the transaction's writes must take into account of a table whose rows stay where they
+    /// are.
     fn altered(&self, known: &Table, table: &Table, has_new_indexes: bool) -> Option<PendingTable> {
-        let is_kept = |index: &Index| self.after.indexes.get(&index.oid).is_some_and(|now| now.storage == index.storage);
-        let retired = self.before.indexes_of(known).filter(|index| !is_kept(index)).map(|index| index.oid).collect();
-        let columns = (has_new_indexes && known.columns.len() < table.columns.len()).then(|| table.columns.clone());
-        Some(PendingTable { transaction: self.transaction, table: table.oid, columns, retired }).filter(|altered| !altered.is_unchanged())
+        let is_kept = |index: &Index| {
+            self.after.indexes.get(&index.oid).is_some_and(|now| now.storage == index.storage)
+        };
+        let retired = self
+            .before
+            .indexes_of(known)
+            .filter(|index| !is_kept(index))
+            .map(|index| index.oid)
+            .collect();
+        let columns = (has_new_indexes && known.columns.len() < table.columns.len())
+            .then(|| table.columns.clone());
+        Some(PendingTable { transaction: self.transaction, table: table.oid, columns, retired })
+            .filter(|altered| !altered.is_unchanged())
     }
 }
 
@@ -176,7 +239,13 @@ impl TransactionState {
 fn touched(old: &Contents, new: &Contents) -> (BTreeSet<Oid>, BTreeSet<RelationId>) {
     let maps: BTreeSet<RelationId> = new.maps.changed_keys(&old.maps).copied().collect();
     let mut tables: BTreeSet<Oid> = new.tables.changed_keys(&old.tables).copied().collect();
-    tables.extend(new.indexes.differences(&old.indexes).flat_map(Difference::both).map(|index| index.table));
-    tables.extend(maps.iter().flat_map(|map| [old.table_of_storage(*map), new.table_of_storage(*map)]).flatten());
+    tables.extend(
+        new.indexes.differences(&old.indexes).flat_map(Difference::both).map(|index| index.table),
+    );
+    tables.extend(
+        maps.iter()
+            .flat_map(|map| [old.table_of_storage(*map), new.table_of_storage(*map)])
+            .flatten(),
+    );
     (tables, maps)
 }

@@ -27,7 +27,8 @@ impl Cluster {
     /// So many nodes, whose groups have the copies that they should have.
     async fn of(nodes: u32) -> Self {
         let (directory, clock) = (tempfile::tempdir().unwrap(), Arc::<ManualClock>::default());
-        let service = CatalogService::open(directory.path(), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
+        let service =
+            CatalogService::open(directory.path(), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
         service.initialize(ClusterSettings::REPLICAS).unwrap();
         let mut cluster = Self { service, clock, workers: Vec::new(), _directory: directory };
         for port in 1..=nodes {
@@ -40,8 +41,10 @@ impl Cluster {
     /// Registers a new directory.
     async fn start_empty(&mut self, port: u32) -> Answer<WorkerId> {
         let (id, cluster, seen, sql_address, zone, lost, adopted) = Default::default();
-        let (node, address, log_end, last_timestamp) = (NodeId::random(), format!("host:{port}"), LogPosition(0), Timestamp::MIN);
-        let catalog_role = if self.workers.is_empty() { CatalogRole::Founder } else { CatalogRole::Candidate };
+        let (node, address, log_end, last_timestamp) =
+            (NodeId::random(), format!("host:{port}"), LogPosition(0), Timestamp::MIN);
+        let catalog_role =
+            if self.workers.is_empty() { CatalogRole::Founder } else { CatalogRole::Candidate };
         let request = RegisterRequest {
             id,
             node,
@@ -65,14 +68,20 @@ impl Cluster {
     /// Each group's leader reports that it has the wanted voters.
     async fn settle(&self) {
         for group in self.service.state().all_groups() {
-            let members = Members { version: (1, group.epoch), voters: group.wanted.clone(), learners: Vec::new() };
+            let members = Members {
+                version: (1, group.epoch),
+                voters: group.wanted.clone(),
+                learners: Vec::new(),
+            };
             self.service.report_members(group.id, group.epoch, members).await.unwrap();
         }
     }
 
     async fn beat(&self, id: u32) -> Answer<()> {
         let Registration { id, run, .. } = self.workers[id as usize - 1];
-        self.service.heartbeat(Heartbeat { worker: id, run, log_end: LogPosition(0), protocol: 0 }).await
+        self.service
+            .heartbeat(Heartbeat { worker: id, run, log_end: LogPosition(0), protocol: 0 })
+            .await
     }
 
     /// Time passes, and then only these workers are heard.
@@ -85,12 +94,23 @@ impl Cluster {
 
     /// The workers that should hold the catalog.
     fn wanted(&self) -> Vec<u32> {
-        self.service.state().group(GroupId::CATALOG).unwrap().wanted.iter().map(|replica| replica.worker.0).collect()
+        self.service
+            .state()
+            .group(GroupId::CATALOG)
+            .unwrap()
+            .wanted
+            .iter()
+            .map(|replica| replica.worker.0)
+            .collect()
     }
 
     fn removed(&self) -> Vec<u32> {
         let state = self.service.state();
-        self.workers.iter().filter(|worker| state.worker(worker.id).unwrap().is_removed).map(|worker| worker.id.0).collect()
+        self.workers
+            .iter()
+            .filter(|worker| state.worker(worker.id).unwrap().is_removed)
+            .map(|worker| worker.id.0)
+            .collect()
     }
 }
 
@@ -101,16 +121,24 @@ async fn a_removed_worker_stays_until_a_leader_that_knows_of_it_has_let_it_go() 
     cluster.service.remove_worker(WorkerId(2)).await.unwrap();
     assert_eq!(cluster.wanted(), [1, 3, 4]);
 
-    let others = before.wanted.iter().copied().filter(|replica| replica.worker != WorkerId(2)).collect();
+    let others =
+        before.wanted.iter().copied().filter(|replica| replica.worker != WorkerId(2)).collect();
     let members = Members { version: (1, before.epoch), voters: others, learners: Vec::new() };
     cluster.service.report_members(GroupId::CATALOG, before.epoch, members).await.unwrap();
-    assert!(cluster.service.state().group(GroupId::CATALOG).unwrap().replica_on(WorkerId(2)).is_some(), "that leader may add it again");
+    assert!(
+        cluster.service.state().group(GroupId::CATALOG).unwrap().replica_on(WorkerId(2)).is_some(),
+        "that leader may add it again"
+    );
     cluster.beat(2).await.unwrap();
 
     cluster.settle().await;
     assert!(!cluster.service.state().holds_replicas(WorkerId(2)));
     assert_eq!(cluster.beat(2).await.unwrap_err().sqlstate, catalog::error::MISMATCH);
-    cluster.service.report_members(GroupId::CATALOG, before.epoch, before.members.clone()).await.unwrap();
+    cluster
+        .service
+        .report_members(GroupId::CATALOG, before.epoch, before.members.clone())
+        .await
+        .unwrap();
     assert!(!cluster.service.state().holds_replicas(WorkerId(2)), "a late report changes nothing");
 }
 
@@ -134,7 +162,11 @@ async fn an_empty_directory_replaces_the_worker_at_its_address_unless_that_had_t
     assert_eq!(cluster.start_empty(2).await.unwrap(), WorkerId(4));
     assert_eq!((cluster.removed(), cluster.wanted()), (vec![2], vec![1, 3, 4]));
     let state = cluster.service.state();
-    assert_eq!(state.group(GroupId::CATALOG).unwrap().replica_on(WorkerId(4)).unwrap().id.0, 4, "no replica id is used again");
+    assert_eq!(
+        state.group(GroupId::CATALOG).unwrap().replica_on(WorkerId(4)).unwrap().id.0,
+        4,
+        "no replica id is used again"
+    );
     cluster.start_empty(3).await.unwrap_err();
     cluster.settle().await;
     assert_eq!(cluster.start_empty(3).await.unwrap(), WorkerId(5), "the first loss is repaired");
@@ -143,16 +175,23 @@ async fn an_empty_directory_replaces_the_worker_at_its_address_unless_that_had_t
 #[tokio::test]
 async fn a_worker_is_dead_after_its_time_if_it_can_be_replaced_and_few_others_are_silent() {
     let limit = ClusterSettings::default().dead_after_ms / 1_000;
-    let cases: [(u32, u64, &[u32], &[u32]); 4] =
-        [(4, limit - 1, &[1, 3, 4], &[]), (3, limit + 1, &[1, 3], &[]), (5, limit + 1, &[1, 3, 4], &[]), (4, limit + 1, &[1, 3, 4], &[2])];
+    let cases: [(u32, u64, &[u32], &[u32]); 4] = [
+        (4, limit - 1, &[1, 3, 4], &[]),
+        (3, limit + 1, &[1, 3], &[]),
+        (5, limit + 1, &[1, 3, 4], &[]),
+        (4, limit + 1, &[1, 3, 4], &[2]),
+    ];
     let mut clusters = Vec::new();
     for (nodes, seconds, heard, _) in cases {
         let cluster = Cluster::of(nodes).await;
         cluster.pass(seconds, heard).await;
         clusters.push(cluster);
     }
-    // The catalogs look at the same moments, and the last one, which has something to find, after the others.
-    let watching = clusters.iter().map(|cluster| Arc::clone(&cluster.service).watch_workers(CancellationToken::new()));
+    // The catalogs look at the same moments, and the last one, which has something to find, after
+    // the others.
+    let watching = clusters
+        .iter()
+        .map(|cluster| Arc::clone(&cluster.service).watch_workers(CancellationToken::new()));
     let found = async {
         while clusters[3].removed().is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;

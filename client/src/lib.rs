@@ -1,4 +1,5 @@
-//! A partition-aware client: it sends a statement to the node that leads the partition of its key, which saves a hop between nodes.
+//! A partition-aware client: it sends a statement to the node that leads the partition of its key,
+//! which saves a hop between nodes.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -9,7 +10,8 @@
 //! # }
 //! ```
 //!
-//! Any node answers any statement. So a map that is out of date, or a node that cannot be reached, costs a hop and never an error.
+//! Any node answers any statement. So a map that is out of date, or a node that cannot be reached,
+//! costs a hop and never an error.
 
 mod node;
 
@@ -42,7 +44,8 @@ pub enum Error {
     Key(String),
 }
 
-/// One connection to each node that it has needed, and the maps of the tables that it was asked for. Use one for each task.
+/// One connection to each node that it has needed, and the maps of the tables that it was asked
+/// for. Use one for each task.
 pub struct Router<T> {
     config: Config,
     tls: T,
@@ -60,33 +63,50 @@ where
     T::Stream: Send + 'static,
     <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
 {
-    /// Connects to one of the hosts of `config`. The other nodes are reached with the same user, password, database and options.
+    /// Connects to one of the hosts of `config`. The other nodes are reached with the same user,
+    /// password, database and options.
     pub async fn connect(mut config: Config, tls: T) -> Result<Self, Error> {
-        config.options(format!("{} -c partita.report_routes=on", config.get_options().unwrap_or_default()));
+        config.options(format!(
+            "{} -c partita.report_routes=on",
+            config.get_options().unwrap_or_default()
+        ));
         let is_stale = Arc::default();
         let seed = node::connect(&config, tls.clone(), &is_stale).await?;
         Ok(Self { config, tls, seed, nodes: HashMap::new(), maps: HashMap::new(), is_stale })
     }
 
-    /// The connection to the leader of a key, which is the text of each partition column. Further columns of the primary key may follow.
+    /// The connection to the leader of a key, which is the text of each partition column. Further
+    /// columns of the primary key may follow.
     pub async fn client(&mut self, table: &str, key: &[&str]) -> Result<&mut Client, Error> {
         let Some(address) = self.address(table, key).await? else { return self.any().await };
-        let must_connect =
-            self.nodes.get(&address).is_none_or(|node| node.as_ref().map_or_else(|at| at.elapsed() >= AVOIDED, Client::is_closed));
+        let must_connect = self.nodes.get(&address).is_none_or(|node| {
+            node.as_ref().map_or_else(|at| at.elapsed() >= AVOIDED, Client::is_closed)
+        });
         if must_connect {
-            let node = node::connect(&node::config_of(&self.config, &address), self.tls.clone(), &self.is_stale).await;
+            let node = node::connect(
+                &node::config_of(&self.config, &address),
+                self.tls.clone(),
+                &self.is_stale,
+            )
+            .await;
             self.is_stale.fetch_or(node.is_err(), Ordering::Relaxed);
             self.nodes.insert(address.clone(), node.map_err(|_| Instant::now()));
         }
         self.any().await?;
-        Ok(self.nodes.get_mut(&address).and_then(|node| node.as_mut().ok()).unwrap_or(&mut self.seed))
+        Ok(self
+            .nodes
+            .get_mut(&address)
+            .and_then(|node| node.as_mut().ok())
+            .unwrap_or(&mut self.seed))
     }
 
     /// A connection to any node, for statements without a key.
     pub async fn any(&mut self) -> Result<&mut Client, Error> {
         if self.seed.is_closed() {
-            let open =
-                self.nodes.extract_if(|_, node| node.as_ref().is_ok_and(|client| !client.is_closed())).find_map(|(_, node)| node.ok());
+            let open = self
+                .nodes
+                .extract_if(|_, node| node.as_ref().is_ok_and(|client| !client.is_closed()))
+                .find_map(|(_, node)| node.ok());
             self.seed = match open {
                 Some(client) => client,
                 None => node::connect(&self.config, self.tls.clone(), &self.is_stale).await?,
@@ -101,7 +121,11 @@ where
             self.maps.clear();
         }
         if !self.maps.contains_key(table) {
-            let row = self.any().await?.query_one("SELECT partita.routing_map($1::text::regclass)", &[&table]).await?;
+            let row = self
+                .any()
+                .await?
+                .query_one("SELECT partita.routing_map($1::text::regclass)", &[&table])
+                .await?;
             let map: RoutingMap = rmp_serde::from_slice(row.try_get(0)?)?;
             let bounds = Bounds::new(map.lowers.clone());
             self.maps.insert(table.to_owned(), (map, bounds));
@@ -110,11 +134,19 @@ where
         if key.is_empty() {
             return Err(Error::Key("it has no value".to_owned()));
         }
-        // The table may have another key by now. Then the values say nothing, but the statement can still run.
+        // The table may have another key by now. Then the values say nothing, but the statement can
+        // still run.
         let format = FormatSettings::default();
-        let values = key.iter().zip(&map.key.columns).map(|(text, column)| text_input::parse(text, column.ty, &format).ok());
-        let values = values.collect::<Option<Vec<_>>>().filter(|values| values.len() >= map.columns);
-        let key = values.map(|values| map.key.key(&values)).transpose().map_err(|error| Error::Key(error.report().message))?;
+        let values = key
+            .iter()
+            .zip(&map.key.columns)
+            .map(|(text, column)| text_input::parse(text, column.ty, &format).ok());
+        let values =
+            values.collect::<Option<Vec<_>>>().filter(|values| values.len() >= map.columns);
+        let key = values
+            .map(|values| map.key.key(&values))
+            .transpose()
+            .map_err(|error| Error::Key(error.report().message))?;
         Ok(key.and_then(|key| map.addresses.get(bounds.route(&key))?.clone()))
     }
 }

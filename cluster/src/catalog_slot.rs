@@ -1,8 +1,9 @@
 //! A copy of the catalog in this process, and the service that runs while it leads.
 //!
-//! In a replica the catalog's keys ([`catalog::store::replicated`]) are the metadata of the engine, each behind [`PREFIX`]. The service writes behind,
-//! so each answer and each update of a watch waits here until all that the service had written by then is committed. A timestamp waits only for the
-//! oracle's own mark.
+//! In a replica the catalog's keys ([`catalog::store::replicated`]) are the metadata of the engine,
+//! each behind [`PREFIX`]. The service writes behind, so each answer and each update of a watch
+//! waits here until all that the service had written by then is committed. A timestamp waits only
+//! for the oracle's own mark.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -52,7 +53,8 @@ pub(crate) struct Serving {
     sink: Option<Arc<RaftSink>>,
 }
 
-/// What a copy of the catalog needs of its process. It runs before the process has joined the cluster.
+/// What a copy of the catalog needs of its process. It runs before the process has joined the
+/// cluster.
 #[derive(Clone)]
 pub(crate) struct Surroundings {
     pub(crate) store: Arc<Store>,
@@ -64,10 +66,12 @@ pub(crate) struct Surroundings {
 impl Surroundings {
     /// Runs a catalog's plans until its tenure has `ended`, once this process can reach the groups.
     fn rebalance(&self, service: &Arc<CatalogService>, ended: &CancellationToken) {
-        let (joined, service, ended) = (Arc::clone(&self.joined), Arc::clone(service), ended.clone());
+        let (joined, service, ended) =
+            (Arc::clone(&self.joined), Arc::clone(service), ended.clone());
         common::tasks::spawn("rebalance", async move {
             if let Some(context) = ended.run_until_cancelled(joined.wait()).await {
-                catalog::rebalance::run(service, Arc::clone(&context.environment.directory), ended).await;
+                catalog::rebalance::run(service, Arc::clone(&context.environment.directory), ended)
+                    .await;
             }
         });
     }
@@ -95,8 +99,12 @@ impl CatalogSlot {
         stop: &CancellationToken,
     ) -> Result<(), Report> {
         loop {
-            let tenure = self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
-            common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(tenure.ended.clone()));
+            let tenure =
+                self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
+            common::tasks::spawn(
+                "watch_workers",
+                Arc::clone(&service).watch_workers(tenure.ended.clone()),
+            );
             around.rebalance(&service, &tenure.ended);
             let wanted = async {
                 let context = around.joined.wait().await;
@@ -117,9 +125,13 @@ impl CatalogSlot {
                     around.store.put(stored).await?;
                     around.store.journal().set(CATALOG_ADDRESSES, &[&context.peer.address]).await?;
                     around.store.discard(around.store.root().join(DIRECTORY)).await;
-                    return self.run(around, stored, Some(engine), context.peer.clone(), stop).await;
+                    return self
+                        .run(around, stored, Some(engine), context.peer.clone(), stop)
+                        .await;
                 }
-                Err(error) => tracing::error!(%error, "the catalog could not be made a Raft group, and goes on with one copy"),
+                Err(error) => {
+                    tracing::error!(%error, "the catalog could not be made a Raft group, and goes on with one copy")
+                }
             }
             files.set_retired(false);
             self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
@@ -129,11 +141,15 @@ impl CatalogSlot {
     }
 
     /// Writes what a retired store holds into a new engine, and makes that a group of one.
-    async fn convert(around: &Surroundings, files: &CatalogStore) -> Result<(Stored, Arc<Engine>), Report> {
+    async fn convert(
+        around: &Surroundings,
+        files: &CatalogStore,
+    ) -> Result<(Stored, Arc<Engine>), Report> {
         let stored = Stored { key: FIRST, shards: 1, generation: Some(1) };
         let path = stored.path(around.store.root()).unwrap_or_default();
         around.store.discard(path.clone()).await;
-        let (frame, engine) = (frame(files.export()?), around.store.open_engine(GROUP, path.clone(), 1, 0).await?);
+        let (frame, engine) =
+            (frame(files.export()?), around.store.open_engine(GROUP, path.clone(), 1, 0).await?);
         let (written, disk) = (Arc::clone(&engine), Arc::clone(around.store.disk()));
         let write = move || {
             written.append(&[frame]).map_err(|error| error.report())?;
@@ -143,7 +159,9 @@ impl CatalogSlot {
                 .try_for_each(|parent| disk.sync_dir(parent))
                 .map_err(|error| Report::internal(error.to_string()))
         };
-        common::tasks::blocking(write).await.map_err(|error| Report::internal(error.to_string()))??;
+        common::tasks::blocking(write)
+            .await
+            .map_err(|error| Report::internal(error.to_string()))??;
         Ok((stored, engine))
     }
 
@@ -156,8 +174,12 @@ impl CatalogSlot {
         peer: Peer,
         stop: &CancellationToken,
     ) -> Result<(), Report> {
-        let replica =
-            Replica::open(&around.store, Arc::clone(&around.transport), Options { stored, engine, peer, memory_bytes: 0 }).await?;
+        let replica = Replica::open(
+            &around.store,
+            Arc::clone(&around.transport),
+            Options { stored, engine, peer, memory_bytes: 0 },
+        )
+        .await?;
         let replica = self.replica.get_or_init(|| replica);
         let mut result = Ok(());
         while result.is_ok()
@@ -180,17 +202,32 @@ impl CatalogSlot {
     ) -> Result<(), Report> {
         let engine = replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
         let path = replica.stored().path(around.store.root()).unwrap_or_default();
-        let contents =
-            common::tasks::blocking(move || read(&engine, &path)).await.map_err(|error| Report::internal(error.to_string()))??;
-        let sink = Arc::new(RaftSink { leadership: Arc::clone(leadership), oracle: Mutex::default() });
-        let service = CatalogService::replicated(contents, Arc::clone(&sink) as Arc<dyn Sink>, Arc::clone(&around.clock));
-        let tenure = self.seat.open(Serving { service: Arc::clone(&service), sink: Some(sink) }, Some(Arc::clone(leadership)));
-        common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(tenure.ended.clone()));
+        let contents = common::tasks::blocking(move || read(&engine, &path))
+            .await
+            .map_err(|error| Report::internal(error.to_string()))??;
+        let sink =
+            Arc::new(RaftSink { leadership: Arc::clone(leadership), oracle: Mutex::default() });
+        let service = CatalogService::replicated(
+            contents,
+            Arc::clone(&sink) as Arc<dyn Sink>,
+            Arc::clone(&around.clock),
+        );
+        let tenure = self.seat.open(
+            Serving { service: Arc::clone(&service), sink: Some(sink) },
+            Some(Arc::clone(leadership)),
+        );
+        common::tasks::spawn(
+            "watch_workers",
+            Arc::clone(&service).watch_workers(tenure.ended.clone()),
+        );
         around.rebalance(&service, &tenure.ended);
         tracing::info!("this node leads the catalog");
         let steered = async {
             let context = around.joined.wait().await;
-            steering::steer(replica, &context.view, &context.leaving, &tenure.stays, &|_| std::future::ready(true).boxed()).await
+            steering::steer(replica, &context.view, &context.leaving, &tenure.stays, &|_| {
+                std::future::ready(true).boxed()
+            })
+            .await
         };
         let successor = tokio::select! {
             biased;
@@ -205,7 +242,10 @@ impl CatalogSlot {
         if let Some(successor) = successor {
             replica.hand_over(successor).await;
         }
-        tracing::info!(handed_over = successor.is_some(), "this node does not lead the catalog any more");
+        tracing::info!(
+            handed_over = successor.is_some(),
+            "this node does not lead the catalog any more"
+        );
         Ok(())
     }
 
@@ -215,12 +255,23 @@ impl CatalogSlot {
     }
 
     /// See [`rpc::host_api::HostApi::call_catalog`].
-    pub(crate) async fn call(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+    pub(crate) async fn call(
+        &self,
+        context: CatalogContext,
+        call: CatalogCall,
+    ) -> Answer<CatalogReply> {
         let tenure = self.seat.current()?;
         let service = &tenure.service.service;
         let is_timestamp = matches!(call, CatalogCall::Timestamps { .. });
-        let may_repeat = !matches!(call, CatalogCall::Sequence { call: SequenceCall::GiveBack { .. } | SequenceCall::Set { .. }, .. });
-        let reply = match (context.seen.map_or(Ok(()), |seen| service.require_position(seen)), call) {
+        let may_repeat = !matches!(
+            call,
+            CatalogCall::Sequence {
+                call: SequenceCall::GiveBack { .. } | SequenceCall::Set { .. },
+                ..
+            }
+        );
+        let reply = match (context.seen.map_or(Ok(()), |seen| service.require_position(seen)), call)
+        {
             (Err(error), _) => Err(error.into()),
             (Ok(()), CatalogCall::Propose { base, changes }) => {
                 service.propose_once(context.proposal, base, &changes).map(CatalogReply::Propose)
@@ -237,22 +288,35 @@ impl CatalogSlot {
     /// See [`rpc::host_api::HostApi::watch_catalog`].
     pub(crate) async fn watch(&self, context: CatalogContext) -> Answer<UpdateStream> {
         let tenure = self.seat.current()?;
-        let is_known = context.seen.map_or(Ok(()), |seen| tenure.service.service.require_position(seen));
+        let is_known =
+            context.seen.map_or(Ok(()), |seen| tenure.service.service.require_position(seen));
         if !tenure.is_committed(false).await {
             return Err(RpcError::NotLeader(GROUP).into());
         }
         is_known?;
-        let updates = tenure.service.service.watch().await?.take_until(tenure.ended.clone().cancelled_owned());
+        let updates = tenure
+            .service
+            .service
+            .watch()
+            .await?
+            .take_until(tenure.ended.clone().cancelled_owned());
         let committed = updates.then(move |update| {
             let tenure = Arc::clone(&tenure);
-            async move { if tenure.is_committed(false).await { update } else { Err(RpcError::NotLeader(GROUP).into()) } }
+            async move {
+                if tenure.is_committed(false).await {
+                    update
+                } else {
+                    Err(RpcError::NotLeader(GROUP).into())
+                }
+            }
         });
         Ok(committed.boxed())
     }
 }
 
 impl Tenure<Serving> {
-    /// Waits until what the service has computed so far may be returned: all of it, or only timestamps.
+    /// Waits until what the service has computed so far may be returned: all of it, or only
+    /// timestamps.
     async fn is_committed(&self, only_oracle: bool) -> bool {
         if let Some(RaftSink { leadership, oracle }) = self.service.sink.as_deref() {
             let ticket = if only_oracle { *oracle.lock() } else { leadership.propose([]) };
@@ -282,11 +346,21 @@ impl Sink for RaftSink {
 
 /// The frame that writes entries of the catalog.
 pub(crate) fn frame(entries: Vec<Entry>) -> Frame {
-    entries.into_iter().map(|Entry { key, value }| (ShardId(0), Record::Metadata { key: format!("{PREFIX}{key}").into(), value })).collect()
+    entries
+        .into_iter()
+        .map(|Entry { key, value }| {
+            (ShardId(0), Record::Metadata { key: format!("{PREFIX}{key}").into(), value })
+        })
+        .collect()
 }
 
 /// The catalog in the engine at that path.
 pub(crate) fn read(engine: &Engine, path: &Path) -> Result<Contents, Report> {
     let entries = engine.metadata_with_prefix(ShardId(0), PREFIX.as_bytes()).into_iter();
-    Ok(Contents::decode(path, entries.map(|(key, value)| (String::from_utf8_lossy(&key[PREFIX.len()..]).into_owned(), value)).collect())?)
+    Ok(Contents::decode(
+        path,
+        entries
+            .map(|(key, value)| (String::from_utf8_lossy(&key[PREFIX.len()..]).into_owned(), value))
+            .collect(),
+    )?)
 }

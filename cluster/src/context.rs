@@ -51,6 +51,9 @@ impl Context {
 /// A node holds about as many replicas as each group has copies, unless it is known to hold more.
 pub(crate) fn memory_share(view: &View, worker: Option<WorkerId>, bytes: usize) -> usize {
     let state = view.cache.current();
-    let held = state.groups().filter(|group| worker.and_then(|worker| group.replica_on(worker)).is_some()).count();
+    let held = state
+        .groups()
+        .filter(|group| worker.and_then(|worker| group.replica_on(worker)).is_some())
+        .count();
     bytes / held.max(state.cluster_settings().replicas as usize).max(1)
 }

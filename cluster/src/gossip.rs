@@ -1,7 +1,9 @@
-//! Health and load travel between the nodes by gossip (SWIM, from `foca`), over the same authenticated connections as all calls.
+//! Health and load travel between the nodes by gossip (SWIM, from `foca`), over the same
+//! authenticated connections as all calls.
 //!
-//! Each node reports its load, and which of its peers answer late. From these [`reports`] all nodes come to the same verdict on who is slow,
-//! without the catalog. A slow node gives its leaderships away ([`crate::steering`]); gossip never moves data.
+//! Each node reports its load, and which of its peers answer late. From these [`reports`] all nodes
+//! come to the same verdict on who is slow, without the catalog. A slow node gives its leaderships
+//! away ([`crate::steering`]); gossip never moves data.
 
 mod reports;
 
@@ -25,13 +27,15 @@ use crate::context::Context;
 
 /// Between two reports, and between the library's probes.
 const ROUND: Duration = Duration::from_secs(2);
-/// Between two reports after a peer has become late or has recovered, so that the verdict comes soon.
+/// Between two reports after a peer has become late or has recovered, so that the verdict comes
+/// soon.
 const QUICK_ROUND: Duration = Duration::from_millis(200);
 /// So many of those follow the last reason for one.
 const QUICK_ROUNDS: u32 = 5;
 /// The size of cluster for which the library chooses its numbers of repetitions.
 const NODES: NonZeroU32 = NonZeroU32::new(64).expect("it is not zero");
-/// A message that is not delivered in this time is lost, and so is one beyond so many that are on their way.
+/// A message that is not delivered in this time is lost, and so is one beyond so many that are on
+/// their way.
 const DELIVERY_LIMIT: Duration = Duration::from_secs(2);
 const DELIVERIES_MAX: usize = 256;
 
@@ -71,10 +75,23 @@ struct Gossip {
 }
 
 /// Takes part in gossip until it is dropped; `load` measures this node's.
-pub(crate) async fn run(context: Arc<Context>, mut inbox: mpsc::Receiver<Bytes>, load: impl Fn() -> f64) {
-    let (own, reports) = (Member { worker: context.peer.worker, run: context.environment.clock.unix_micros() }, Reports::default());
+pub(crate) async fn run(
+    context: Arc<Context>,
+    mut inbox: mpsc::Receiver<Bytes>,
+    load: impl Fn() -> f64,
+) {
+    let (own, reports) = (
+        Member { worker: context.peer.worker, run: context.environment.clock.unix_micros() },
+        Reports::default(),
+    );
     let config = Config { periodic_gossip: None, probe_period: ROUND, ..Config::new_lan(NODES) };
-    let foca = Foca::with_custom_broadcast(own, config, foca_rand::make_rng(), PostcardCodec, reports.clone());
+    let foca = Foca::with_custom_broadcast(
+        own,
+        config,
+        foca_rand::make_rng(),
+        PostcardCodec,
+        reports.clone(),
+    );
     let mut gossip = Gossip {
         context,
         foca,
@@ -84,7 +101,8 @@ pub(crate) async fn run(context: Arc<Context>, mut inbox: mpsc::Receiver<Bytes>,
         quick_rounds: QUICK_ROUNDS,
         delays: Delays::default(),
     };
-    let (mut timers, mut deliveries, mut last_round) = (FuturesUnordered::new(), FuturesUnordered::new(), Instant::now());
+    let (mut timers, mut deliveries, mut last_round) =
+        (FuturesUnordered::new(), FuturesUnordered::new(), Instant::now());
     loop {
         let pause = if gossip.quick_rounds > 0 { QUICK_ROUND } else { ROUND };
         let done = tokio::select! {
@@ -120,17 +138,29 @@ pub(crate) async fn run(context: Arc<Context>, mut inbox: mpsc::Receiver<Bytes>,
 }
 
 impl Gossip {
-    /// Reports, publishes what was heard, and greets one of the catalog's nodes of which nothing was.
+    /// Reports, publishes what was heard, and greets one of the catalog's nodes of which nothing
+    /// was.
     fn round(&mut self, load: f64) -> Result<(), foca::Error> {
         (self.rounds, self.quick_rounds) = (self.rounds + 1, self.quick_rounds.saturating_sub(1));
         let member = *self.foca.identity();
-        let alive: Vec<Member> = self.foca.iter_members().map(|other| *other.id()).chain([member]).collect();
-        let report = NodeReport { member, number: self.rounds as u64, load: load.round() as u64, late: self.delays.late(&alive) };
-        self.foca.add_broadcast(&rmp_serde::to_vec(&report).expect("plain data always serialises"))?;
+        let alive: Vec<Member> =
+            self.foca.iter_members().map(|other| *other.id()).chain([member]).collect();
+        let report = NodeReport {
+            member,
+            number: self.rounds as u64,
+            load: load.round() as u64,
+            late: self.delays.late(&alive),
+        };
+        self.foca
+            .add_broadcast(&rmp_serde::to_vec(&report).expect("plain data always serialises"))?;
         self.context.view.rumours.store(Arc::new(self.reports.rumours(&alive)));
         let state = self.context.view.cache.current();
-        let listed = state.hosts().filter(|worker| !worker.is_removed && !worker.address.is_empty()).map(|worker| worker.id);
-        let unheard: Vec<WorkerId> = listed.filter(|id| alive.iter().all(|member| member.worker != *id)).collect();
+        let listed = state
+            .hosts()
+            .filter(|worker| !worker.is_removed && !worker.address.is_empty())
+            .map(|worker| worker.id);
+        let unheard: Vec<WorkerId> =
+            listed.filter(|id| alive.iter().all(|member| member.worker != *id)).collect();
         if let Some(at) = self.rounds.checked_rem(unheard.len()) {
             // An announcement reaches any run.
             self.foca.announce(Member { worker: unheard[at], run: 0 }, &mut self.wanted)?;
@@ -140,7 +170,11 @@ impl Gossip {
 }
 
 /// How long it has taken, if it has arrived.
-async fn deliver(context: Arc<Context>, to: WorkerId, message: Bytes) -> Option<(WorkerId, Duration)> {
+async fn deliver(
+    context: Arc<Context>,
+    to: WorkerId,
+    message: Bytes,
+) -> Option<(WorkerId, Duration)> {
     let host = context.transport.host(&context.view.cache.current().worker(to)?.address).ok()?;
     let began = Instant::now();
     tokio::time::timeout(DELIVERY_LIMIT, host.peer(PeerCall::Gossip(message))).await.ok()?.ok()?;

@@ -1,4 +1,5 @@
-//! A replica of a group in this process, and the worker that serves the group while the replica leads.
+//! A replica of a group in this process, and the worker that serves the group while the replica
+//! leads.
 
 mod calls;
 
@@ -39,11 +40,23 @@ pub(crate) struct GroupSlot {
 
 impl GroupSlot {
     pub(crate) fn new(key: ReplicaKey, context: Arc<Context>) -> Arc<Self> {
-        Arc::new(Self { key, context, seat: Seat::new(key.group), replica: OnceLock::new(), follower: Follower::default() })
+        Arc::new(Self {
+            key,
+            context,
+            seat: Seat::new(key.group),
+            replica: OnceLock::new(),
+            follower: Follower::default(),
+        })
     }
 
-    /// Serves the founded group without Raft until the catalog wants it replicated, and then as [`Self::run`].
-    pub(crate) async fn run_alone(&self, engine: Arc<Engine>, worker: Arc<Worker>, stop: &CancellationToken) -> Result<(), Report> {
+    /// Serves the founded group without Raft until the catalog wants it replicated, and then as
+    /// [`Self::run`].
+    pub(crate) async fn run_alone(
+        &self,
+        engine: Arc<Engine>,
+        worker: Arc<Worker>,
+        stop: &CancellationToken,
+    ) -> Result<(), Report> {
         let tenure = self.seat.open(Serving::new(Arc::clone(&worker)), None);
         let is_wanted = stop.run_until_cancelled(async {
             self.context.await_replication(self.key.group).await;
@@ -67,10 +80,20 @@ impl GroupSlot {
     }
 
     /// Runs the replica until `stop`, and serves the group whenever it leads.
-    pub(crate) async fn run(&self, stored: Stored, engine: Option<Arc<Engine>>, stop: &CancellationToken) -> Result<(), Report> {
+    pub(crate) async fn run(
+        &self,
+        stored: Stored,
+        engine: Option<Arc<Engine>>,
+        stop: &CancellationToken,
+    ) -> Result<(), Report> {
         let Context { store, transport, peer, leaving, .. } = &*self.context;
         let memory_bytes = self.context.memory_share();
-        let replica = Replica::open(store, Arc::clone(transport), Options { stored, engine, peer: peer.clone(), memory_bytes }).await?;
+        let replica = Replica::open(
+            store,
+            Arc::clone(transport),
+            Options { stored, engine, peer: peer.clone(), memory_bytes },
+        )
+        .await?;
         let replica = self.replica.get_or_init(|| replica);
         let mut result = Ok(());
         while result.is_ok()
@@ -84,12 +107,18 @@ impl GroupSlot {
     }
 
     /// One term.
-    async fn serve(&self, replica: &Replica, leadership: &Arc<Leadership>, stop: &CancellationToken) -> Result<(), Report> {
+    async fn serve(
+        &self,
+        replica: &Replica,
+        leadership: &Arc<Leadership>,
+        stop: &CancellationToken,
+    ) -> Result<(), Report> {
         let (group, Context { view, leaving, environment, .. }) = (self.key.group, &*self.context);
         let engine = replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
         let log = Arc::new(TermLog { group, leadership: Arc::clone(leadership) });
         let worker = Box::pin(Worker::serve(group, engine, Some(log), environment.clone())).await?;
-        let tenure = self.seat.open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
+        let tenure =
+            self.seat.open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
         tracing::info!(%group, "this node leads the group");
         let drain = |limit| tenure.service.drain(limit).boxed();
         let successor = tokio::select! {

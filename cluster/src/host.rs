@@ -1,7 +1,8 @@
 //! A process that holds replicas: how it opens its directory, joins the cluster, and leaves it.
 //!
-//! A copy of the catalog runs from [`Host::open`] on, since joining may need its vote. The replicas of groups run only after the catalog has accepted
-//! the directory, so that an old copy of a directory never votes in a group.
+//! A copy of the catalog runs from [`Host::open`] on, since joining may need its vote. The replicas
+//! of groups run only after the catalog has accepted the directory, so that an old copy of a
+//! directory never votes in a group.
 //!
 //! | key in the journal | value |
 //! | --- | --- |
@@ -55,10 +56,12 @@ pub(crate) const LOST: &str = "lost";
 pub const OWN_ADDRESS: &str = "this process";
 /// How long the node's own registration may take to arrive in its view.
 const CATALOG_WAIT: Duration = Duration::from_secs(30);
-/// How long the handovers of a node that stops may take altogether, and how often they are looked at.
+/// How long the handovers of a node that stops may take altogether, and how often they are looked
+/// at.
 const LEAVE_WAIT: Duration = Duration::from_secs(9);
 const LEAVE_POLL: Duration = Duration::from_millis(10);
-/// After its handovers a node still answers for this long, so that callers learn of the new leaders from a refusal, and lose no answer.
+/// After its handovers a node still answers for this long, so that callers learn of the new leaders
+/// from a refusal, and lose no answer.
 const LINGER: Duration = Duration::from_millis(300);
 /// Gossip messages that wait to be read; further ones are dropped.
 const GOSSIP_WAITING_MAX: usize = 64;
@@ -66,11 +69,13 @@ const GOSSIP_WAITING_MAX: usize = 64;
 /// How to run a host.
 #[derive(Clone, Debug)]
 pub struct HostOptions {
-    /// `dir` is the data directory. `shards` are those of the group that it founds; 0 for a node that only runs the catalog.
+    /// `dir` is the data directory. `shards` are those of the group that it founds; 0 for a node
+    /// that only runs the catalog.
     pub storage: EngineOptions,
     /// For the memtables and caches of all its groups together.
     pub memory_bytes: usize,
-    /// Where other nodes reach it; empty if that is not known, which keeps it from taking part in replication.
+    /// Where other nodes reach it; empty if that is not known, which keeps it from taking part in
+    /// replication.
     pub address: String,
     pub sql_address: String,
     pub zone: String,
@@ -78,7 +83,8 @@ pub struct HostOptions {
     pub join: Vec<String>,
     /// Whether it may hold a copy of the catalog.
     pub runs_catalog: bool,
-    /// Whether a node has started in the directory before: a part that is missing then is lost, not new.
+    /// Whether a node has started in the directory before: a part that is missing then is lost, not
+    /// new.
     pub is_complete: bool,
     /// The copies that a cluster wants if this node founds one.
     pub replicas: u32,
@@ -117,8 +123,9 @@ impl std::fmt::Debug for Host {
 }
 
 impl Host {
-    /// Opens the journal, and starts this node's copy of the catalog if it has one. `own_catalog` opens the store of a catalog that is not replicated, if
-    /// the node has or founds one; it is not called once the node is known to have none.
+    /// Opens the journal, and starts this node's copy of the catalog if it has one. `own_catalog`
+    /// opens the store of a catalog that is not replicated, if the node has or founds one; it is
+    /// not called once the node is known to have none.
     pub async fn open(
         options: HostOptions,
         transport: Arc<dyn Transport>,
@@ -127,8 +134,10 @@ impl Host {
         own_catalog: impl FnOnce() -> Result<Option<(CatalogStore, StoredCatalog)>, Report>,
     ) -> Result<Arc<Self>, Report> {
         let store = Store::open(options.storage.clone()).await?;
-        let replica = store.replicas()?.into_iter().find(|stored| stored.key.group == GroupId::CATALOG);
-        let has_moved = replica.is_some() || store.journal().get::<Vec<String>>(CATALOG_ADDRESSES)?.is_some();
+        let replica =
+            store.replicas()?.into_iter().find(|stored| stored.key.group == GroupId::CATALOG);
+        let has_moved =
+            replica.is_some() || store.journal().get::<Vec<String>>(CATALOG_ADDRESSES)?.is_some();
         let own = if has_moved { None } else { own_catalog()? };
         let host = Arc::new(Self {
             around: Surroundings { store, transport, clock, joined: Arc::new(SetOnce::new()) },
@@ -146,23 +155,33 @@ impl Host {
         if let Some((files, stored)) = own {
             host.start_unreplicated_catalog(files, stored)?;
         } else if let Some(stored) = replica {
-            host.store().journal().get(CLUSTER)?.inspect(|cluster| _ = host.membership.join(*cluster));
+            host.store()
+                .journal()
+                .get(CLUSTER)?
+                .inspect(|cluster| _ = host.membership.join(*cluster));
             let worker = host.store().journal().get(WORKER)?.unwrap_or_default();
             host.start_catalog(stored, Peer { worker, address: host.options.address.clone() });
         }
         Ok(host)
     }
 
-    fn start_unreplicated_catalog(self: &Arc<Self>, files: CatalogStore, stored: StoredCatalog) -> Result<(), Report> {
+    fn start_unreplicated_catalog(
+        self: &Arc<Self>,
+        files: CatalogStore,
+        stored: StoredCatalog,
+    ) -> Result<(), Report> {
         let files = Arc::new(files);
-        let service = CatalogService::over(Arc::clone(&files), stored, Arc::clone(&self.around.clock));
+        let service =
+            CatalogService::over(Arc::clone(&files), stored, Arc::clone(&self.around.clock));
         if !self.options.is_complete {
             service.initialize(self.options.replicas)?;
         }
         self.membership.join(service.cluster());
         let (slot, around) = (CatalogSlot::new(catalog_slot::FIRST), self.around.clone());
         self.catalog.store(Some(Arc::clone(&slot)));
-        self.spawn(slot.key, |stop| async move { Box::pin(slot.run_alone(&around, (files, service), &stop)).await });
+        self.spawn(slot.key, |stop| async move {
+            Box::pin(slot.run_alone(&around, (files, service), &stop)).await
+        });
         Ok(())
     }
 
@@ -184,9 +203,11 @@ impl Host {
         self.context().map(|context| context.peer.worker)
     }
 
-    /// Waits for the catalog, registers, and starts the replicas. Others must be able to call the host by now.
+    /// Waits for the catalog, registers, and starts the replicas. Others must be able to call the
+    /// host by now.
     ///
-    /// The future is boxed so that this crate compiles it, with the replicas' tasks, and not each caller.
+    /// The future is boxed so that this crate compiles it, with the replicas' tasks, and not each
+    /// caller.
     #[inline(never)]
     pub fn join(self: &Arc<Self>) -> BoxFuture<'_, Result<View, Report>> {
         Box::pin(self.register_and_start())
@@ -195,22 +216,36 @@ impl Host {
     async fn register_and_start(self: &Arc<Self>) -> Result<View, Report> {
         let (options, journal) = (&self.options, self.store().journal());
         let (transport, stop) = (Arc::clone(&self.around.transport), self.stop_view.clone());
-        let view = View::join(Arc::clone(&transport), self.membership.clone(), self.seeds()?, options.zone.clone(), stop).await?;
+        let view = View::join(
+            Arc::clone(&transport),
+            self.membership.clone(),
+            self.seeds()?,
+            options.zone.clone(),
+            stop,
+        )
+        .await?;
         self.adopt().await?;
         let founded = self.open_founded(&view).await?;
         let keepers = match &founded {
-            Some(engine) => Keepers { keeper: Arc::clone(engine), journal: Some(Arc::clone(journal.engine())) },
+            Some(engine) => {
+                Keepers { keeper: Arc::clone(engine), journal: Some(Arc::clone(journal.engine())) }
+            }
             None => Keepers { keeper: Arc::clone(journal.engine()), journal: None },
         };
-        let registered = Registered::register(keepers, view.catalog().as_ref(), self.description()?).await?;
+        let registered =
+            Registered::register(keepers, view.catalog().as_ref(), self.description()?).await?;
         view.cache.wait_for(registered.version(), CATALOG_WAIT).await?;
         if options.runs_catalog && journal.get::<WorkerId>(WORKER)?.is_none() {
             journal.set(CLUSTER, &view.cache.cluster()).await?;
             journal.set(WORKER, &registered.id()).await?;
         }
         let directory = Arc::clone(&view.directory);
-        let environment =
-            Environment { catalog: view.catalog(), cache: Arc::clone(&view.cache), directory, clock: Arc::clone(&self.around.clock) };
+        let environment = Environment {
+            catalog: view.catalog(),
+            cache: Arc::clone(&view.cache),
+            directory,
+            clock: Arc::clone(&self.around.clock),
+        };
         let context = Arc::new(Context {
             store: Arc::clone(self.store()),
             transport,
@@ -221,27 +256,44 @@ impl Host {
             leaving: CancellationToken::new(),
             memory_bytes: options.memory_bytes,
         });
-        self.tasks.lock().extend(context.registered.start(&view.catalog(), &view.cache, &self.stop_tasks));
+        self.tasks.lock().extend(context.registered.start(
+            &view.catalog(),
+            &view.cache,
+            &self.stop_tasks,
+        ));
         if let Some(engine) = founded {
             Box::pin(self.start_founded(&context, engine)).await?;
         }
         _ = self.around.joined.set(Arc::clone(&context));
-        self.tasks.lock().push(common::tasks::spawn("placement", Arc::clone(self).follow_placement(context)));
+        self.tasks
+            .lock()
+            .push(common::tasks::spawn("placement", Arc::clone(self).follow_placement(context)));
         Ok(view)
     }
 
-    /// Takes part in gossip, after [`Self::join`]. The simulation leaves it out, as it decides nothing about data.
+    /// Takes part in gossip, after [`Self::join`]. The simulation leaves it out, as it decides
+    /// nothing about data.
     pub fn start_gossip(self: &Arc<Self>) {
         let (sender, inbox) = mpsc::channel(GOSSIP_WAITING_MAX);
-        let Some(context) = self.context().filter(|_| self.gossip.set(sender).is_ok()).cloned() else { return };
+        let Some(context) = self.context().filter(|_| self.gossip.set(sender).is_ok()).cloned()
+        else {
+            return;
+        };
         let (host, stop) = (Arc::clone(self), self.stop_tasks.clone());
-        let gossiping = gossip::run(context, inbox, move || host.groups.load().values().map(|slot| slot.load()).fold(0.0, f64::add));
-        self.tasks.lock().push(common::tasks::spawn("gossip", async move { stop.run_until_cancelled(gossiping).await.unwrap_or(()) }));
+        let gossiping = gossip::run(context, inbox, move || {
+            host.groups.load().values().map(|slot| slot.load()).fold(0.0, f64::add)
+        });
+        self.tasks.lock().push(common::tasks::spawn("gossip", async move {
+            stop.run_until_cancelled(gossiping).await.unwrap_or(())
+        }));
     }
 
     fn seeds(&self) -> Result<Vec<String>, Report> {
-        let mut seeds: Vec<String> = if self.is_founder { Vec::new() } else { self.options.join.clone() };
-        seeds.extend(self.store().journal().get::<Vec<String>>(CATALOG_ADDRESSES)?.unwrap_or_default());
+        let mut seeds: Vec<String> =
+            if self.is_founder { Vec::new() } else { self.options.join.clone() };
+        seeds.extend(
+            self.store().journal().get::<Vec<String>>(CATALOG_ADDRESSES)?.unwrap_or_default(),
+        );
         if !self.is_founder {
             seeds.extend(self.store().journal().get::<Vec<String>>(PEERS)?.unwrap_or_default());
         }
@@ -249,24 +301,42 @@ impl Host {
         seeds.sort_unstable();
         seeds.dedup();
         if seeds.is_empty() {
-            let message = "this directory has no catalog, and does not know where its cluster's is: give --join";
+            let message = "this directory has no catalog, and does not know where its cluster's \
+                           is: give --join";
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         Ok(seeds)
     }
 
     fn description(&self) -> Result<Description, Report> {
-        let HostOptions { address, sql_address, zone, runs_catalog, storage, .. } = self.options.clone();
-        let is_adopted = |key: &ReplicaKey| key.id == ReplicaId::FIRST && key.group != GroupId::CATALOG;
-        let stored = self.store().replicas()?.into_iter().filter(|stored| stored.generation != Some(0)).map(|stored| stored.key);
+        let HostOptions { address, sql_address, zone, runs_catalog, storage, .. } =
+            self.options.clone();
+        let is_adopted =
+            |key: &ReplicaKey| key.id == ReplicaId::FIRST && key.group != GroupId::CATALOG;
+        let stored = self
+            .store()
+            .replicas()?
+            .into_iter()
+            .filter(|stored| stored.generation != Some(0))
+            .map(|stored| stored.key);
         let catalog_role = match (self.is_founder, runs_catalog) {
             (true, _) => CatalogRole::Founder,
             (false, true) => CatalogRole::Candidate,
             (false, false) => CatalogRole::None,
         };
-        let (lost, adopted) =
-            (self.store().journal().get(LOST)?.unwrap_or_default(), stored.filter(is_adopted).map(|key| key.group).collect());
-        Ok(Description { address, sql_address, zone, shards: storage.shards, catalog_role, lost, adopted })
+        let (lost, adopted) = (
+            self.store().journal().get(LOST)?.unwrap_or_default(),
+            stored.filter(is_adopted).map(|key| key.group).collect(),
+        );
+        Ok(Description {
+            address,
+            sql_address,
+            zone,
+            shards: storage.shards,
+            catalog_role,
+            lost,
+            adopted,
+        })
     }
 
     /// Makes the groups of further workers of `partita start` replicas of this one.
@@ -280,38 +350,69 @@ impl Host {
             };
             store.put(stored).await?;
             let path = stored.path(store.root()).unwrap_or_default();
-            let moved = path.parent().map_or(Ok(()), |parent| disk.create_dir(parent)).and_then(|()| disk.rename(from, &path));
-            let synced = moved.and_then(|()| path.ancestors().skip(1).take(2).try_for_each(|parent| disk.sync_dir(parent)));
-            synced.map_err(|source| StorageError::Io { action: "move", path: from.clone(), source }.report())?;
+            let moved = path
+                .parent()
+                .map_or(Ok(()), |parent| disk.create_dir(parent))
+                .and_then(|()| disk.rename(from, &path));
+            let synced = moved.and_then(|()| {
+                path.ancestors().skip(1).take(2).try_for_each(|parent| disk.sync_dir(parent))
+            });
+            synced.map_err(|source| {
+                StorageError::Io { action: "move", path: from.clone(), source }.report()
+            })?;
         }
         Ok(())
     }
 
-    /// The engine of the founded group, as long as it has the node's identity: until it is replicated.
+    /// The engine of the founded group, as long as it has the node's identity: until it is
+    /// replicated.
     async fn open_founded(&self, view: &View) -> Result<Option<Arc<Engine>>, Report> {
         let (store, shards) = (self.store(), self.options.storage.shards);
         if shards == 0 || Identity::read(store.journal().engine())?.is_some() {
             return Ok(None);
         }
-        let (path, missing) = (store.root().join(FOUNDED), |path| Err(StorageError::Missing { path }.report()));
+        let (path, missing) =
+            (store.root().join(FOUNDED), |path| Err(StorageError::Missing { path }.report()));
         if self.options.is_complete && !store.exists(&path) {
             return missing(path);
         }
-        let engine = store.open_engine(GroupId(1), path, shards, memory_share(view, None, self.options.memory_bytes)).await?;
-        if replication::is_replica(&engine) { missing(store.root().join(replication::store::JOURNAL)) } else { Ok(Some(engine)) }
+        let engine = store
+            .open_engine(
+                GroupId(1),
+                path,
+                shards,
+                memory_share(view, None, self.options.memory_bytes),
+            )
+            .await?;
+        if replication::is_replica(&engine) {
+            missing(store.root().join(replication::store::JOURNAL))
+        } else {
+            Ok(Some(engine))
+        }
     }
 
     /// Runs a slot until it is stopped. If it fails, so does the process.
-    fn spawn<F: Future<Output = Result<(), Report>> + Send + 'static>(&self, key: ReplicaKey, run: impl FnOnce(CancellationToken) -> F) {
+    fn spawn<F: Future<Output = Result<(), Report>> + Send + 'static>(
+        &self,
+        key: ReplicaKey,
+        run: impl FnOnce(CancellationToken) -> F,
+    ) {
         let (stop, journal) = (CancellationToken::new(), Arc::clone(self.store().journal()));
         let running = run(stop.clone());
-        let task = common::tasks::spawn("slot", async move { running.await.unwrap_or_else(|error| journal.fail(error)) });
+        let task = common::tasks::spawn("slot", async move {
+            running.await.unwrap_or_else(|error| journal.fail(error))
+        });
         self.running.lock().insert(key, Running { stop, task });
     }
 
     /// Stops slots, all at once: each may have a checkpoint to write.
     async fn stop_slots(&self, is_meant: impl Fn(ReplicaKey) -> bool) {
-        let stopped: Vec<Running> = self.running.lock().extract_if(.., |key, _| is_meant(*key)).map(|(_, running)| running).collect();
+        let stopped: Vec<Running> = self
+            .running
+            .lock()
+            .extract_if(.., |key, _| is_meant(*key))
+            .map(|(_, running)| running)
+            .collect();
         stopped.iter().for_each(|running| running.stop.cancel());
         for running in stopped {
             if let Err(error) = running.task.await {
@@ -330,13 +431,17 @@ impl Host {
         self.store().journal().failed().await
     }
 
-    /// Hands the leadership of all groups over, as far as others can take it. The host still answers calls.
+    /// Hands the leadership of all groups over, as far as others can take it. The host still
+    /// answers calls.
     pub async fn leave(&self) {
         let Some(context) = self.context() else { return };
         let replicas = self.replicas_running();
         replicas.iter().for_each(|replica| replica.leave());
         context.leaving.cancel();
-        let has_left = || self.groups.load().values().all(|slot| slot.has_left()) && self.catalog.load().iter().all(|slot| slot.has_left());
+        let has_left = || {
+            self.groups.load().values().all(|slot| slot.has_left())
+                && self.catalog.load().iter().all(|slot| slot.has_left())
+        };
         let left = async {
             while !has_left() {
                 tokio::time::sleep(LEAVE_POLL).await;

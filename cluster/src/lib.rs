@@ -1,4 +1,5 @@
-//! A process as a member of a cluster: it holds the replicas that the catalog gives it, and serves the groups that it leads.
+//! A process as a member of a cluster: it holds the replicas that the catalog gives it, and serves
+//! the groups that it leads.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -12,11 +13,13 @@
 //! | `steering` | what a leader does beside serving: membership changes, and handing over |
 //! | [`recovery`] | `partita recover` |
 //!
-//! A group, and the catalog, begin with one copy that is written directly, and pay nothing for Raft. When the catalog wants a second copy, the founder
-//! stops serving for a moment, makes what it has the first state of a Raft group, and goes on as that group's leader.
+//! A group, and the catalog, begin with one copy that is written directly, and pay nothing for
+//! Raft. When the catalog wants a second copy, the founder stops serving for a moment, makes what
+//! it has the first state of a Raft group, and goes on as that group's leader.
 //!
-//! Invariant: what a leader keeps in memory (locks, batches in flight, the oracle's counter) lives for one term, and an answer that rests on it leaves
-//! the process only after the lease was confirmed.
+//! Invariant: what a leader keeps in memory (locks, batches in flight, the oracle's counter) lives
+//! for one term, and an answer that rests on it leaves the process only after the lease was
+//! confirmed.
 
 mod catalog_slot;
 mod context;

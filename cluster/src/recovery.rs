@@ -1,7 +1,9 @@
-//! `partita recover`: makes the groups of a stopped node usable again after a majority of their replicas is lost for good.
+//! `partita recover`: makes the groups of a stopped node usable again after a majority of their
+//! replicas is lost for good.
 //!
-//! It is run on every survivor with the same list of lost workers. In each group that has no majority left, the surviving voter with the lowest
-//! worker id becomes the only member, and the others discard their copies. So survivors need not reach each other, and still agree.
+//! It is run on every survivor with the same list of lost workers. In each group that has no
+//! majority left, the surviving voter with the lowest worker id becomes the only member, and the
+//! others discard their copies. So survivors need not reach each other, and still agree.
 
 use std::sync::Arc;
 
@@ -35,7 +37,8 @@ pub struct Recovered {
 pub enum Action {
     /// Its group has a majority, or it has no data.
     Kept,
-    /// It is the group's only member now, and has all commits up to about that time, in microseconds since 1970 UTC; `None` if there is none.
+    /// It is the group's only member now, and has all commits up to about that time, in
+    /// microseconds since 1970 UTC; `None` if there is none.
     TookOver(Option<i64>),
     /// That worker's replica takes over.
     Discarded(WorkerId),
@@ -49,11 +52,18 @@ impl std::fmt::Display for Recovered {
 }
 
 /// Recovers the data directory `options.dir`. Without `lost` workers it only lists the replicas.
-pub async fn recover(options: EngineOptions, lost: &[WorkerId], now_micros: i64) -> Result<Vec<Recovered>, Report> {
+pub async fn recover(
+    options: EngineOptions,
+    lost: &[WorkerId],
+    now_micros: i64,
+) -> Result<Vec<Recovered>, Report> {
     let store = Store::open(options.clone()).await?;
     let own = worker::identity::stored_id(store.journal().engine());
     if let Some(own) = own.filter(|own| lost.contains(own)) {
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("this directory is that of worker {own}, which is not lost")));
+        return Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("this directory is that of worker {own}, which is not lost"),
+        ));
     }
     let mut recovered = Vec::new();
     for stored in store.replicas()? {
@@ -65,28 +75,42 @@ pub async fn recover(options: EngineOptions, lost: &[WorkerId], now_micros: i64)
         store.journal().set(LOST, &all).await?;
         let founded = store.root().join(FOUNDED);
         match own {
-            None if store.exists(&founded) => {
-                forget_catalog(&*store.open_engine(GroupId(1), founded, options.shards, MEMORY_BYTES).await?)?
-            }
+            None if store.exists(&founded) => forget_catalog(
+                &*store.open_engine(GroupId(1), founded, options.shards, MEMORY_BYTES).await?,
+            )?,
             _ => forget_catalog(store.journal().engine())?,
         }
     }
     store.shut_down().await.map(|()| recovered)
 }
 
-async fn recover_replica(store: &Arc<Store>, stored: Stored, lost: &[WorkerId], now_micros: i64) -> Result<Recovered, Report> {
+async fn recover_replica(
+    store: &Arc<Store>,
+    stored: Stored,
+    lost: &[WorkerId],
+    now_micros: i64,
+) -> Result<Recovered, Report> {
     let mut survivor = Survivor::open(store, stored, MEMORY_BYTES).await?;
     let (group, members) = (stored.key.group, survivor.members());
-    let staying: Vec<_> = members.voters.iter().filter(|voter| !lost.contains(&voter.worker)).collect();
+    let staying: Vec<_> =
+        members.voters.iter().filter(|voter| !lost.contains(&voter.worker)).collect();
     let action = match staying.iter().min_by_key(|voter| voter.worker) {
-        _ if 2 * staying.len() > members.voters.len() || stored.generation.is_none() => Action::Kept,
+        _ if 2 * staying.len() > members.voters.len() || stored.generation.is_none() => {
+            Action::Kept
+        }
         Some(first) if first.id != stored.key.id => Action::Discarded(first.worker),
         Some(_) | None => {
             let engine = survivor.apply_all().await?;
             let (frame, newest) = match group {
                 GroupId::CATALOG => {
-                    let contents = catalog_slot::read(&engine, &stored.path(store.root()).unwrap_or_default())?;
-                    (catalog_slot::frame(contents.skip_counters(now_micros)), contents.state().made_at())
+                    let contents = catalog_slot::read(
+                        &engine,
+                        &stored.path(store.root()).unwrap_or_default(),
+                    )?;
+                    (
+                        catalog_slot::frame(contents.skip_counters(now_micros)),
+                        contents.state().made_at(),
+                    )
                 }
                 _ => (Vec::new(), engine.last_timestamp()),
             };
@@ -98,7 +122,11 @@ async fn recover_replica(store: &Arc<Store>, stored: Stored, lost: &[WorkerId], 
     if matches!(action, Action::Discarded(_)) {
         store.remove(stored).await?;
     }
-    Ok(Recovered { group, voters: members.voters.iter().map(|voter| voter.worker).collect(), action })
+    Ok(Recovered {
+        group,
+        voters: members.voters.iter().map(|voter| voter.worker).collect(),
+        action,
+    })
 }
 
 /// The recovered catalog may lack versions that this node has seen.

@@ -47,7 +47,9 @@ impl<T> Seat<T> {
 
     /// Lets calls in.
     pub(crate) fn open(&self, service: T, leadership: Option<Arc<Leadership>>) -> Arc<Tenure<T>> {
-        let ended = leadership.as_ref().map_or_else(CancellationToken::new, |leadership| leadership.token());
+        let ended = leadership
+            .as_ref()
+            .map_or_else(CancellationToken::new, |leadership| leadership.token());
         let tenure = Arc::new(Tenure { service, leadership, ended, stays: AtomicBool::new(false) });
         self.tenure.send_replace(Some(Arc::clone(&tenure)));
         tenure
@@ -61,12 +63,18 @@ impl<T> Seat<T> {
     }
 
     pub(crate) fn current(&self) -> Result<Arc<Tenure<T>>, RpcError> {
-        self.tenure.borrow().clone().filter(|tenure| !tenure.ended.is_cancelled()).ok_or(RpcError::NotLeader(self.group))
+        self.tenure
+            .borrow()
+            .clone()
+            .filter(|tenure| !tenure.ended.is_cancelled())
+            .ok_or(RpcError::NotLeader(self.group))
     }
 
     /// Whether it has a tenure with a lease.
     pub(crate) fn is_serving(&self) -> bool {
-        self.current().is_ok_and(|tenure| tenure.leadership.as_ref().is_none_or(|leadership| leadership.has_lease()))
+        self.current().is_ok_and(|tenure| {
+            tenure.leadership.as_ref().is_none_or(|leadership| leadership.has_lease())
+        })
     }
 
     /// See [`Tenure::stays`].

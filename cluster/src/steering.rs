@@ -1,7 +1,8 @@
-//! What a leader does beside serving: it brings the group's membership to what the catalog wants, reports it, and finds the moment to hand over.
+//! What a leader does beside serving: it brings the group's membership to what the catalog wants,
+//! reports it, and finds the moment to hand over.
 //!
-//! The leadership moves only while no transaction holds anything in the group, so clients see no error. Only a node that stops, or cannot write,
-//! gives up waiting for that.
+//! The leadership moves only while no transaction holds anything in the group, so clients see no
+//! error. Only a node that stops, or cannot write, gives up waiting for that.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +24,8 @@ const STEP: Duration = Duration::from_millis(250);
 /// How long a change of the membership, and a report of it, are waited for.
 const CHANGE_WAIT: Duration = Duration::from_secs(5);
 const REPORT_WAIT: Duration = Duration::from_secs(1);
-/// New transactions are held back for this long in the first attempt to drain a group, and for the second at most.
+/// New transactions are held back for this long in the first attempt to drain a group, and for the
+/// second at most.
 pub(crate) const DRAIN_FIRST: Duration = Duration::from_millis(200);
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// Between attempts of a leader that must go, and how long it goes on with them.
@@ -31,17 +33,26 @@ const DRAIN_PAUSE: Duration = Duration::from_millis(50);
 const LEAVE_LIMIT: Duration = Duration::from_secs(7);
 /// How long it looks for somebody to take over.
 const SUCCESSOR_LIMIT: Duration = Duration::from_secs(2);
-/// Before the first attempt to hand over to a preferred replica, doubled after each that fails, up to the second.
+/// Before the first attempt to hand over to a preferred replica, doubled after each that fails, up
+/// to the second.
 pub(crate) const MOVE_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const MOVE_PAUSE_MAX: Duration = Duration::from_secs(16);
 
-/// Holds new transactions back, and waits until none holds anything. If the time passes first it lets them in again, and answers `false`.
+/// Holds new transactions back, and waits until none holds anything. If the time passes first it
+/// lets them in again, and answers `false`.
 pub(crate) type Drain<'a> = &'a (dyn Fn(Duration) -> BoxFuture<'a, bool> + Send + Sync);
 
-/// Steers a group until its leadership should go to another replica, and answers which. If the node is leaving and nobody can take over, it sets `stays`,
-/// and never returns.
-pub(crate) async fn steer(replica: &Replica, view: &View, leaving: &CancellationToken, stays: &AtomicBool, drain: Drain<'_>) -> ReplicaId {
-    if let Some(successor) = leaving.run_until_cancelled(follow_catalog(replica, view, drain)).await {
+/// Steers a group until its leadership should go to another replica, and answers which. If the node
+/// is leaving and nobody can take over, it sets `stays`, and never returns.
+pub(crate) async fn steer(
+    replica: &Replica,
+    view: &View,
+    leaving: &CancellationToken,
+    stays: &AtomicBool,
+    drain: Drain<'_>,
+) -> ReplicaId {
+    if let Some(successor) = leaving.run_until_cancelled(follow_catalog(replica, view, drain)).await
+    {
         return successor;
     }
     if let Some(successor) = leave(replica, view, drain).await {
@@ -68,7 +79,14 @@ async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> Rep
                 return successor;
             }
             if Instant::now() >= move_at
-                && let Some(successor) = replica.successor(ranked(view, &state, group, (!is_unwanted).then_some(replica.key().id))).await
+                && let Some(successor) = replica
+                    .successor(ranked(
+                        view,
+                        &state,
+                        group,
+                        (!is_unwanted).then_some(replica.key().id),
+                    ))
+                    .await
             {
                 if drain(DRAIN_FIRST).await {
                     return successor;
@@ -84,22 +102,41 @@ async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> Rep
 /// Logs the voters that have fallen silent or come back since `silent` was noted.
 fn log_reachability(replica: &Replica, silent: &mut Vec<WorkerId>) {
     let group = replica.key().group;
-    let members = replica.member_statuses().into_iter().filter(|member| member.is_voter && !member.is_reachable);
+    let members = replica
+        .member_statuses()
+        .into_iter()
+        .filter(|member| member.is_voter && !member.is_reachable);
     let now: Vec<WorkerId> = members.map(|member| member.replica.worker).collect();
-    now.iter().filter(|worker| !silent.contains(worker)).for_each(|worker| tracing::warn!(%group, %worker, "a replica does not answer"));
-    silent.iter().filter(|worker| !now.contains(worker)).for_each(|worker| tracing::info!(%group, %worker, "a replica answers again"));
+    now.iter()
+        .filter(|worker| !silent.contains(worker))
+        .for_each(|worker| tracing::warn!(%group, %worker, "a replica does not answer"));
+    silent
+        .iter()
+        .filter(|worker| !now.contains(worker))
+        .for_each(|worker| tracing::info!(%group, %worker, "a replica answers again"));
     *silent = now;
 }
 
-/// Takes a step towards the wanted replicas, or reports the members. Answers whether there may be another step at once.
+/// Takes a step towards the wanted replicas, or reports the members. Answers whether there may be
+/// another step at once.
 ///
-/// A step is taken only from a state that has the present members. An older one may want a replica that an earlier leader has removed, and whose
-/// votes and log are gone.
-async fn change_members(replica: &Replica, view: &View, state: &CatalogState, group: &Group) -> bool {
+/// A step is taken only from a state that has the present members. An older one may want a replica
+/// that an earlier leader has removed, and whose votes and log are gone.
+async fn change_members(
+    replica: &Replica,
+    view: &View,
+    state: &CatalogState,
+    group: &Group,
+) -> bool {
     let Some(members) = replica.members() else { return false };
-    let peer = |worker| Peer { worker, address: state.worker(worker).map(|known| known.address.clone()).unwrap_or_default() };
+    let peer = |worker| Peer {
+        worker,
+        address: state.worker(worker).map(|known| known.address.clone()).unwrap_or_default(),
+    };
     let [wanted, readers]: [BTreeMap<ReplicaId, Peer>; 2] =
-        [&group.wanted, &group.readers].map(|replicas| replicas.iter().map(|replica| (replica.id, peer(replica.worker))).collect());
+        [&group.wanted, &group.readers].map(|replicas| {
+            replicas.iter().map(|replica| (replica.id, peer(replica.worker))).collect()
+        });
     if members == group.members {
         match tokio::time::timeout(CHANGE_WAIT, replica.step_towards(&wanted, &readers)).await {
             Ok(Ok(false)) => {}
@@ -111,24 +148,49 @@ async fn change_members(replica: &Replica, view: &View, state: &CatalogState, gr
             Err(_) => return false,
         }
     }
-    let has_retired = group.retiring.iter().any(|retiring| !members.voters.contains(retiring) && !members.learners.contains(retiring));
+    let has_retired = group
+        .retiring
+        .iter()
+        .any(|retiring| !members.voters.contains(retiring) && !members.learners.contains(retiring));
     if members != group.members || has_retired {
-        let reported = tokio::time::timeout(REPORT_WAIT, view.catalog().report_members(group.id, group.epoch, members)).await;
+        let reported = tokio::time::timeout(
+            REPORT_WAIT,
+            view.catalog().report_members(group.id, group.epoch, members),
+        )
+        .await;
         tracing::debug!(replica = %replica.key(), ?reported, "the members are reported");
     }
     false
 }
 
-/// The wanted replicas in the order in which they should lead; only those that are better than `than`, if that is given.
-/// Each group prefers its founder, which spreads the leaders over the nodes. The catalog stays where it is, but for the zone and for a slow node.
-fn ranked(view: &View, state: &CatalogState, group: &Group, than: Option<ReplicaId>) -> Vec<ReplicaId> {
+/// The wanted replicas in the order in which they should lead; only those that are better than
+/// `than`, if that is given. Each group prefers its founder, which spreads the leaders over the
+/// nodes. The catalog stays where it is, but for the zone and for a slow node.
+fn ranked(
+    view: &View,
+    state: &CatalogState,
+    group: &Group,
+    than: Option<ReplicaId>,
+) -> Vec<ReplicaId> {
     let zone = state.cluster_settings().preferred_zone;
-    let is_elsewhere = |worker| !zone.is_empty() && state.worker(worker).is_none_or(|worker| worker.zone != zone);
-    let rank = |at: usize, worker| (is_elsewhere(worker), view.is_slow(worker), at > 0 && group.id != GroupId::CATALOG);
-    let mut ranks: Vec<_> = group.wanted.iter().enumerate().map(|(at, wanted)| (rank(at, wanted.worker), wanted.id)).collect();
+    let is_elsewhere =
+        |worker| !zone.is_empty() && state.worker(worker).is_none_or(|worker| worker.zone != zone);
+    let rank = |at: usize, worker| {
+        (is_elsewhere(worker), view.is_slow(worker), at > 0 && group.id != GroupId::CATALOG)
+    };
+    let mut ranks: Vec<_> = group
+        .wanted
+        .iter()
+        .enumerate()
+        .map(|(at, wanted)| (rank(at, wanted.worker), wanted.id))
+        .collect();
     ranks.sort_unstable();
     let limit = ranks.iter().find(|(_, id)| Some(*id) == than).map(|(rank, _)| *rank);
-    ranks.into_iter().filter(|(rank, _)| limit.is_none_or(|limit| *rank < limit)).map(|(_, id)| id).collect()
+    ranks
+        .into_iter()
+        .filter(|(rank, _)| limit.is_none_or(|limit| *rank < limit))
+        .map(|(_, id)| id)
+        .collect()
 }
 
 async fn leave(replica: &Replica, view: &View, drain: Drain<'_>) -> Option<ReplicaId> {
@@ -136,11 +198,16 @@ async fn leave(replica: &Replica, view: &View, drain: Drain<'_>) -> Option<Repli
     loop {
         let state = view.cache.current();
         let candidates = ranked(view, &state, state.group(replica.key().group)?, None);
-        let is_waited_for = |member: &MemberStatus| member.replica.id != replica.key().id && member.is_reachable && !member.is_caught_up();
+        let is_waited_for = |member: &MemberStatus| {
+            member.replica.id != replica.key().id && member.is_reachable && !member.is_caught_up()
+        };
         match replica.successor(candidates).await {
-            Some(successor) if drain(limit).await || began.elapsed() >= LEAVE_LIMIT => return Some(successor),
+            Some(successor) if drain(limit).await || began.elapsed() >= LEAVE_LIMIT => {
+                return Some(successor);
+            }
             Some(_) => limit = DRAIN_MAX.min(2 * limit),
-            None if began.elapsed() < SUCCESSOR_LIMIT && replica.member_statuses().iter().any(is_waited_for) => {}
+            None if began.elapsed() < SUCCESSOR_LIMIT
+                && replica.member_statuses().iter().any(is_waited_for) => {}
             None => return None,
         }
         tokio::time::sleep(DRAIN_PAUSE).await;

@@ -1,4 +1,5 @@
-//! What any node keeps of the cluster: the newest catalog state, and the routes to the catalog and to all groups.
+//! What any node keeps of the cluster: the newest catalog state, and the routes to the catalog and
+//! to all groups.
 
 use std::sync::Arc;
 
@@ -36,8 +37,14 @@ impl View {
         stop: CancellationToken,
     ) -> Result<Self, Report> {
         let route = Arc::new(ByValue(CatalogRoute::new(Arc::clone(&transport), seeds)?));
-        let cache = CatalogCache::start(Arc::clone(&route) as Arc<dyn CatalogApi>, stop.clone()).await?;
-        let view = Self { cache, directory: Arc::new(ClusterDirectory::new(transport, membership, zone)), route, rumours: Arc::default() };
+        let cache =
+            CatalogCache::start(Arc::clone(&route) as Arc<dyn CatalogApi>, stop.clone()).await?;
+        let view = Self {
+            cache,
+            directory: Arc::new(ClusterDirectory::new(transport, membership, zone)),
+            route,
+            rumours: Arc::default(),
+        };
         let (follower, mut versions) = (view.clone(), view.cache.subscribe());
         view.update_routes();
         common::tasks::spawn("routes", async move {
@@ -59,8 +66,11 @@ impl View {
 
     fn update_routes(&self) {
         let state = self.cache.current();
-        let placement =
-            |group: &Arc<Group>| Placement { group: group.id, members: members(&state, group), is_replicated: group.is_replicated };
+        let placement = |group: &Arc<Group>| Placement {
+            group: group.id,
+            members: members(&state, group),
+            is_replicated: group.is_replicated,
+        };
         self.directory.update(state.groups().map(placement));
         if let Some(addresses) = catalog_addresses(&state) {
             self.route.0.set_replicas(addresses);
@@ -71,10 +81,22 @@ impl View {
 /// The addresses of the catalog's replicas, once it is replicated.
 pub(crate) fn catalog_addresses(state: &CatalogState) -> Option<Vec<String>> {
     let group = state.group(GroupId::CATALOG).filter(|group| group.is_replicated)?;
-    Some(members(state, group).into_iter().map(|member| member.address).filter(|address| !address.is_empty()).collect())
+    Some(
+        members(state, group)
+            .into_iter()
+            .map(|member| member.address)
+            .filter(|address| !address.is_empty())
+            .collect(),
+    )
 }
 
 fn members(state: &CatalogState, group: &Group) -> Vec<Member> {
     let workers = group.replicas().filter_map(|replica| state.worker(replica.worker));
-    workers.map(|worker| Member { worker: worker.id, address: worker.address.clone(), zone: worker.zone.clone() }).collect()
+    workers
+        .map(|worker| Member {
+            worker: worker.id,
+            address: worker.address.clone(),
+            zone: worker.zone.clone(),
+        })
+        .collect()
 }

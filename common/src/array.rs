@@ -33,7 +33,8 @@ impl Dimension {
     }
 }
 
-/// An array: its elements in row-major order, the last dimension running fastest. An empty array has no dimension.
+/// An array: its elements in row-major order, the last dimension running fastest. An empty array
+/// has no dimension.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Array {
     dimensions: Vec<Dimension>,
@@ -46,7 +47,8 @@ impl Array {
         if elements.is_empty() {
             return Some(Self::default());
         }
-        (dimensions.len() <= DIMENSIONS_MAX && element_count(&dimensions)? == elements.len()).then_some(Self { dimensions, elements })
+        (dimensions.len() <= DIMENSIONS_MAX && element_count(&dimensions)? == elements.len())
+            .then_some(Self { dimensions, elements })
     }
 
     /// The dimensions, the outermost first.
@@ -54,9 +56,13 @@ impl Array {
         &self.dimensions
     }
 
-    /// What orders arrays of the same elements and as many dimensions: their lengths, then their lower bounds.
+    /// What orders arrays of the same elements and as many dimensions: their lengths, then their
+    /// lower bounds.
     pub fn shape(&self) -> impl Iterator<Item = i32> {
-        self.dimensions.iter().map(|dimension| dimension.length).chain(self.dimensions.iter().map(|dimension| dimension.lower))
+        self.dimensions
+            .iter()
+            .map(|dimension| dimension.length)
+            .chain(self.dimensions.iter().map(|dimension| dimension.lower))
     }
 
     /// The elements in row-major order.
@@ -66,7 +72,11 @@ impl Array {
 
     /// An array of the same shape; the elements must be as many.
     pub fn with_elements(&self, elements: Vec<Datum>) -> Self {
-        debug_assert_eq!(elements.len(), self.elements.len(), "a shape has a fixed number of elements");
+        debug_assert_eq!(
+            elements.len(),
+            self.elements.len(),
+            "a shape has a fixed number of elements"
+        );
         Self { dimensions: self.dimensions.clone(), elements }
     }
 
@@ -82,7 +92,8 @@ impl Array {
         }
         let mut place = 0;
         for (dimension, subscript) in self.dimensions.iter().zip(subscripts) {
-            place = place * usize::try_from(dimension.length).ok()? + dimension.offset(*subscript)?;
+            place =
+                place * usize::try_from(dimension.length).ok()? + dimension.offset(*subscript)?;
         }
         Some(place)
     }
@@ -109,7 +120,8 @@ impl<'a> IntoIterator for &'a Array {
 impl From<Vec<Datum>> for Array {
     fn from(elements: Vec<Datum>) -> Self {
         let length = i32::try_from(elements.len()).unwrap_or(i32::MAX);
-        let dimensions = if elements.is_empty() { Vec::new() } else { vec![Dimension { length, lower: 1 }] };
+        let dimensions =
+            if elements.is_empty() { Vec::new() } else { vec![Dimension { length, lower: 1 }] };
         Self { dimensions, elements }
     }
 }

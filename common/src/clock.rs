@@ -3,7 +3,8 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Where a server reads time. Two implementations: [`SystemClock`], and [`ManualClock`] for tests and simulation.
+/// Where a server reads time. Two implementations: [`SystemClock`], and [`ManualClock`] for tests
+/// and simulation.
 pub trait Clock: Send + Sync + Debug {
     /// Microseconds since 1970-01-01 00:00 UTC.
     fn unix_micros(&self) -> i64;

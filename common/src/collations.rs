@@ -1,7 +1,8 @@
 //! Collations: which order texts have, and which texts are equal.
 //!
-//! The database's own order, and that of `C` and its like, is by code points, which is how values compare everywhere else. A collation with a
-//! locale sorts by that locale's rules; `types::text::collation` knows these.
+//! The database's own order, and that of `C` and its like, is by code points, which is how values
+//! compare everywhere else. A collation with a locale sorts by that locale's rules;
+//! `types::text::collation` knows these.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -71,16 +72,27 @@ struct BuiltIn {
 }
 
 static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| {
-    let by_bytes = [(100, "default"), (950, "C"), (951, "POSIX"), (12340, "ucs_basic"), (12341, "C.utf8")];
+    let by_bytes =
+        [(100, "default"), (950, "C"), (951, "POSIX"), (12340, "ucs_basic"), (12341, "C.utf8")];
     let by_bytes = by_bytes.into_iter().map(|(oid, name)| (oid, name.to_owned(), None));
     let locales = include_str!("collations/icu_locales.txt").split_whitespace();
-    let by_rules = (FIRST_LOCALE_OID..).zip(locales).map(|(oid, tag)| (oid, format!("{tag}-x-icu"), Some(tag.to_owned())));
+    let by_rules = (FIRST_LOCALE_OID..)
+        .zip(locales)
+        .map(|(oid, tag)| (oid, format!("{tag}-x-icu"), Some(tag.to_owned())));
     let define = |(oid, name, locale): (u32, String, _)| {
         let is_ascii = matches!(name.as_str(), "C" | "POSIX" | "ucs_basic");
-        Collation::intern(CollationDefinition { oid: Oid(oid), schema: PG_CATALOG, name, locale, is_deterministic: true, is_ascii })
+        Collation::intern(CollationDefinition {
+            oid: Oid(oid),
+            schema: PG_CATALOG,
+            name,
+            locale,
+            is_deterministic: true,
+            is_ascii,
+        })
     };
     let all: Vec<Collation> = by_bytes.chain(by_rules).map(define).collect();
-    let by_name = all.iter().map(|collation| (collation.definition().name.as_str(), *collation)).collect();
+    let by_name =
+        all.iter().map(|collation| (collation.definition().name.as_str(), *collation)).collect();
     BuiltIn { all, by_name }
 });
 
@@ -102,5 +114,9 @@ pub fn of_names() -> Collation {
 
 /// A citext as it is compared, and as keys store it.
 pub fn folded(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect() }
+    if text.is_ascii() {
+        text.to_ascii_lowercase()
+    } else {
+        text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect()
+    }
 }

@@ -1,24 +1,29 @@
-//! Between rows and columns: stored rows become Arrow arrays ([`BatchBuilder`]), and single cells of arrays become values
-//! ([`cell`], [`array_from`]).
+//! Between rows and columns: stored rows become Arrow arrays ([`BatchBuilder`]), and single cells
+//! of arrays become values ([`cell`], [`array_from`]).
 
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryBuilder, BooleanBuilder, Date32Builder, Decimal128Builder, FixedSizeBinaryBuilder, Float32Builder,
-    Float64Builder, Int16Builder, Int32Builder, Int64Builder, IntervalMonthDayNanoBuilder, ListArray, NullArray, RecordBatch,
-    RecordBatchOptions, StringBuilder, Time64MicrosecondBuilder, TimestampMicrosecondBuilder, UInt32Builder,
+    Array, ArrayRef, AsArray, BinaryBuilder, BooleanBuilder, Date32Builder, Decimal128Builder,
+    FixedSizeBinaryBuilder, Float32Builder, Float64Builder, Int16Builder, Int32Builder,
+    Int64Builder, IntervalMonthDayNanoBuilder, ListArray, NullArray, RecordBatch,
+    RecordBatchOptions, StringBuilder, Time64MicrosecondBuilder, TimestampMicrosecondBuilder,
+    UInt32Builder,
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNano,
-    IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, UInt32Type,
+    DataType, Date32Type, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type,
+    Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, SchemaRef,
+    Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, UInt32Type,
 };
 use arrow::error::ArrowError;
 
 use crate::datum::Datum;
 use crate::interval::Interval;
 use crate::numeric::Numeric;
-use crate::row::{Field, RowError, RowReader, encode_array, stored_element, unscaled_from, width_of};
+use crate::row::{
+    Field, RowError, RowReader, encode_array, stored_element, unscaled_from, width_of,
+};
 use crate::types::{Scalar, SqlType};
 
 /// Digits that a Decimal128 can have.
@@ -55,13 +60,23 @@ impl Column {
             DataType::Int64 => Self::Int8(Int64Builder::with_capacity(rows)),
             DataType::Float32 => Self::Float4(Float32Builder::with_capacity(rows)),
             DataType::Float64 => Self::Float8(Float64Builder::with_capacity(rows)),
-            ty @ DataType::Decimal128(..) => Self::Unscaled(Decimal128Builder::with_capacity(rows).with_data_type(ty)),
-            DataType::Binary => Self::Binary(BinaryBuilder::with_capacity(rows, rows * VALUE_BYTES)),
-            DataType::FixedSizeBinary(_) => Self::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
+            ty @ DataType::Decimal128(..) => {
+                Self::Unscaled(Decimal128Builder::with_capacity(rows).with_data_type(ty))
+            }
+            DataType::Binary => {
+                Self::Binary(BinaryBuilder::with_capacity(rows, rows * VALUE_BYTES))
+            }
+            DataType::FixedSizeBinary(_) => {
+                Self::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16))
+            }
             DataType::Date32 => Self::Date(Date32Builder::with_capacity(rows)),
             DataType::Time64(_) => Self::Time(Time64MicrosecondBuilder::with_capacity(rows)),
-            ty @ DataType::Timestamp(..) => Self::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows).with_data_type(ty)),
-            DataType::Interval(_) => Self::Interval(IntervalMonthDayNanoBuilder::with_capacity(rows)),
+            ty @ DataType::Timestamp(..) => {
+                Self::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows).with_data_type(ty))
+            }
+            DataType::Interval(_) => {
+                Self::Interval(IntervalMonthDayNanoBuilder::with_capacity(rows))
+            }
             DataType::UInt32 => Self::Oid(UInt32Builder::with_capacity(rows)),
             DataType::Null => Self::Void(0),
             _ => Self::Text(StringBuilder::with_capacity(rows, rows * VALUE_BYTES)),
@@ -79,19 +94,32 @@ impl Column {
             Self::Int2(b) => b.append_value(i16::from_le_bytes(sized(bytes)?)),
             Self::Int4(b) => b.append_value(i32::from_le_bytes(sized(bytes)?)),
             Self::Int8(b) => b.append_value(i64::from_le_bytes(sized(bytes)?)),
-            Self::Float4(b) => b.append_value(Some(f32::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f32::NAN)),
-            Self::Float8(b) => b.append_value(Some(f64::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f64::NAN)),
+            Self::Float4(b) => b.append_value(
+                Some(f32::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f32::NAN),
+            ),
+            Self::Float8(b) => b.append_value(
+                Some(f64::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f64::NAN),
+            ),
             Self::Unscaled(b) => b.append_value(unscaled_from(bytes)?),
             Self::Binary(b) => b.append_value(bytes),
-            Self::Text(b) => b.append_value(std::str::from_utf8(bytes).map_err(|_| RowError::Malformed("text is not UTF-8"))?),
-            Self::Uuid(b) => b.append_value(bytes).map_err(|_| RowError::Malformed("short column"))?,
+            Self::Text(b) => b.append_value(
+                std::str::from_utf8(bytes).map_err(|_| RowError::Malformed("text is not UTF-8"))?,
+            ),
+            Self::Uuid(b) => {
+                b.append_value(bytes).map_err(|_| RowError::Malformed("short column"))?
+            }
             Self::Date(b) => b.append_value(i32::from_le_bytes(sized(bytes)?)),
             Self::Time(b) => b.append_value(i64::from_le_bytes(sized(bytes)?)),
             Self::Timestamp(b) => b.append_value(i64::from_le_bytes(sized(bytes)?)),
             Self::Interval(b) => {
                 let [m0, m1, m2, m3, d0, d1, d2, d3, micros @ ..] = sized::<16>(bytes)?;
-                let (months, days) = (i32::from_le_bytes([m0, m1, m2, m3]), i32::from_le_bytes([d0, d1, d2, d3]));
-                b.append_value(arrow_interval(Interval { months, days, micros: i64::from_le_bytes(micros) }));
+                let (months, days) =
+                    (i32::from_le_bytes([m0, m1, m2, m3]), i32::from_le_bytes([d0, d1, d2, d3]));
+                b.append_value(arrow_interval(Interval {
+                    months,
+                    days,
+                    micros: i64::from_le_bytes(micros),
+                }));
             }
             Self::Oid(b) => b.append_value(u32::from_le_bytes(sized(bytes)?)),
             Self::Void(n) => *n += 1,
@@ -108,12 +136,20 @@ impl Column {
             (Self::Int4(b), Field::Int4(v)) => b.append_value(v),
             (Self::Int8(b), Field::Int8(v)) => b.append_value(v),
             // Columns have one NaN, which Arrow holds for greater than all numbers.
-            (Self::Float4(b), Field::Float4(v)) => b.append_value(if v.is_nan() { f32::NAN } else { v }),
-            (Self::Float8(b), Field::Float8(v)) => b.append_value(if v.is_nan() { f64::NAN } else { v }),
+            (Self::Float4(b), Field::Float4(v)) => {
+                b.append_value(if v.is_nan() { f32::NAN } else { v })
+            }
+            (Self::Float8(b), Field::Float8(v)) => {
+                b.append_value(if v.is_nan() { f64::NAN } else { v })
+            }
             (Self::Unscaled(b), Field::Unscaled(v)) => b.append_value(v),
-            (Self::Binary(b), Field::Numeric(v) | Field::Bytea(v) | Field::Array(v)) => b.append_value(v),
+            (Self::Binary(b), Field::Numeric(v) | Field::Bytea(v) | Field::Array(v)) => {
+                b.append_value(v)
+            }
             (Self::Text(b), Field::Text(v)) => b.append_value(v),
-            (Self::Uuid(b), Field::Uuid(v)) => b.append_value(v).map_err(|_| RowError::WrongType(ty))?,
+            (Self::Uuid(b), Field::Uuid(v)) => {
+                b.append_value(v).map_err(|_| RowError::WrongType(ty))?
+            }
             (Self::Date(b), Field::Date(v)) => b.append_value(v),
             (Self::Time(b), Field::Time(v)) => b.append_value(v),
             (Self::Timestamp(b), Field::Timestamp(v)) => b.append_value(v),
@@ -167,10 +203,12 @@ impl Column {
     }
 }
 
-/// Collects stored rows into a batch with chosen columns. One builder serves a whole scan: [`BatchBuilder::finish`] leaves it empty.
+/// Collects stored rows into a batch with chosen columns. One builder serves a whole scan:
+/// [`BatchBuilder::finish`] leaves it empty.
 pub struct BatchBuilder {
     schema: SchemaRef,
-    /// For each stored column its width, and the builder that takes it; columns past the last wanted one are absent.
+    /// For each stored column its width, and the builder that takes it; columns past the last
+    /// wanted one are absent.
     steps: Vec<(Option<u8>, Option<usize>)>,
     /// With the value for rows that lack the column.
     builders: Vec<(SqlType, Datum, Column)>,
@@ -178,15 +216,23 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// `types` and `missing` describe the stored row (see [`crate::row::decode_row`]); `projection` lists stored columns in output
-    /// order, each at most once, and `schema` has one field for each. It has room for so many `rows` at first.
-    pub fn new((types, missing): (&[SqlType], &[Datum]), projection: &[usize], schema: SchemaRef, rows: usize) -> Self {
+    /// `types` and `missing` describe the stored row (see [`crate::row::decode_row`]); `projection`
+    /// lists stored columns in output order, each at most once, and `schema` has one field for
+    /// each. It has room for so many `rows` at first.
+    pub fn new(
+        (types, missing): (&[SqlType], &[Datum]),
+        projection: &[usize],
+        schema: SchemaRef,
+        rows: usize,
+    ) -> Self {
         let last = projection.iter().max().map_or(0, |c| c + 1);
         let mut steps: Vec<_> = types[..last].iter().map(|ty| (width_of(*ty), None)).collect();
         for (out, &stored) in projection.iter().enumerate() {
             steps[stored].1 = Some(out);
         }
-        let builder = |&c: &usize| (types[c], missing.get(c).cloned().unwrap_or(Datum::Null), Column::new(types[c], rows));
+        let builder = |&c: &usize| {
+            (types[c], missing.get(c).cloned().unwrap_or(Datum::Null), Column::new(types[c], rows))
+        };
         Self { schema, steps, builders: projection.iter().map(builder).collect(), rows: 0 }
     }
 
@@ -220,7 +266,8 @@ impl BatchBuilder {
     /// The rows as a batch.
     pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
         let columns = self.builders.iter_mut().map(|(.., c)| c.finish()).collect();
-        let options = RecordBatchOptions::new().with_row_count(Some(std::mem::take(&mut self.rows)));
+        let options =
+            RecordBatchOptions::new().with_row_count(Some(std::mem::take(&mut self.rows)));
         RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)
     }
 }
@@ -259,7 +306,10 @@ fn append_datum(column: &mut Column, ty: SqlType, value: &Datum) -> Result<(), R
 }
 
 /// An array of `ty` (its [`SqlType::arrow`]) with these values.
-pub fn array_from<'a>(ty: SqlType, values: impl IntoIterator<Item = &'a Datum>) -> Result<ArrayRef, RowError> {
+pub fn array_from<'a>(
+    ty: SqlType,
+    values: impl IntoIterator<Item = &'a Datum>,
+) -> Result<ArrayRef, RowError> {
     let values = values.into_iter();
     let mut column = Column::new(ty, values.size_hint().0);
     for value in values {
@@ -268,8 +318,12 @@ pub fn array_from<'a>(ty: SqlType, values: impl IntoIterator<Item = &'a Datum>) 
     Ok(column.finish())
 }
 
-/// A list for each value, which is an array of values of type `element` or NULL: the Arrow form of sets.
-pub fn lists_from<'a>(element: SqlType, values: impl IntoIterator<Item = &'a Datum>) -> Result<ListArray, RowError> {
+/// A list for each value, which is an array of values of type `element` or NULL: the Arrow form of
+/// sets.
+pub fn lists_from<'a>(
+    element: SqlType,
+    values: impl IntoIterator<Item = &'a Datum>,
+) -> Result<ListArray, RowError> {
     let (mut elements, mut lengths, mut valid) = (Column::new(element, 0), Vec::new(), Vec::new());
     for value in values {
         let list: &[Datum] = if let Datum::Array(array) = value { array } else { &[] };
@@ -279,12 +333,19 @@ pub fn lists_from<'a>(element: SqlType, values: impl IntoIterator<Item = &'a Dat
         lengths.push(list.len());
         valid.push(!value.is_null());
     }
-    let DataType::List(field) = element.arrow_list() else { return Err(RowError::WrongType(element)) };
-    Ok(ListArray::new(field, OffsetBuffer::from_lengths(lengths), elements.finish(), Some(NullBuffer::from(valid))))
+    let DataType::List(field) = element.arrow_list() else {
+        return Err(RowError::WrongType(element));
+    };
+    Ok(ListArray::new(
+        field,
+        OffsetBuffer::from_lengths(lengths),
+        elements.finish(),
+        Some(NullBuffer::from(valid)),
+    ))
 }
 
-/// An interval as a column holds it: with microseconds where Arrow counts nanoseconds, since those of 292 years fill 64 bits. Whatever computes
-/// with intervals reads them with [`interval_of`].
+/// An interval as a column holds it: with microseconds where Arrow counts nanoseconds, since those
+/// of 292 years fill 64 bits. Whatever computes with intervals reads them with [`interval_of`].
 pub fn arrow_interval(v: Interval) -> IntervalMonthDayNano {
     IntervalMonthDayNano::new(v.months, v.days, v.micros)
 }
@@ -294,8 +355,8 @@ pub fn interval_of(v: IntervalMonthDayNano) -> Interval {
     Interval { months: v.months, days: v.days, micros: v.nanoseconds }
 }
 
-/// One cell of an array as a value. The array's Arrow type decides, not a SQL type: any decimal is a numeric, Binary is a numeric when
-/// `ty` says so and bytea otherwise.
+/// One cell of an array as a value. The array's Arrow type decides, not a SQL type: any decimal is
+/// a numeric, Binary is a numeric when `ty` says so and bytea otherwise.
 pub fn cell(array: &dyn Array, row: usize, ty: SqlType) -> Result<Datum, RowError> {
     crate::interrupt::tick();
     if array.is_null(row) {
@@ -305,15 +366,16 @@ pub fn cell(array: &dyn Array, row: usize, ty: SqlType) -> Result<Datum, RowErro
         return field.to_datum(ty);
     }
     Ok(match array.data_type() {
-        DataType::Decimal256(_, scale) => {
-            Datum::Numeric(Numeric::from_wide_unscaled(array.as_primitive::<Decimal256Type>().value(row), *scale))
-        }
+        DataType::Decimal256(_, scale) => Datum::Numeric(Numeric::from_wide_unscaled(
+            array.as_primitive::<Decimal256Type>().value(row),
+            *scale,
+        )),
         _ => return Err(RowError::WrongType(ty)),
     })
 }
 
-/// One cell of an array, borrowed, with the type that it reads as (a decimal's scale is the array's); `None` for what has no stored form: decimals
-/// of 256 bits.
+/// One cell of an array, borrowed, with the type that it reads as (a decimal's scale is the
+/// array's); `None` for what has no stored form: decimals of 256 bits.
 #[inline]
 pub fn cell_field(array: &dyn Array, row: usize, ty: SqlType) -> Option<(Field<'_>, SqlType)> {
     if array.is_null(row) {
@@ -332,16 +394,24 @@ pub fn cell_field(array: &dyn Array, row: usize, ty: SqlType) -> Option<(Field<'
             return Some((field, SqlType::numeric(DECIMAL128_DIGITS, i16::from(*scale))));
         }
         DataType::Binary if ty.is_array => Field::Array(array.as_binary::<i32>().value(row)),
-        DataType::Binary if ty.scalar == Scalar::Numeric => Field::Numeric(array.as_binary::<i32>().value(row)),
+        DataType::Binary if ty.scalar == Scalar::Numeric => {
+            Field::Numeric(array.as_binary::<i32>().value(row))
+        }
         DataType::Binary => Field::Bytea(array.as_binary::<i32>().value(row)),
         DataType::Utf8 => Field::Text(array.as_string::<i32>().value(row)),
-        DataType::FixedSizeBinary(16) => Field::Uuid(array.as_fixed_size_binary().value(row).first_chunk()?),
-        DataType::Date32 => Field::Date(array.as_primitive::<Date32Type>().value(row)),
-        DataType::Time64(TimeUnit::Microsecond) => Field::Time(array.as_primitive::<Time64MicrosecondType>().value(row)),
-        DataType::Timestamp(TimeUnit::Microsecond, _) => Field::Timestamp(array.as_primitive::<TimestampMicrosecondType>().value(row)),
-        DataType::Interval(IntervalUnit::MonthDayNano) => {
-            Field::Interval(interval_of(array.as_primitive::<IntervalMonthDayNanoType>().value(row)))
+        DataType::FixedSizeBinary(16) => {
+            Field::Uuid(array.as_fixed_size_binary().value(row).first_chunk()?)
         }
+        DataType::Date32 => Field::Date(array.as_primitive::<Date32Type>().value(row)),
+        DataType::Time64(TimeUnit::Microsecond) => {
+            Field::Time(array.as_primitive::<Time64MicrosecondType>().value(row))
+        }
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            Field::Timestamp(array.as_primitive::<TimestampMicrosecondType>().value(row))
+        }
+        DataType::Interval(IntervalUnit::MonthDayNano) => Field::Interval(interval_of(
+            array.as_primitive::<IntervalMonthDayNanoType>().value(row),
+        )),
         DataType::UInt32 => Field::Oid(array.as_primitive::<UInt32Type>().value(row)),
         _ => return None,
     };
@@ -360,8 +430,13 @@ mod tests {
         // A value of any length has one byte here.
         let row = [[1, 2, 0, 0, 1].as_slice(), &[0; 40]].concat();
         let scalars = crate::types::SCALARS.iter().map(|row| SqlType::from(row.0));
-        for ty in scalars.clone().chain(scalars.map(SqlType::array_of)).chain([SqlType::numeric(10, 2), SqlType::numeric(60, 2)]) {
-            let (mut read, mut passed) = (RowReader::new(&row).unwrap(), RowReader::new(&row).unwrap());
+        for ty in scalars
+            .clone()
+            .chain(scalars.map(SqlType::array_of))
+            .chain([SqlType::numeric(10, 2), SqlType::numeric(60, 2)])
+        {
+            let (mut read, mut passed) =
+                (RowReader::new(&row).unwrap(), RowReader::new(&row).unwrap());
             read.next_field(ty).unwrap();
             passed.next_bytes(width_of(ty)).unwrap();
             assert_eq!(format!("{read:?}"), format!("{passed:?}"), "{ty}");
@@ -372,7 +447,8 @@ mod tests {
     fn a_list_may_be_longer_than_a_stored_row() {
         let ty = SqlType::array_of(Scalar::Int4.into());
         let long = Datum::Array((0..100_000).map(Datum::Int4).collect());
-        let array = array_from(ty, [&long, &Datum::Null, &Datum::Array(vec![Datum::Null].into())]).unwrap();
+        let array =
+            array_from(ty, [&long, &Datum::Null, &Datum::Array(vec![Datum::Null].into())]).unwrap();
         assert_eq!(cell(&array, 0, ty).unwrap(), long);
         assert_eq!(cell(&array, 1, ty).unwrap(), Datum::Null);
         assert_eq!(cell(&array, 2, ty).unwrap(), Datum::Array(vec![Datum::Null].into()));
@@ -398,8 +474,12 @@ mod tests {
             vec![Datum::Null; 5],
         ];
         let projection = [3, 0, 2, 4];
-        let fields: Vec<_> = projection.iter().map(|&c| ArrowField::new(format!("c{c}"), types[c].arrow(), true)).collect();
-        let mut builder = BatchBuilder::new((&types, &[]), &projection, Arc::new(Schema::new(fields)), 0);
+        let fields: Vec<_> = projection
+            .iter()
+            .map(|&c| ArrowField::new(format!("c{c}"), types[c].arrow(), true))
+            .collect();
+        let mut builder =
+            BatchBuilder::new((&types, &[]), &projection, Arc::new(Schema::new(fields)), 0);
         for row in &rows {
             let mut bytes = Vec::new();
             encode_row(&types, row, &mut bytes).unwrap();

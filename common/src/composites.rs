@@ -1,7 +1,9 @@
-//! Types of rows: those of CREATE TYPE … AS, the row type of each table and view, and the shapes of anonymous rows.
+//! Types of rows: those of CREATE TYPE … AS, the row type of each table and view, and the shapes of
+//! anonymous rows.
 //!
-//! A row as a value travels as bytes that tell the types of its columns ([`encode_record`]), so that a row can be shown and compared wherever it
-//! comes to. The definition tells their names, and which of them were dropped.
+//! A row as a value travels as bytes that tell the types of its columns ([`encode_record`]), so
+//! that a row can be shown and compared wherever it comes to. The definition tells their names, and
+//! which of them were dropped.
 //!
 //! | bytes | meaning |
 //! | --- | --- |
@@ -28,7 +30,8 @@ use crate::types::{SCALARS, Scalar, SqlType};
 /// The oids of `record` and `record[]`.
 const RECORD: Oid = Oid(2249);
 const RECORD_ARRAY: Oid = Oid(2287);
-/// A relation's row type has the relation's oid plus this; a composite type's relation has the type's.
+/// A relation's row type has the relation's oid plus this; a composite type's relation has the
+/// type's.
 const ROW_TYPE: u32 = 1 << 30;
 /// The array type over a relation's row type.
 const ROW_TYPE_ARRAY: u32 = 1 << 31;
@@ -64,9 +67,16 @@ pub type RowType = Interned<RowDefinition>;
 impl RowDefinition {
     /// The shape of an anonymous row.
     pub fn anonymous(columns: impl IntoIterator<Item = (String, SqlType)>) -> Self {
-        let attribute = |(name, ty)| Attribute { name, ty, domain: None, dropped: false, collation: None };
+        let attribute =
+            |(name, ty)| Attribute { name, ty, domain: None, dropped: false, collation: None };
         let attributes = columns.into_iter().map(attribute).collect();
-        Self { oid: RECORD, array_oid: RECORD_ARRAY, name: "record".into(), display_name: "record".into(), attributes }
+        Self {
+            oid: RECORD,
+            array_oid: RECORD_ARRAY,
+            name: "record".into(),
+            display_name: "record".into(),
+            attributes,
+        }
     }
 
     /// Whether the type has no name.
@@ -108,13 +118,22 @@ impl Definition for RowDefinition {
     fn hash_all(&self, hasher: &mut Fnv) {
         (self.oid, self.array_oid, &self.name, &self.display_name).hash(hasher);
         for attribute in &self.attributes {
-            (&attribute.name, attribute.ty, version_of(attribute.ty), attribute.collation, attribute.domain, attribute.dropped)
+            (
+                &attribute.name,
+                attribute.ty,
+                version_of(attribute.ty),
+                attribute.collation,
+                attribute.domain,
+                attribute.dropped,
+            )
                 .hash(hasher);
         }
     }
 
     fn is_same(&self, other: &Self) -> bool {
-        let versions = |definition: &Self| definition.attributes.iter().map(|a| version_of(a.ty)).collect::<Vec<_>>();
+        let versions = |definition: &Self| {
+            definition.attributes.iter().map(|a| version_of(a.ty)).collect::<Vec<_>>()
+        };
         (self.oid, self.array_oid) == (other.oid, other.array_oid)
             && (&self.name, &self.display_name) == (&other.name, &other.display_name)
             && self.attributes == other.attributes
@@ -133,7 +152,9 @@ pub fn version_of(ty: SqlType) -> (u64, u64) {
         Scalar::Enum(of) => of.fingerprint(),
         Scalar::Row(of) => of.fingerprint(),
         Scalar::Array(of) => of.fingerprint(),
-        Scalar::Range(RangeKind::Made(of)) | Scalar::Multirange(RangeKind::Made(of)) => of.fingerprint(),
+        Scalar::Range(RangeKind::Made(of)) | Scalar::Multirange(RangeKind::Made(of)) => {
+            of.fingerprint()
+        }
         _ => 0,
     };
     (scalar, ty.alias.map_or(0, TypeAlias::fingerprint))
@@ -163,11 +184,17 @@ pub struct RecordReader<'a> {
 impl<'a> RecordReader<'a> {
     /// Opens a row's form.
     pub fn new(bytes: &'a [u8]) -> Result<Self, RowError> {
-        let (&count, rest) = bytes.split_first_chunk::<2>().ok_or(RowError::Malformed("short record"))?;
+        let (&count, rest) =
+            bytes.split_first_chunk::<2>().ok_or(RowError::Malformed("short record"))?;
         let count = usize::from(u16::from_le_bytes(count));
-        let (oids, rest) = rest.split_at_checked(4 * count).ok_or(RowError::Malformed("short record"))?;
-        let types = oids.chunks_exact(4).map(|oid| type_of(Oid(u32::from_le_bytes([oid[0], oid[1], oid[2], oid[3]]))));
-        let types = types.collect::<Option<Vec<_>>>().ok_or(RowError::Malformed("unknown type in a record"))?;
+        let (oids, rest) =
+            rest.split_at_checked(4 * count).ok_or(RowError::Malformed("short record"))?;
+        let types = oids
+            .chunks_exact(4)
+            .map(|oid| type_of(Oid(u32::from_le_bytes([oid[0], oid[1], oid[2], oid[3]]))));
+        let types = types
+            .collect::<Option<Vec<_>>>()
+            .ok_or(RowError::Malformed("unknown type in a record"))?;
         Ok(Self { types, columns: RowReader::of_columns(count, rest)? })
     }
 }
@@ -187,10 +214,14 @@ pub fn decode_record(bytes: &[u8]) -> Result<Vec<(SqlType, Datum)>, RowError> {
 fn type_of(oid: Oid) -> Option<SqlType> {
     let is_it = |scalar: &Scalar| scalar.oid() == oid || scalar.array_oid() == oid;
     let ranges = || {
-        Interned::newest(oid).map(RangeKind::Made).and_then(|kind| [Scalar::Range(kind), Scalar::Multirange(kind)].into_iter().find(is_it))
+        Interned::newest(oid).map(RangeKind::Made).and_then(|kind| {
+            [Scalar::Range(kind), Scalar::Multirange(kind)].into_iter().find(is_it)
+        })
     };
     SqlType::from_oid(oid).or_else(|| {
-        let scalar = Interned::newest(oid).map(Scalar::Enum).or_else(|| Interned::newest(oid).map(Scalar::Row));
+        let scalar = Interned::newest(oid)
+            .map(Scalar::Enum)
+            .or_else(|| Interned::newest(oid).map(Scalar::Row));
         let scalar = scalar.or_else(ranges).or_else(|| Interned::newest(oid).map(Scalar::Array))?;
         Some(SqlType { is_array: scalar.array_oid() == oid, ..scalar.into() })
     })
@@ -199,7 +230,10 @@ fn type_of(oid: Oid) -> Option<SqlType> {
 /// The types that the server is born with by their oids.
 pub(crate) fn built_in(oid: Oid) -> Option<SqlType> {
     static TYPES: LazyLock<std::collections::HashMap<u32, SqlType>> = LazyLock::new(|| {
-        let arrays = SCALARS.iter().filter(|row| row.2 != 0).map(|row| (row.2, SqlType::array_of(row.0.into())));
+        let arrays = SCALARS
+            .iter()
+            .filter(|row| row.2 != 0)
+            .map(|row| (row.2, SqlType::array_of(row.0.into())));
         SCALARS.iter().map(|row| (row.1, SqlType::from(row.0))).chain(arrays).collect()
     });
     TYPES.get(&oid.0).copied()
@@ -214,7 +248,10 @@ mod tests {
         let inner = encode_record(&[(Scalar::Text.into(), Datum::Null)]).unwrap();
         let columns = vec![
             (SqlType::from(Scalar::Int4), Datum::Int4(7)),
-            (SqlType::array_of(Scalar::Text.into()), Datum::Array(vec![Datum::Text("x".into()), Datum::Null].into())),
+            (
+                SqlType::array_of(Scalar::Text.into()),
+                Datum::Array(vec![Datum::Text("x".into()), Datum::Null].into()),
+            ),
             (SqlType::from(Scalar::Numeric), Datum::Numeric("1.50".parse().unwrap())),
             (SqlType::from(Scalar::Record), Datum::Bytea(inner)),
             (SqlType::from(Scalar::Date), Datum::Null),
@@ -226,7 +263,10 @@ mod tests {
     #[test]
     fn relations_and_their_row_types_find_each_other() {
         let (row, array) = row_type_oids(Oid(16_400));
-        assert_eq!((relation_of_row_type(row), relation_of_row_type(array)), (Some(Oid(16_400)), Some(Oid(16_400))));
+        assert_eq!(
+            (relation_of_row_type(row), relation_of_row_type(array)),
+            (Some(Oid(16_400)), Some(Oid(16_400)))
+        );
         assert_eq!(relation_of_row_type(Oid(23)), None);
     }
 }

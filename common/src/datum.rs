@@ -1,4 +1,5 @@
-//! One SQL value, for the paths that handle a row at a time; batches carry columns instead (see [`crate::columns`]).
+//! One SQL value, for the paths that handle a row at a time; batches carry columns instead (see
+//! [`crate::columns`]).
 
 use std::cmp::Ordering;
 
@@ -9,8 +10,9 @@ use crate::array::Array;
 use crate::interval::Interval;
 use crate::numeric::Numeric;
 
-/// A value of some SQL type. The variant tells the representation, not the type: `Text` carries text, varchar, bpchar
-/// (blank-padded), name, json and jsonb (canonical); `Timestamp` carries timestamp and timestamptz.
+/// A value of some SQL type. The variant tells the representation, not the type: `Text` carries
+/// text, varchar, bpchar (blank-padded), name, json and jsonb (canonical); `Timestamp` carries
+/// timestamp and timestamptz.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Datum {
     Null,
@@ -28,7 +30,8 @@ pub enum Datum {
     Date(i32),
     /// Microseconds since midnight; 24:00 is allowed.
     Time(i64),
-    /// Microseconds since 1970-01-01 00:00 (UTC for timestamptz); `i64::MIN` and `i64::MAX` are the infinities.
+    /// Microseconds since 1970-01-01 00:00 (UTC for timestamptz); `i64::MIN` and `i64::MAX` are the
+    /// infinities.
     Timestamp(i64),
     Interval(Interval),
     /// oid and the reg* types.
@@ -45,7 +48,8 @@ impl Datum {
         matches!(self, Self::Null)
     }
 
-    /// The order of two values of one type, as `ORDER BY` sees it; NULL is above everything, NaN above every number.
+    /// The order of two values of one type, as `ORDER BY` sees it; NULL is above everything, NaN
+    /// above every number.
     pub fn sql_cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Null, Self::Null) => Ordering::Equal,
@@ -66,9 +70,12 @@ impl Datum {
             (Self::Interval(a), Self::Interval(b)) => a.cmp(b),
             (Self::Oid(a), Self::Oid(b)) => a.cmp(b),
             (Self::Array(a), Self::Array(b)) => {
-                let by_element = a.iter().zip(b.iter()).map(|(x, y)| x.sql_cmp(y)).find(|o| o.is_ne());
+                let by_element =
+                    a.iter().zip(b.iter()).map(|(x, y)| x.sql_cmp(y)).find(|o| o.is_ne());
                 let shape = |array: &Array| (array.len(), array.dimensions().len());
-                by_element.unwrap_or_else(|| shape(a).cmp(&shape(b)).then_with(|| a.shape().cmp(b.shape())))
+                by_element.unwrap_or_else(|| {
+                    shape(a).cmp(&shape(b)).then_with(|| a.shape().cmp(b.shape()))
+                })
             }
             _ => self.variant().cmp(&other.variant()),
         }

@@ -1,7 +1,7 @@
 //! Types that CREATE TYPE … AS ENUM makes.
 //!
-//! A value of an enum is a number whose order is the labels' order, so that it compares, sorts and is a key as any bigint is. The definition
-//! tells the label of a number.
+//! A value of an enum is a number whose order is the labels' order, so that it compares, sorts and
+//! is a key as any bigint is. The definition tells the label of a number.
 
 use std::hash::Hash;
 use std::sync::LazyLock;
@@ -39,7 +39,10 @@ pub struct EnumDefinition {
 impl EnumDefinition {
     /// The label of a value.
     pub fn label(&self, value: i64) -> Option<&EnumLabel> {
-        self.labels.binary_search_by_key(&value, |label| label.value).ok().map(|at| &self.labels[at])
+        self.labels
+            .binary_search_by_key(&value, |label| label.value)
+            .ok()
+            .map(|at| &self.labels[at])
     }
 
     /// The label of a name; [`Oid::reference`] names one too, as definitions do.
@@ -82,8 +85,18 @@ mod tests {
     use super::*;
 
     fn mood(labels: &[&str]) -> EnumDefinition {
-        let labels = labels.iter().zip(1..).map(|(name, at)| EnumLabel { oid: Oid(100), value: at * LABEL_DISTANCE, name: (*name).into() });
-        EnumDefinition { oid: Oid(1), array_oid: Oid(2), name: "mood".into(), display_name: "mood".into(), labels: labels.collect() }
+        let labels = labels.iter().zip(1..).map(|(name, at)| EnumLabel {
+            oid: Oid(100),
+            value: at * LABEL_DISTANCE,
+            name: (*name).into(),
+        });
+        EnumDefinition {
+            oid: Oid(1),
+            array_oid: Oid(2),
+            name: "mood".into(),
+            display_name: "mood".into(),
+            labels: labels.collect(),
+        }
     }
 
     #[test]
@@ -91,7 +104,10 @@ mod tests {
         let (old, new) = (EnumType::intern(mood(&["sad"])), EnumType::intern(mood(&["sad", "ok"])));
         assert_eq!(old, new);
         assert_ne!(old.fingerprint(), new.fingerprint());
-        assert_eq!(EnumType::by_fingerprint(new.fingerprint()).unwrap().definition().labels.len(), 2);
+        assert_eq!(
+            EnumType::by_fingerprint(new.fingerprint()).unwrap().definition().labels.len(),
+            2
+        );
         assert_eq!(new.definition().label(2 * LABEL_DISTANCE).unwrap().name, "ok");
         assert_eq!(EnumType::intern(mood(&["sad"])).fingerprint(), old.fingerprint());
     }

@@ -1,5 +1,6 @@
 //! How errors speak SQL: each crate has one error enum, and each of those answers [`SqlError`].
-//! [`Report`] is an error flattened to what a client may see; it is the form that crosses the network.
+//! [`Report`] is an error flattened to what a client may see; it is the form that crosses the
+//! network.
 
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +83,8 @@ pub struct Report {
     pub retryable: bool,
     /// Of a notice whose code does not tell it.
     pub severity: Option<Severity>,
-    /// The function of PostgreSQL that reports the same, where drivers and applications recognise a report by this field.
+    /// The function of PostgreSQL that reports the same, where drivers and applications recognise a
+    /// report by this field.
     #[serde(skip)]
     pub routine: Option<Routine>,
 }
@@ -141,7 +143,11 @@ impl Report {
     /// As a notice: PostgreSQL warns where it says that a statement had no effect.
     pub fn notice_severity(&self) -> Severity {
         let code = self.sqlstate.as_str();
-        let by_code = if code.starts_with("01") || code.starts_with("25") { Severity::Warning } else { Severity::Notice };
+        let by_code = if code.starts_with("01") || code.starts_with("25") {
+            Severity::Warning
+        } else {
+            Severity::Notice
+        };
         self.severity.unwrap_or(by_code)
     }
 

@@ -22,12 +22,14 @@ macro_rules! id {
 }
 
 id! {
-    /// A PostgreSQL object identifier: stable, durable, cluster-wide. Ids below 16384 belong to the system.
+    /// A PostgreSQL object identifier: stable, durable, cluster-wide. Ids below 16384 belong to the
+    /// system.
     Oid(u32)
 }
 impl Oid {
-    /// How the texts of definitions name an object: an identifier that no user can write. Relations are named by it alone; before a function, a type or an
-    /// operator it stands in the place of a schema, and the name behind it is the one that was written.
+    /// How the texts of definitions name an object: an identifier that no user can write. Relations
+    /// are named by it alone; before a function, a type or an operator it stands in the place of a
+    /// schema, and the name behind it is the one that was written.
     pub fn reference(self) -> String {
         format!("{REFERENCE}{self}")
     }
@@ -39,7 +41,8 @@ impl Oid {
 }
 
 id! {
-    /// A key space on disk: one table's rows or one index's entries. TRUNCATE gives a table a new one; its [`Oid`] stays.
+    /// A key space on disk: one table's rows or one index's entries. TRUNCATE gives a table a new
+    /// one; its [`Oid`] stays.
     RelationId(u32)
 }
 id! {
@@ -51,12 +54,14 @@ id! {
     WorkerId(u32)
 }
 id! {
-    /// A self-contained set of partitions with one log, one lock table and one transaction table: the unit of replication and of two-phase commit.
-    /// A group has the number of the worker that founded it.
+    /// A self-contained set of partitions with one log, one lock table and one transaction table:
+    /// the unit of replication and of two-phase commit. A group has the number of the worker that
+    /// founded it.
     GroupId(u32)
 }
 id! {
-    /// One copy of a group. A copy that is built again gets a new id, so Raft never meets a member that has lost its log.
+    /// One copy of a group. A copy that is built again gets a new id, so Raft never meets a member
+    /// that has lost its log.
     ReplicaId(u64)
 }
 id! {
@@ -96,7 +101,8 @@ id! {
     TransactionId(u64)
 }
 id! {
-    /// The position of a frame in a group's log: a byte offset that only grows, and is the same in all replicas.
+    /// The position of a frame in a group's log: a byte offset that only grows, and is the same in
+    /// all replicas.
     LogPosition(u64)
 }
 

@@ -1,5 +1,6 @@
-//! Definitions of types that users make, interned for the life of the process: types stay plain copies, and each carries its definition with
-//! it to wherever it goes. A changed type is a new definition; the old ones stay, which costs a few hundred bytes for each ALTER TYPE.
+//! Definitions of types that users make, interned for the life of the process: types stay plain
+//! copies, and each carries its definition with it to wherever it goes. A changed type is a new
+//! definition; the old ones stay, which costs a few hundred bytes for each ALTER TYPE.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -72,7 +73,12 @@ impl<D: Definition> Interned<D> {
                 }
             }
         };
-        known.newest.extend([oid, array_oid].into_iter().chain(found.definition().further_oids()).map(|oid| (oid, found)));
+        known.newest.extend(
+            [oid, array_oid]
+                .into_iter()
+                .chain(found.definition().further_oids())
+                .map(|oid| (oid, found)),
+        );
         found
     }
 
@@ -83,7 +89,13 @@ impl<D: Definition> Interned<D> {
 
     /// The definition that has been interned under a fingerprint.
     pub fn by_fingerprint(fingerprint: u64) -> Option<Self> {
-        D::pool().0.read().unwrap_or_else(PoisonError::into_inner).by_fingerprint.get(&fingerprint).copied()
+        D::pool()
+            .0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .by_fingerprint
+            .get(&fingerprint)
+            .copied()
     }
 
     /// The definition of a type that was interned last, by the type's oid or that of its arrays.

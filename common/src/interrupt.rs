@@ -1,16 +1,21 @@
 //! Cooperative interruption of work that computes for long without reaching an `await`.
 //!
-//! Work runs under a [`Signal`] ([`run`], [`Task`]), and its long loops call [`check`], [`tick`] or [`Pace::step`]. A check does two things:
+//! Work runs under a [`Signal`] ([`run`], [`Task`]), and its long loops call [`check`], [`tick`] or
+//! [`Pace::step`]. A check does two things:
 //!
-//! - If the signal is raised, it unwinds to the innermost [`run`], which returns [`Interrupted`]. It unwinds instead of returning an
-//!   error because checks also stand in callbacks of libraries, and because no error handler (constant folding, `EXCEPTION WHEN OTHERS`, a cache of
-//!   failures) may swallow an interrupt. No panic hook runs.
-//! - If the work has held its thread for [`SLICE`], the runtime's other tasks, its timers and its I/O move to another thread.
+//! - If the signal is raised, it unwinds to the innermost [`run`], which returns [`Interrupted`].
+//!   It unwinds instead of returning an error because checks also stand in callbacks of libraries,
+//!   and because no error handler (constant folding, `EXCEPTION WHEN OTHERS`, a cache of failures)
+//!   may swallow an interrupt. No panic hook runs.
+//! - If the work has held its thread for [`SLICE`], the runtime's other tasks, its timers and its
+//!   I/O move to another thread.
 //!
-//! A long step that can have no check inside is [`detached`]: it runs on another thread, and an interrupted statement does not wait for it.
+//! A long step that can have no check inside is [`detached`]: it runs on another thread, and an
+//! interrupted statement does not wait for it.
 //!
-//! Invariant: a check stands only where dropping the caller's locals leaves shared state intact. The initialiser of a `LazyLock`, which unwinding
-//! would poison, uses [`uninterrupted`] if it can reach a check. Outside [`run`] a check does nothing.
+//! Invariant: a check stands only where dropping the caller's locals leaves shared state intact.
+//! The initialiser of a `LazyLock`, which unwinding would poison, uses [`uninterrupted`] if it can
+//! reach a check. Outside [`run`] a check does nothing.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -29,9 +34,11 @@ use crate::error::Report;
 use crate::sqlstate::SqlState;
 use crate::tasks;
 
-/// How long work may keep the other tasks of its thread waiting, and how often it looks at its signals.
+/// How long work may keep the other tasks of its thread waiting, and how often it looks at its
+/// signals.
 pub const SLICE: Duration = Duration::from_millis(1);
-/// Releasing a thread can fail unnoticed, so it is repeated, at intervals that double up to this one.
+/// Releasing a thread can fail unnoticed, so it is repeated, at intervals that double up to this
+/// one.
 const RELEASE_INTERVAL_MAX: Duration = Duration::from_millis(64);
 /// Calls of [`tick`] for one check.
 const TICKS_PER_CHECK: usize = 1_024;
@@ -102,9 +109,11 @@ pub fn run<T>(signal: Arc<dyn Signal>, work: impl FnOnce() -> T) -> Result<T, In
     }
 }
 
-/// A future that runs under a signal, and lets the runtime poll its I/O and timers after each [`SLICE`] of its own time.
+/// A future that runs under a signal, and lets the runtime poll its I/O and timers after each
+/// [`SLICE`] of its own time.
 ///
-/// The runtime polls them only when it is idle or has polled dozens of tasks, which is too rare when each poll computes a batch.
+/// The runtime polls them only when it is idle or has polled dozens of tasks, which is too rare
+/// when each poll computes a batch.
 pub struct Task<F> {
     signal: Arc<dyn Signal>,
     future: F,
@@ -137,7 +146,11 @@ impl<F> Task<F> {
     ) -> Poll<Result<T, Interrupted>> {
         if self.used >= self.yields_at {
             self.yields_at = self.used + SLICE;
-            return if self.signal.is_raised() { Poll::Ready(Err(Interrupted)) } else { defer(context) };
+            return if self.signal.is_raised() {
+                Poll::Ready(Err(Interrupted))
+            } else {
+                defer(context)
+            };
         }
         let began = Instant::now();
         let polled = run(Arc::clone(&self.signal), || poll(&mut self.future, context));
@@ -154,15 +167,19 @@ impl<F: Future + Unpin> Future for Task<F> {
     }
 }
 
-/// `Pending`, with a wake-up after the runtime has run its other tasks and polled its I/O and timers.
+/// `Pending`, with a wake-up after the runtime has run its other tasks and polled its I/O and
+/// timers.
 pub fn defer<T>(context: &mut Context<'_>) -> Poll<T> {
     let _pending = pin!(tokio::task::yield_now()).poll(context);
     Poll::Pending
 }
 
-/// Whether the running poll should return soon: yielding is cheaper than the release of the thread that a later check would make.
+/// Whether the running poll should return soon: yielding is cheaper than the release of the thread
+/// that a later check would make.
 pub fn should_yield() -> bool {
-    SCHEDULE.get().is_some_and(|schedule| is_under_signal() && schedule.began.elapsed() >= SLICE / 2)
+    SCHEDULE
+        .get()
+        .is_some_and(|schedule| is_under_signal() && schedule.began.elapsed() >= SLICE / 2)
 }
 
 /// Runs `work` with no signal installed.
@@ -214,12 +231,15 @@ pub fn ticks(count: usize) {
 
 /// An interruption point that looks at the signals now, however short the running poll is.
 pub fn check_now() {
-    if !std::thread::panicking() && SIGNALS.with_borrow(|signals| signals.iter().any(|signal| signal.is_raised())) {
+    if !std::thread::panicking()
+        && SIGNALS.with_borrow(|signals| signals.iter().any(|signal| signal.is_raised()))
+    {
         unwind();
     }
 }
 
-/// An interruption point before a long step that has none inside: the thread is released in advance.
+/// An interruption point before a long step that has none inside: the thread is released in
+/// advance.
 pub fn check_before_long_step() {
     if !is_under_signal() {
         return;
@@ -232,10 +252,11 @@ pub fn check_before_long_step() {
     check_at(now);
 }
 
-/// Runs a step of milliseconds or more on another thread, and is an interruption point for as long as that takes.
+/// Runs a step of milliseconds or more on another thread, and is an interruption point for as long
+/// as that takes.
 ///
-/// An interrupted caller abandons the step, which goes on to its next check or its end. So the step must have no effect but its result, and must not
-/// depend on the caller's thread-local state.
+/// An interrupted caller abandons the step, which goes on to its next check or its end. So the step
+/// must have no effect but its result, and must not depend on the caller's thread-local state.
 pub fn detached<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
     if !is_under_signal() || !tasks::may_block_here() {
         return step();
@@ -243,12 +264,15 @@ pub fn detached<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) ->
     check_now();
     let (abandoned, (sender, receiver)) = (Arc::new(AtomicBool::new(false)), sync_channel(1));
     let signal = Arc::clone(&abandoned) as Arc<dyn Signal>;
-    tasks::spawn_blocking(move || drop(sender.send(catch_unwind(AssertUnwindSafe(|| run(signal, step))))));
+    tasks::spawn_blocking(move || {
+        drop(sender.send(catch_unwind(AssertUnwindSafe(|| run(signal, step)))))
+    });
     let signals = SIGNALS.with_borrow(Vec::clone);
     let ended = tasks::block_here(|| {
         loop {
             match receiver.recv_timeout(SLICE) {
-                Err(RecvTimeoutError::Timeout) if !signals.iter().any(|signal| signal.is_raised()) => {}
+                Err(RecvTimeoutError::Timeout)
+                    if !signals.iter().any(|signal| signal.is_raised()) => {}
                 ended => break ended,
             }
         }
@@ -263,7 +287,8 @@ pub fn detached<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) ->
     }
 }
 
-/// Interruption points for a loop whose steps may take any time: slow steps are each checked, fast ones in groups.
+/// Interruption points for a loop whose steps may take any time: slow steps are each checked, fast
+/// ones in groups.
 #[derive(Debug, Default)]
 pub struct Pace {
     stride: u32,
@@ -352,9 +377,12 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn an_interrupted_caller_abandons_a_detached_step() {
         assert_eq!(run(flag(false), || detached(|| 7)), Ok(7));
-        assert!(catch_unwind(|| run(flag(false), || detached::<()>(|| panic!("a fault")))).is_err());
+        assert!(
+            catch_unwind(|| run(flag(false), || detached::<()>(|| panic!("a fault")))).is_err()
+        );
 
-        let (signal, (resume, resumed), (running, ended)) = (flag(false), sync_channel::<()>(1), sync_channel::<()>(1));
+        let (signal, (resume, resumed), (running, ended)) =
+            (flag(false), sync_channel::<()>(1), sync_channel::<()>(1));
         let raised = Arc::clone(&signal);
         let step = move || {
             let _running = running;
@@ -364,6 +392,9 @@ mod tests {
         };
         assert_eq!(run(signal, || detached(step)), Err(Interrupted));
         resume.send(()).unwrap();
-        assert_eq!(ended.recv_timeout(Duration::from_secs(60)), Err(RecvTimeoutError::Disconnected));
+        assert_eq!(
+            ended.recv_timeout(Duration::from_secs(60)),
+            Err(RecvTimeoutError::Disconnected)
+        );
     }
 }

@@ -1,11 +1,13 @@
-//! PostgreSQL's interval: months, days and microseconds, which do not convert into each other until compared.
+//! PostgreSQL's interval: months, days and microseconds, which do not convert into each other until
+//! compared.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-/// An interval. Two intervals are equal when they last equally long with months of 30 days and days of 24 hours.
+/// An interval. Two intervals are equal when they last equally long with months of 30 days and days
+/// of 24 hours.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Interval {
     pub months: i32,
@@ -47,11 +49,17 @@ impl Hash for Interval {
     }
 }
 
-/// The type of a modifier as SQL says it: `interval(3)`, `interval day to second`. Its upper half has a bit for each field, its lower half the precision.
+/// The type of a modifier as SQL says it: `interval(3)`, `interval day to second`. Its upper half
+/// has a bit for each field, its lower half the precision.
 pub(crate) fn type_name(typmod: i32) -> String {
-    const FIELDS: [(i32, &str); 6] = [(2, "year"), (1, "month"), (3, "day"), (10, "hour"), (11, "minute"), (12, "second")];
+    const FIELDS: [(i32, &str); 6] =
+        [(2, "year"), (1, "month"), (3, "day"), (10, "hour"), (11, "minute"), (12, "second")];
     const ANY_PRECISION: i32 = 0xffff;
-    let fields: Vec<&str> = FIELDS.iter().filter(|(bit, _)| (typmod >> (16 + bit)) & 1 == 1).map(|(_, name)| *name).collect();
+    let fields: Vec<&str> = FIELDS
+        .iter()
+        .filter(|(bit, _)| (typmod >> (16 + bit)) & 1 == 1)
+        .map(|(_, name)| *name)
+        .collect();
     let name = match fields.as_slice() {
         [only] => format!("interval {only}"),
         [first, .., last] if fields.len() < FIELDS.len() => format!("interval {first} to {last}"),

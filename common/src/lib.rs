@@ -1,10 +1,12 @@
-//! What every other crate of Partita may use: names for things (ids), PostgreSQL's types and values, the row format,
-//! SQLSTATE codes and the error trait, the clock, the task spawner, spare memory and the interruption of long computations.
+//! What every other crate of Partita may use: names for things (ids), PostgreSQL's types and
+//! values, the row format, SQLSTATE codes and the error trait, the clock, the task spawner, spare
+//! memory and the interruption of long computations.
 //!
-//! Invariant: nothing here knows a node, a disk, a socket or a plan. Arrow is known (columns are how batches travel),
-//! DataFusion is not.
+//! Invariant: nothing here knows a node, a disk, a socket or a plan. Arrow is known (columns are
+//! how batches travel), DataFusion is not.
 //!
-//! Start with [`types::SqlType`] and [`datum::Datum`], then [`row`] (how a row is stored) and [`error`].
+//! Start with [`types::SqlType`] and [`datum::Datum`], then [`row`] (how a row is stored) and
+//! [`error`].
 
 pub mod array;
 pub mod clock;
@@ -31,5 +33,6 @@ pub mod type_aliases;
 pub mod types;
 pub mod user_types;
 
-/// What `server_version` reports: PostgreSQL's number, for clients that ask which features there are, and our own.
+/// What `server_version` reports: PostgreSQL's number, for clients that ask which features there
+/// are, and our own.
 pub const SERVER_VERSION: &str = "15.18 (Partita 0.1)";

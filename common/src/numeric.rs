@@ -1,7 +1,7 @@
 //! PostgreSQL's numeric: exact decimals of any length with a display scale, NaN and the infinities.
 //!
-//! The digits are `bigdecimal`'s; this module adds what SQL adds: the special values, the total order (NaN equals itself
-//! and is above infinity), the display scale, and a byte form that sorts.
+//! The digits are `bigdecimal`'s; this module adds what SQL adds: the special values, the total
+//! order (NaN equals itself and is above infinity), the display scale, and a byte form that sorts.
 //!
 //! # The sortable form
 //!
@@ -12,7 +12,8 @@
 //! | n | the digits two a byte (`10*d1 + d2 + 1`), without trailing zeros, ended by 0; all bits inverted for class 1 |
 //! | 2 | only finite: the display scale, big-endian; not part of the order's meaning, it only breaks ties |
 //!
-//! Two numerics are equal exactly when the forms without the last two bytes of a finite value are: see [`Numeric::sortable_prefix_len`].
+//! Two numerics are equal exactly when the forms without the last two bytes of a finite value are:
+//! see [`Numeric::sortable_prefix_len`].
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -26,10 +27,12 @@ use serde::{Deserialize, Serialize};
 
 /// The largest display scale of a result, as in PostgreSQL.
 pub const MAX_DISPLAY_SCALE: u16 = 16383;
-/// Twice the digits that a numeric can have before its point. A damaged exponent must not make a number of billions of digits.
+/// Twice the digits that a numeric can have before its point. A damaged exponent must not make a
+/// number of billions of digits.
 const EXPONENT_MAX: u32 = 1 << 18;
 
-/// A value of type numeric. Finite values carry a display scale: the digits after the point that are printed.
+/// A value of type numeric. Finite values carry a display scale: the digits after the point that
+/// are printed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Numeric {
@@ -48,10 +51,15 @@ impl Numeric {
 
     /// A finite value; a negative scale becomes zero, which changes no digit.
     pub fn finite(value: BigDecimal) -> Self {
-        if value.fractional_digit_count() < 0 { Self::Finite(value.with_scale(0)) } else { Self::Finite(value) }
+        if value.fractional_digit_count() < 0 {
+            Self::Finite(value.with_scale(0))
+        } else {
+            Self::Finite(value)
+        }
     }
 
-    /// NaN in a Decimal128: it has more digits than any number there, and is greater than all, as in PostgreSQL. In a Decimal256 it is the largest too.
+    /// NaN in a Decimal128: it has more digits than any number there, and is greater than all, as
+    /// in PostgreSQL. In a Decimal256 it is the largest too.
     pub const UNSCALED_NAN: i128 = i128::MAX;
 
     /// `unscaled × 10^-scale`, as Decimal256 carries it.
@@ -59,7 +67,10 @@ impl Numeric {
         if unscaled == arrow::datatypes::i256::MAX {
             return Self::NaN;
         }
-        Self::finite(BigDecimal::new(BigInt::from_signed_bytes_le(&unscaled.to_le_bytes()), i64::from(scale)))
+        Self::finite(BigDecimal::new(
+            BigInt::from_signed_bytes_le(&unscaled.to_le_bytes()),
+            i64::from(scale),
+        ))
     }
 
     /// `unscaled × 10^-scale`, as Decimal128 carries it.
@@ -72,7 +83,9 @@ impl Numeric {
 
     /// The value as `unscaled × 10^-scale` when it fits without losing a digit.
     pub fn to_unscaled(&self, scale: i8) -> Option<i128> {
-        let Self::Finite(value) = self else { return matches!(self, Self::NaN).then_some(Self::UNSCALED_NAN) };
+        let Self::Finite(value) = self else {
+            return matches!(self, Self::NaN).then_some(Self::UNSCALED_NAN);
+        };
         let (digits, from) = value.as_bigint_and_exponent();
         let to = i64::from(scale);
         let scaled = match u32::try_from((to - from).unsigned_abs()).ok()? {
@@ -118,7 +131,8 @@ impl Numeric {
             let (unscaled, scale) = value.as_bigint_and_exponent();
             let text = unscaled.magnitude().to_str_radix(10);
             let exponent = i64::try_from(text.len()).unwrap_or(i64::MAX) - scale;
-            let exponent = i32::try_from(exponent).unwrap_or(if exponent < 0 { i32::MIN } else { i32::MAX });
+            let exponent =
+                i32::try_from(exponent).unwrap_or(if exponent < 0 { i32::MIN } else { i32::MAX });
             out.extend_from_slice(&(exponent.cast_unsigned() ^ 0x8000_0000).to_be_bytes());
             let digits = text.trim_end_matches('0').as_bytes();
             for pair in digits.chunks(2) {
@@ -151,7 +165,8 @@ impl Numeric {
         }
     }
 
-    /// Reads one sortable form from the front of `bytes`; answers the value and the bytes used, `None` when malformed.
+    /// Reads one sortable form from the front of `bytes`; answers the value and the bytes used,
+    /// `None` when malformed.
     pub fn from_sortable(bytes: &[u8]) -> Option<(Self, usize)> {
         let class = *bytes.first()?;
         match class {
@@ -189,7 +204,8 @@ impl Numeric {
         let length = i64::try_from(digits.len()).ok()?;
         let magnitude = BigInt::parse_bytes(&digits, 10)?;
         let signed = if class == 1 { -magnitude } else { magnitude };
-        let value = BigDecimal::new(signed, length - i64::from(exponent)).with_scale(i64::from(scale));
+        let value =
+            BigDecimal::new(signed, length - i64::from(exponent)).with_scale(i64::from(scale));
         Some((Self::Finite(value), at + 2))
     }
 }
@@ -261,7 +277,8 @@ pub struct ParseNumericError;
 impl FromStr for Numeric {
     type Err = ParseNumericError;
 
-    /// Reads PostgreSQL's text form: optional blanks around, sign, digits, point, exponent, or a special name in any case.
+    /// Reads PostgreSQL's text form: optional blanks around, sign, digits, point, exponent, or a
+    /// special name in any case.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim_matches(|c: char| c.is_ascii_whitespace());
         match text.to_ascii_lowercase().as_str() {
@@ -326,13 +343,26 @@ mod tests {
 
     #[test]
     fn text_keeps_the_display_scale() {
-        for text in ["0", "0.00", "-1.50", "123456789012345678901234567890.123", "0.001", "NaN", "Infinity", "-Infinity"] {
+        for text in [
+            "0",
+            "0.00",
+            "-1.50",
+            "123456789012345678901234567890.123",
+            "0.001",
+            "NaN",
+            "Infinity",
+            "-Infinity",
+        ] {
             assert_eq!(parse(text).to_string(), text);
         }
         assert_eq!(parse("1e3").to_string(), "1000");
         assert_eq!(parse("1.5e-3").to_string(), "0.0015");
         assert_eq!(parse(" .5 ").to_string(), "0.5");
-        assert!("1e".parse::<Numeric>().is_err() && ".".parse::<Numeric>().is_err() && "".parse::<Numeric>().is_err());
+        assert!(
+            "1e".parse::<Numeric>().is_err()
+                && ".".parse::<Numeric>().is_err()
+                && "".parse::<Numeric>().is_err()
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Types of ranges, and the bytes that their values travel as. `types::value::range` computes with them.
+//! Types of ranges, and the bytes that their values travel as. `types::value::range` computes with
+//! them.
 //!
 //! | part | bytes |
 //! | --- | --- |
@@ -7,8 +8,9 @@
 //! | upper bound | 2 if there is none; else 1, the value, and 1 if that belongs to the range or 0 |
 //! | multirange | 1 before each range, and 0 at the end |
 //!
-//! So the order of the bytes is that of the ranges as far as it is that of the values: see [`RangeKind::is_own_key`]. The values of a type that a user made
-//! are written as in [`crate::row`]. For keys, [`recode`] puts other bytes in the values' places.
+//! So the order of the bytes is that of the ranges as far as it is that of the values: see
+//! [`RangeKind::is_own_key`]. The values of a type that a user made are written as in
+//! [`crate::row`]. For keys, [`recode`] puts other bytes in the values' places.
 
 use std::hash::Hash;
 use std::sync::LazyLock;
@@ -39,7 +41,8 @@ pub enum RangeKind {
 
 impl RangeKind {
     /// Those that the server is born with.
-    pub const BUILT_IN: [Self; 6] = [Self::Int4, Self::Int8, Self::Num, Self::Ts, Self::Tstz, Self::Date];
+    pub const BUILT_IN: [Self; 6] =
+        [Self::Int4, Self::Int8, Self::Num, Self::Ts, Self::Tstz, Self::Date];
 
     /// The type of the values in a range.
     pub fn element(self) -> SqlType {
@@ -72,16 +75,23 @@ impl RangeKind {
     /// Appends the value of a bound; `None` when it is of another type.
     pub fn put_value(self, value: &Datum, out: &mut Vec<u8>) -> Option<()> {
         match (self, value) {
-            (Self::Made(_), value) => row::encode_value(self.element().without_typmod(), value, out).ok()?,
-            (_, Datum::Int4(v) | Datum::Date(v)) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 31)).to_be_bytes()),
-            (_, Datum::Int8(v) | Datum::Timestamp(v)) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 63)).to_be_bytes()),
+            (Self::Made(_), value) => {
+                row::encode_value(self.element().without_typmod(), value, out).ok()?
+            }
+            (_, Datum::Int4(v) | Datum::Date(v)) => {
+                out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 31)).to_be_bytes())
+            }
+            (_, Datum::Int8(v) | Datum::Timestamp(v)) => {
+                out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 63)).to_be_bytes())
+            }
             (_, Datum::Numeric(v)) => out.extend_from_slice(&v.sortable()),
             _ => return None,
         }
         Some(())
     }
 
-    /// Reads what [`Self::put_value`] wrote from the beginning of bytes; answers how many it took too.
+    /// Reads what [`Self::put_value`] wrote from the beginning of bytes; answers how many it took
+    /// too.
     pub fn take_value(self, bytes: &[u8]) -> Option<(Datum, usize)> {
         let int4 = || Some((u32::from_be_bytes(*bytes.first_chunk()?) ^ (1 << 31)).cast_signed());
         let int8 = || Some((u64::from_be_bytes(*bytes.first_chunk()?) ^ (1 << 63)).cast_signed());
@@ -90,16 +100,26 @@ impl RangeKind {
             Self::Date => (Datum::Date(int4()?), 4),
             Self::Int8 => (Datum::Int8(int8()?), 8),
             Self::Ts | Self::Tstz => (Datum::Timestamp(int8()?), 8),
-            Self::Num => Numeric::from_sortable(bytes).map(|(value, used)| (Datum::Numeric(value), used))?,
+            Self::Num => {
+                Numeric::from_sortable(bytes).map(|(value, used)| (Datum::Numeric(value), used))?
+            }
             Self::Made(_) => row::decode_value(self.element().without_typmod(), bytes).ok()?,
         })
     }
 }
 
-/// Appends the range or multirange that bytes begin with, and answers how long it was; `None` when it is malformed. Wherever a value begins, `value` appends
-/// what takes its place and answers how long it was.
-pub fn recode(bytes: &[u8], ty: Scalar, out: &mut Vec<u8>, mut value: impl FnMut(&[u8], &mut Vec<u8>) -> Option<usize>) -> Option<usize> {
-    let copy = |rest: &mut &[u8], out: &mut Vec<u8>| rest.split_off_first().copied().inspect(|byte| out.push(*byte));
+/// Appends the range or multirange that bytes begin with, and answers how long it was; `None` when
+/// it is malformed. Wherever a value begins, `value` appends what takes its place and answers how
+/// long it was.
+pub fn recode(
+    bytes: &[u8],
+    ty: Scalar,
+    out: &mut Vec<u8>,
+    mut value: impl FnMut(&[u8], &mut Vec<u8>) -> Option<usize>,
+) -> Option<usize> {
+    let copy = |rest: &mut &[u8], out: &mut Vec<u8>| {
+        rest.split_off_first().copied().inspect(|byte| out.push(*byte))
+    };
     let (mut rest, is_one) = (bytes, matches!(ty, Scalar::Range(_)));
     while is_one || copy(&mut rest, out)? == 1 {
         let bounds = if copy(&mut rest, out)? == 0 { 0 } else { 2 };

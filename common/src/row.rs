@@ -7,10 +7,12 @@
 //! | ⌈n/8⌉ | NULL bitmap: bit i % 8 of byte i / 8 is set when column i is NULL |
 //! | … | the columns that are not NULL, one after the other |
 //!
-//! bool 1 byte; int2, int4, int8, enums (as int8), float4, float8, date, time, timestamp, oid little-endian at their width; uuid 16; interval
-//! months, days (4 each), micros (8); numeric(p,s) with p <= 38 a length byte and the little-endian two's complement of the unscaled
-//! value without needless high bytes; any other numeric, text and bytea a length as LEB128 and the bytes (numeric: its sortable
-//! form); rows likewise, in the form of [`crate::composites`]; arrays a length in bytes as LEB128, then the array's form:
+//! bool 1 byte; int2, int4, int8, enums (as int8), float4, float8, date, time, timestamp, oid
+//! little-endian at their width; uuid 16; interval months, days (4 each), micros (8); numeric(p,s)
+//! with p <= 38 a length byte and the little-endian two's complement of the unscaled value without
+//! needless high bytes; any other numeric, text and bytea a length as LEB128 and the bytes
+//! (numeric: its sortable form); rows likewise, in the form of [`crate::composites`]; arrays a
+//! length in bytes as LEB128, then the array's form:
 //!
 //! | bytes | meaning |
 //! | --- | --- |
@@ -20,11 +22,12 @@
 //! | … | the elements that are not NULL, as columns of the type without a modifier |
 //!
 //!
-//! A row may have fewer columns than its table: columns that were added later and are missing here read as the table's
-//! "missing value" for them, which the caller supplies.
+//! A row may have fewer columns than its table: columns that were added later and are missing here
+//! read as the table's "missing value" for them, which the caller supplies.
 //!
-//! A *stamped* row has the format version 2, and ends with its `xmin` in 4 bytes, little-endian. Other rows derive `xmin` from the timestamp of their commit,
-//! which a RETURNING list cannot know yet.
+//! A *stamped* row has the format version 2, and ends with its `xmin` in 4 bytes, little-endian.
+//! Other rows derive `xmin` from the timestamp of their commit, which a RETURNING list cannot know
+//! yet.
 
 use arrow::datatypes::DataType;
 use bytes::Bytes;
@@ -64,7 +67,9 @@ pub fn xmin_at(timestamp: u64) -> u32 {
 
 /// The system column `xmin` of an encoded row that has this version.
 pub fn xmin(row: &[u8], version: u64) -> u32 {
-    row.last_chunk().filter(|_| row.first() == Some(&STAMPED_VERSION)).map_or_else(|| xmin_at(version), |stamp| u32::from_le_bytes(*stamp))
+    row.last_chunk()
+        .filter(|_| row.first() == Some(&STAMPED_VERSION))
+        .map_or_else(|| xmin_at(version), |stamp| u32::from_le_bytes(*stamp))
 }
 
 /// Stamps a row that [`encode_row`] has written.
@@ -104,7 +109,11 @@ pub fn encode_row(types: &[SqlType], values: &[Datum], out: &mut Vec<u8>) -> Res
 }
 
 /// Appends the NULL bitmap and the values that are not NULL.
-pub(crate) fn encode_values(types: impl Iterator<Item = SqlType>, values: &[Datum], out: &mut Vec<u8>) -> Result<(), RowError> {
+pub(crate) fn encode_values(
+    types: impl Iterator<Item = SqlType>,
+    values: &[Datum],
+    out: &mut Vec<u8>,
+) -> Result<(), RowError> {
     let bitmap = out.len();
     out.resize(bitmap + values.len().div_ceil(8), 0);
     for (i, (ty, value)) in types.zip(values).enumerate() {
@@ -127,7 +136,8 @@ pub fn encode_array(element: SqlType, array: &Array, out: &mut Vec<u8>) -> Resul
     encode_values(std::iter::repeat(element), array, out)
 }
 
-/// The type that the elements of an array are stored with: their modifier does not change their form.
+/// The type that the elements of an array are stored with: their modifier does not change their
+/// form.
 pub fn stored_element(ty: SqlType) -> SqlType {
     ty.element().without_typmod()
 }
@@ -155,7 +165,9 @@ pub(crate) fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Res
         Datum::Bool(v) => out.push(u8::from(*v)),
         Datum::Int2(v) => out.extend_from_slice(&v.to_le_bytes()),
         Datum::Int4(v) | Datum::Date(v) => out.extend_from_slice(&v.to_le_bytes()),
-        Datum::Int8(v) | Datum::Time(v) | Datum::Timestamp(v) => out.extend_from_slice(&v.to_le_bytes()),
+        Datum::Int8(v) | Datum::Time(v) | Datum::Timestamp(v) => {
+            out.extend_from_slice(&v.to_le_bytes())
+        }
         Datum::Float4(v) => out.extend_from_slice(&v.to_le_bytes()),
         Datum::Float8(v) => out.extend_from_slice(&v.to_le_bytes()),
         Datum::Oid(v) => out.extend_from_slice(&v.to_le_bytes()),
@@ -258,7 +270,8 @@ pub struct RowReader<'a> {
 impl<'a> RowReader<'a> {
     /// Opens a stored row.
     pub fn new(row: &'a [u8]) -> Result<Self, RowError> {
-        let (&[version, low, high], rest) = row.split_first_chunk::<3>().ok_or(RowError::Malformed("short header"))?;
+        let (&[version, low, high], rest) =
+            row.split_first_chunk::<3>().ok_or(RowError::Malformed("short header"))?;
         if !matches!(version, VERSION | STAMPED_VERSION) {
             return Err(RowError::Malformed("unknown version"));
         }
@@ -268,7 +281,8 @@ impl<'a> RowReader<'a> {
 
     /// So many columns without a header: their NULL bitmap and their values.
     pub(crate) fn of_columns(count: usize, bytes: &'a [u8]) -> Result<Self, RowError> {
-        let (bitmap, rest) = bytes.split_at_checked(count.div_ceil(8)).ok_or(RowError::Malformed("short bitmap"))?;
+        let (bitmap, rest) =
+            bytes.split_at_checked(count.div_ceil(8)).ok_or(RowError::Malformed("short bitmap"))?;
         Ok(Self { bitmap, rest, count, next: 0 })
     }
 
@@ -291,7 +305,8 @@ impl<'a> RowReader<'a> {
         self.read(ty).map(Some)
     }
 
-    /// The bytes of the next column, which has this [`width_of`] its type, without a look at them: `Some(None)` for NULL, `None` past the last one.
+    /// The bytes of the next column, which has this [`width_of`] its type, without a look at them:
+    /// `Some(None)` for NULL, `None` past the last one.
     #[inline(always)]
     pub fn next_bytes(&mut self, width: Option<u8>) -> Result<Option<Option<&'a [u8]>>, RowError> {
         let i = self.next;
@@ -311,14 +326,16 @@ impl<'a> RowReader<'a> {
 
     #[inline(always)]
     fn take<const N: usize>(&mut self) -> Result<&'a [u8; N], RowError> {
-        let (head, rest) = self.rest.split_first_chunk::<N>().ok_or(RowError::Malformed("short column"))?;
+        let (head, rest) =
+            self.rest.split_first_chunk::<N>().ok_or(RowError::Malformed("short column"))?;
         self.rest = rest;
         Ok(head)
     }
 
     #[inline(always)]
     fn take_slice(&mut self, len: usize) -> Result<&'a [u8], RowError> {
-        let (head, rest) = self.rest.split_at_checked(len).ok_or(RowError::Malformed("short column"))?;
+        let (head, rest) =
+            self.rest.split_at_checked(len).ok_or(RowError::Malformed("short column"))?;
         self.rest = rest;
         Ok(head)
     }
@@ -348,19 +365,25 @@ impl<'a> RowReader<'a> {
             Scalar::Bool => Field::Bool(self.take::<1>()?[0] != 0),
             Scalar::Int2 => Field::Int2(i16::from_le_bytes(*self.take()?)),
             Scalar::Int4 => Field::Int4(i32::from_le_bytes(*self.take()?)),
-            Scalar::Int8 | Scalar::Enum(_) | Scalar::Money => Field::Int8(i64::from_le_bytes(*self.take()?)),
+            Scalar::Int8 | Scalar::Enum(_) | Scalar::Money => {
+                Field::Int8(i64::from_le_bytes(*self.take()?))
+            }
             Scalar::Float4 => Field::Float4(f32::from_le_bytes(*self.take()?)),
             Scalar::Float8 => Field::Float8(f64::from_le_bytes(*self.take()?)),
             Scalar::Date => Field::Date(i32::from_le_bytes(*self.take()?)),
             Scalar::Time => Field::Time(i64::from_le_bytes(*self.take()?)),
-            Scalar::Timestamp | Scalar::Timestamptz => Field::Timestamp(i64::from_le_bytes(*self.take()?)),
+            Scalar::Timestamp | Scalar::Timestamptz => {
+                Field::Timestamp(i64::from_le_bytes(*self.take()?))
+            }
             Scalar::Uuid => Field::Uuid(self.take()?),
             Scalar::Interval => Field::Interval(Interval {
                 months: i32::from_le_bytes(*self.take()?),
                 days: i32::from_le_bytes(*self.take()?),
                 micros: i64::from_le_bytes(*self.take()?),
             }),
-            Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => Field::Oid(u32::from_le_bytes(*self.take()?)),
+            Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => {
+                Field::Oid(u32::from_le_bytes(*self.take()?))
+            }
             Scalar::Numeric if ty.is_decimal128() => {
                 let len = usize::from(self.take::<1>()?[0]);
                 Field::Unscaled(unscaled_from(self.take_slice(len)?)?)
@@ -383,7 +406,10 @@ impl<'a> RowReader<'a> {
             | Scalar::Bit
             | Scalar::Varbit => {
                 let bytes = self.take_bytes()?;
-                Field::Text(std::str::from_utf8(bytes).map_err(|_| RowError::Malformed("text is not UTF-8"))?)
+                Field::Text(
+                    std::str::from_utf8(bytes)
+                        .map_err(|_| RowError::Malformed("text is not UTF-8"))?,
+                )
             }
         })
     }
@@ -407,8 +433,12 @@ impl<'a> ArrayReader<'a> {
         }
         let mut dimensions = Vec::with_capacity(usize::from(count));
         for _ in 0..count {
-            let (&[a, b, c, d, e, f, g, h], tail) = rest.split_first_chunk::<8>().ok_or(RowError::Malformed("short array"))?;
-            dimensions.push(Dimension { length: i32::from_le_bytes([a, b, c, d]), lower: i32::from_le_bytes([e, f, g, h]) });
+            let (&[a, b, c, d, e, f, g, h], tail) =
+                rest.split_first_chunk::<8>().ok_or(RowError::Malformed("short array"))?;
+            dimensions.push(Dimension {
+                length: i32::from_le_bytes([a, b, c, d]),
+                lower: i32::from_le_bytes([e, f, g, h]),
+            });
             rest = tail;
         }
         let count = element_count(&dimensions).ok_or(RowError::Malformed("array dimensions"))?;
@@ -419,9 +449,9 @@ impl<'a> ArrayReader<'a> {
 #[inline]
 pub(crate) fn unscaled_from(bytes: &[u8]) -> Result<i128, RowError> {
     match bytes.split_last() {
-        Some((high, low)) if low.len() < 16 => {
-            Ok(low.iter().rfold(high.cast_signed().into(), |sum: i128, byte| sum << 8 | i128::from(*byte)))
-        }
+        Some((high, low)) if low.len() < 16 => Ok(low
+            .iter()
+            .rfold(high.cast_signed().into(), |sum: i128, byte| sum << 8 | i128::from(*byte))),
         _ => Err(RowError::Malformed("length of a numeric")),
     }
 }
@@ -439,9 +469,14 @@ impl Field<'_> {
             Self::Float8(v) => Datum::Float8(v),
             Self::Unscaled(v) => {
                 let (_, scale) = ty.numeric_precision_scale().ok_or(RowError::WrongType(ty))?;
-                Datum::Numeric(Numeric::from_unscaled(v, i8::try_from(scale).map_err(|_| RowError::WrongType(ty))?))
+                Datum::Numeric(Numeric::from_unscaled(
+                    v,
+                    i8::try_from(scale).map_err(|_| RowError::WrongType(ty))?,
+                ))
             }
-            Self::Numeric(form) => Datum::Numeric(Numeric::from_sortable(form).ok_or(RowError::Malformed("numeric"))?.0),
+            Self::Numeric(form) => Datum::Numeric(
+                Numeric::from_sortable(form).ok_or(RowError::Malformed("numeric"))?.0,
+            ),
             Self::Text(v) => Datum::Text(v.to_owned()),
             Self::Bytea(v) => Datum::Bytea(Bytes::copy_from_slice(v)),
             Self::Uuid(v) => Datum::Uuid(*v),
@@ -455,9 +490,13 @@ impl Field<'_> {
     }
 }
 
-/// Decodes a whole row: one value for each of `types`. `missing[i]`, where there is one, stands for a column that the row is too
-/// short to have; without one it reads as NULL.
-pub fn decode_row(types: &[SqlType], missing: &[Datum], row: &[u8]) -> Result<Vec<Datum>, RowError> {
+/// Decodes a whole row: one value for each of `types`. `missing[i]`, where there is one, stands for
+/// a column that the row is too short to have; without one it reads as NULL.
+pub fn decode_row(
+    types: &[SqlType],
+    missing: &[Datum],
+    row: &[u8],
+) -> Result<Vec<Datum>, RowError> {
     let mut reader = RowReader::new(row)?;
     let mut out = Vec::with_capacity(types.len());
     for (i, &ty) in types.iter().enumerate() {
@@ -514,7 +553,8 @@ mod tests {
         assert_eq!(decode_row(&types, &[], &row).unwrap(), values);
         let mut longer = types.to_vec();
         longer.push(Scalar::Int4.into());
-        let missing: Vec<_> = std::iter::repeat_n(Datum::Null, 10).chain([Datum::Int4(7)]).collect();
+        let missing: Vec<_> =
+            std::iter::repeat_n(Datum::Null, 10).chain([Datum::Int4(7)]).collect();
         assert_eq!(decode_row(&longer, &missing, &row).unwrap().last(), Some(&Datum::Int4(7)));
         for cut in 0..row.len() {
             assert!(decode_row(&types, &[], &row[..cut]).is_err(), "a row cut at {cut} is refused");

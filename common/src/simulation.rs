@@ -1,8 +1,10 @@
 //! What a deterministic simulation puts in the place of threads.
 //!
-//! A simulation runs a whole cluster on one thread, from one seed. Once it has [`install`]ed itself on its thread, everything that runs on threads
-//! otherwise (work that blocks, the log's writer, checkpoints) becomes a task there, and every task belongs to the [`SimulatedNode`] that was at work when it
-//! was started, so that a crash can end all tasks of a node at once. Anywhere else this module costs a look at a thread-local flag.
+//! A simulation runs a whole cluster on one thread, from one seed. Once it has [`install`]ed itself
+//! on its thread, everything that runs on threads otherwise (work that blocks, the log's writer,
+//! checkpoints) becomes a task there, and every task belongs to the [`SimulatedNode`] that was at
+//! work when it was started, so that a crash can end all tasks of a node at once. Anywhere else
+//! this module costs a look at a thread-local flag.
 
 use std::cell::{Cell, OnceCell};
 use std::future::{Future, poll_fn};
@@ -79,8 +81,18 @@ pub fn as_node<T>(node: Option<SimulatedNode>, work: impl FnOnce() -> T) -> T {
 /// Runs a future as the work of a node.
 pub async fn in_node<F: Future>(node: Option<SimulatedNode>, future: F) -> F::Output {
     let mut future = pin!(future);
-    let is_paused = |task: &Waker| SIMULATION.with(|slot| slot.get().zip(node).is_some_and(|(it, node)| it.is_paused(node, task)));
-    poll_fn(|context| if is_paused(context.waker()) { Poll::Pending } else { as_node(node, || future.as_mut().poll(context)) }).await
+    let is_paused = |task: &Waker| {
+        SIMULATION
+            .with(|slot| slot.get().zip(node).is_some_and(|(it, node)| it.is_paused(node, task)))
+    };
+    poll_fn(|context| {
+        if is_paused(context.waker()) {
+            Poll::Pending
+        } else {
+            as_node(node, || future.as_mut().poll(context))
+        }
+    })
+    .await
 }
 
 /// The rate of the clock of the node at work; `None` outside of a simulation.
@@ -88,7 +100,8 @@ pub fn clock_rate() -> Option<f64> {
     SIMULATION.with(|slot| Some(slot.get()?.clock_rate(current_node()?)))
 }
 
-/// The time that work takes which blocks. No time outside of a simulation, where it passes by itself.
+/// The time that work takes which blocks. No time outside of a simulation, where it passes by
+/// itself.
 pub async fn blocking_time() {
     let time = SIMULATION.with(|slot| slot.get().map(|simulation| simulation.blocking_time()));
     if let Some(time) = time.filter(|time| !time.is_zero()) {
@@ -96,7 +109,8 @@ pub async fn blocking_time() {
     }
 }
 
-/// Marks a place in the middle of a change that other threads can observe. A simulation has no other threads, and runs its readers here.
+/// Marks a place in the middle of a change that other threads can observe. A simulation has no
+/// other threads, and runs its readers here.
 pub fn preemption_point() {
     SIMULATION.with(|slot| slot.get().map(|simulation| simulation.preempted()));
 }

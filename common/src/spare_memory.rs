@@ -1,4 +1,5 @@
-//! The part of the statements' memory that they do not use now. Caches borrow it, and give it back the moment that statements grow.
+//! The part of the statements' memory that they do not use now. Caches borrow it, and give it back
+//! the moment that statements grow.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError, Weak};
@@ -23,7 +24,11 @@ pub struct Spare {
 impl Spare {
     /// One that has nothing to lend.
     pub const fn new() -> Self {
-        Self { offered: AtomicUsize::new(0), lent: AtomicUsize::new(0), borrowers: Mutex::new(Vec::new()) }
+        Self {
+            offered: AtomicUsize::new(0),
+            lent: AtomicUsize::new(0),
+            borrowers: Mutex::new(Vec::new()),
+        }
     }
 
     /// Adds a cache that is asked to give back, for as long as it exists.
@@ -33,7 +38,8 @@ impl Spare {
         borrowers.push(borrower);
     }
 
-    /// Sets how much may be lent, and takes back what is beyond that. The caller holds no lock of a cache.
+    /// Sets how much may be lent, and takes back what is beyond that. The caller holds no lock of a
+    /// cache.
     pub fn offer(&self, bytes: usize) {
         self.offered.store(bytes, Ordering::Relaxed);
         if self.is_overdrawn() {
@@ -49,7 +55,9 @@ impl Spare {
 
     /// Whether so much more was lent.
     pub fn borrow(&self, bytes: usize) -> bool {
-        let more = |lent: usize| lent.checked_add(bytes).filter(|sum| *sum <= self.offered.load(Ordering::Relaxed));
+        let more = |lent: usize| {
+            lent.checked_add(bytes).filter(|sum| *sum <= self.offered.load(Ordering::Relaxed))
+        };
         self.lent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
 

@@ -9,13 +9,14 @@ use tracing::Instrument;
 
 use crate::{interrupt, simulation};
 
-/// Threads that a process's runtime may have besides its workers. Each long computation and each kernel that waits for a user-defined function
-/// occupies one.
+/// Threads that a process's runtime may have besides its workers. Each long computation and each
+/// kernel that waits for a user-defined function occupies one.
 pub const BLOCKING_THREADS_MAX: usize = 10_000;
 /// How long [`release_thread`] waits for another thread to take over.
 const RELEASE_WAIT: Duration = Duration::from_millis(2);
 
-/// Starts `future` on the current runtime under a span of that name. Dropping the handle does not stop the task.
+/// Starts `future` on the current runtime under a span of that name. Dropping the handle does not
+/// stop the task.
 #[allow(clippy::disallowed_methods, reason = "this is the spawner that everybody else uses")]
 pub fn spawn<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
@@ -32,8 +33,11 @@ where
     task
 }
 
-/// Starts work that blocks, away from the runtime's threads. It is done whether or not anybody waits for it.
-pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+/// Starts work that blocks, away from the runtime's threads. It is done whether or not anybody
+/// waits for it.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
     if !simulation::is_active() {
         return tokio::task::spawn_blocking(work);
     }
@@ -45,24 +49,30 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 /// Whether [`block_here`] can be called: on a runtime whose other tasks go on meanwhile.
 pub fn may_block_here() -> bool {
-    !simulation::is_active() && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+    !simulation::is_active()
+        && Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
-/// Does work that blocks on the task's own thread, whose other tasks move to another one: for short work that is waited for. The work may serve
-/// other sessions too, so the caller's statement cannot interrupt it.
+/// Does work that blocks on the task's own thread, whose other tasks move to another one: for short
+/// work that is waited for. The work may serve other sessions too, so the caller's statement cannot
+/// interrupt it.
 pub fn block_here<T>(work: impl FnOnce() -> T) -> T {
     tokio::task::block_in_place(|| interrupt::uninterrupted(work))
 }
 
 /// Does work that blocks away from the runtime's threads, and waits for it.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
     spawn_blocking(work).await
 }
 
 /// Moves the runtime's other tasks to another thread for the rest of the current poll.
 ///
-/// `block_in_place` offers the worker's queue to another thread, and takes it back at its end only if none has accepted. A task at the end of that
-/// queue shows when one has. If an idle worker steals that task instead, this thread may keep the queue, but then the runtime is not starved.
+/// `block_in_place` offers the worker's queue to another thread, and takes it back at its end only
+/// if none has accepted. A task at the end of that queue shows when one has. If an idle worker
+/// steals that task instead, this thread may keep the queue, but then the runtime is not starved.
 pub(crate) fn release_thread() {
     if !may_block_here() {
         return;

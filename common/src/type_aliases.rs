@@ -21,7 +21,8 @@ pub struct AliasDefinition {
     pub display_name: String,
     /// The values are arrays.
     pub of_arrays: bool,
-    /// The type that is reported to clients: for a domain, its base type. The stored name is part of the catalog's format.
+    /// The type that is reported to clients: for a domain, its base type. The stored name is part
+    /// of the catalog's format.
     #[serde(rename = "told")]
     pub reported_oid: Oid,
     /// The collation of its texts, if it is not the database's.
@@ -45,7 +46,16 @@ impl Definition for AliasDefinition {
     }
 
     fn hash_all(&self, hasher: &mut Fnv) {
-        (self.oid, self.array_oid, &self.name, &self.display_name, self.of_arrays, self.reported_oid, self.collation, self.typmod)
+        (
+            self.oid,
+            self.array_oid,
+            &self.name,
+            &self.display_name,
+            self.of_arrays,
+            self.reported_oid,
+            self.collation,
+            self.typmod,
+        )
             .hash(hasher);
     }
 
@@ -59,7 +69,8 @@ impl Definition for AliasDefinition {
     }
 }
 
-/// A domain over arrays, as the type of an array's elements: the one way to have arrays in an array.
+/// A domain over arrays, as the type of an array's elements: the one way to have arrays in an
+/// array.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct InnerArrays {
     pub domain: TypeAlias,
@@ -81,7 +92,8 @@ impl Definition for InnerArrays {
     }
 
     fn is_same(&self, other: &Self) -> bool {
-        (self.domain.fingerprint(), self.base, version_of(self.base)) == (other.domain.fingerprint(), other.base, version_of(other.base))
+        (self.domain.fingerprint(), self.base, version_of(self.base))
+            == (other.domain.fingerprint(), other.base, version_of(other.base))
     }
 
     fn pool() -> &'static Pool<Self> {

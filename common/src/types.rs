@@ -1,4 +1,5 @@
-//! PostgreSQL's types: identifiers, names, modifiers, and the Arrow type that carries each in a batch.
+//! PostgreSQL's types: identifiers, names, modifiers, and the Arrow type that carries each in a
+//! batch.
 //!
 //! | type | Arrow | remark |
 //! | --- | --- | --- |
@@ -25,7 +26,8 @@
 //! | oid, reg*, xid, cid | UInt32 | |
 //! | T\[\] | Binary | the form of [`crate::row`], dimensions and all |
 //!
-//! Arrow types do not tell a text from a json: whoever needs the SQL type keeps it beside the batch.
+//! Arrow types do not tell a text from a json: whoever needs the SQL type keeps it beside the
+//! batch.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -146,7 +148,8 @@ pub enum Shape {
     Circle,
 }
 
-/// As a pattern: the types other than bytea and rows whose values travel as bytes that only their own functions read.
+/// As a pattern: the types other than bytea and rows whose values travel as bytes that only their
+/// own functions read.
 #[macro_export]
 macro_rules! byte_form {
     () => {
@@ -190,14 +193,17 @@ macro_rules! object_name {
     };
 }
 
-/// A type of a column or an expression: a scalar or an array of it, with PostgreSQL's type modifier (-1 for none).
+/// A type of a column or an expression: a scalar or an array of it, with PostgreSQL's type modifier
+/// (-1 for none).
 ///
-/// Types are equal whatever users call them: a value of a domain is one of the type that the domain is made over.
+/// Types are equal whatever users call them: a value of a domain is one of the type that the domain
+/// is made over.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct SqlType {
     pub scalar: Scalar,
     pub is_array: bool,
-    /// As in pg_attribute.atttypmod: varchar(n) is n + 4, numeric(p,s) is ((p << 16) | s) + 4, timestamp(n) is n.
+    /// As in pg_attribute.atttypmod: varchar(n) is n + 4, numeric(p,s) is ((p << 16) | s) + 4,
+    /// timestamp(n) is n.
     pub typmod: i32,
     /// What the values, or an array's elements, are called if that is another name.
     #[serde(default)]
@@ -218,7 +224,8 @@ impl Hash for SqlType {
     }
 }
 
-/// (scalar, oid, array oid, name in pg_type, name in SQL, fixed width or -1, category, preferred in its category)
+/// (scalar, oid, array oid, name in pg_type, name in SQL, fixed width or -1, category, preferred in
+/// its category)
 type ScalarRow = (Scalar, u32, u32, &'static str, &'static str, i16, char, bool);
 
 /// PostgreSQL's pg_type, as far as it is here.
@@ -264,12 +271,57 @@ pub const SCALARS: &[ScalarRow] = &[
     (Scalar::Range(RangeKind::Tstz), 3910, 3911, "tstzrange", "tstzrange", -1, 'R', false),
     (Scalar::Range(RangeKind::Date), 3912, 3913, "daterange", "daterange", -1, 'R', false),
     (Scalar::Range(RangeKind::Int8), 3926, 3927, "int8range", "int8range", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Int4), 4451, 6150, "int4multirange", "int4multirange", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Num), 4532, 6151, "nummultirange", "nummultirange", -1, 'R', false),
+    (
+        Scalar::Multirange(RangeKind::Int4),
+        4451,
+        6150,
+        "int4multirange",
+        "int4multirange",
+        -1,
+        'R',
+        false,
+    ),
+    (
+        Scalar::Multirange(RangeKind::Num),
+        4532,
+        6151,
+        "nummultirange",
+        "nummultirange",
+        -1,
+        'R',
+        false,
+    ),
     (Scalar::Multirange(RangeKind::Ts), 4533, 6152, "tsmultirange", "tsmultirange", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Tstz), 4534, 6153, "tstzmultirange", "tstzmultirange", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Date), 4535, 6155, "datemultirange", "datemultirange", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Int8), 4536, 6157, "int8multirange", "int8multirange", -1, 'R', false),
+    (
+        Scalar::Multirange(RangeKind::Tstz),
+        4534,
+        6153,
+        "tstzmultirange",
+        "tstzmultirange",
+        -1,
+        'R',
+        false,
+    ),
+    (
+        Scalar::Multirange(RangeKind::Date),
+        4535,
+        6155,
+        "datemultirange",
+        "datemultirange",
+        -1,
+        'R',
+        false,
+    ),
+    (
+        Scalar::Multirange(RangeKind::Int8),
+        4536,
+        6157,
+        "int8multirange",
+        "int8multirange",
+        -1,
+        'R',
+        false,
+    ),
     (Scalar::Macaddr8, 774, 775, "macaddr8", "macaddr8", 8, 'U', false),
     (Scalar::PgLsn, 3220, 3221, "pg_lsn", "pg_lsn", 8, 'U', false),
     (Scalar::Regnamespace, 4089, 4090, "regnamespace", "regnamespace", 4, 'N', false),
@@ -308,16 +360,30 @@ impl Scalar {
     fn row(self) -> ScalarRow {
         macro_rules! made {
             ($of:expr, $width:expr, $category:expr) => {
-                (self, $of.oid.0, $of.array_oid.0, &$of.name, &$of.display_name, $width, $category, false)
+                (
+                    self,
+                    $of.oid.0,
+                    $of.array_oid.0,
+                    &$of.name,
+                    &$of.display_name,
+                    $width,
+                    $category,
+                    false,
+                )
             };
         }
         match self {
             Self::Enum(ty) => made!(ty.definition(), 4, 'E'),
-            Self::Row(ty) => made!(ty.definition(), -1, if ty.definition().is_anonymous() { 'P' } else { 'C' }),
+            Self::Row(ty) => {
+                made!(ty.definition(), -1, if ty.definition().is_anonymous() { 'P' } else { 'C' })
+            }
             Self::Range(RangeKind::Made(ty)) => made!(ty.definition().range, -1, 'R'),
             Self::Multirange(RangeKind::Made(ty)) => made!(ty.definition().multirange, -1, 'R'),
             Self::Array(ty) => made!(ty.definition().domain.definition(), -1, 'A'),
-            _ => *SCALARS.iter().find(|row| row.0 == self).expect("every other scalar has a row in SCALARS; a test checks it"),
+            _ => *SCALARS
+                .iter()
+                .find(|row| row.0 == self)
+                .expect("every other scalar has a row in SCALARS; a test checks it"),
         }
     }
 
@@ -353,7 +419,8 @@ impl Scalar {
 
     /// Whether it carries a definition, and is none of [`SCALARS`].
     pub fn is_made(self) -> bool {
-        matches!(self, Self::Enum(_) | Self::Row(_) | Self::Array(_)) || matches!(self.range_kind(), Some(RangeKind::Made(_)))
+        matches!(self, Self::Enum(_) | Self::Row(_) | Self::Array(_))
+            || matches!(self.range_kind(), Some(RangeKind::Made(_)))
     }
 
     /// Which ranges its values are, or are made of.
@@ -373,11 +440,13 @@ impl From<Scalar> for SqlType {
     }
 }
 
-/// The modifier that makes `int2vector` of smallint[] and `oidvector` of oid[]: types of system catalogs that are arrays with subscripts from 0 and another
-/// text form. Without it, as an operand of whatever computes, the value is the array.
+/// The modifier that makes `int2vector` of smallint[] and `oidvector` of oid[]: types of system
+/// catalogs that are arrays with subscripts from 0 and another text form. Without it, as an operand
+/// of whatever computes, the value is the array.
 const VECTOR: i32 = -2;
 /// Their oids and names, with their elements.
-const VECTORS: [(Scalar, u32, &str); 2] = [(Scalar::Int2, 22, "int2vector"), (Scalar::Oid, 30, "oidvector")];
+const VECTORS: [(Scalar, u32, &str); 2] =
+    [(Scalar::Int2, 22, "int2vector"), (Scalar::Oid, 30, "oidvector")];
 
 impl SqlType {
     /// `int2vector` or `oidvector`, by name.
@@ -392,13 +461,17 @@ impl SqlType {
     }
 
     fn vector(self) -> Option<(Scalar, u32, &'static str)> {
-        VECTORS.into_iter().find(|vector| self.is_array && self.typmod == VECTOR && vector.0 == self.scalar)
+        VECTORS
+            .into_iter()
+            .find(|vector| self.is_array && self.typmod == VECTOR && vector.0 == self.scalar)
     }
 
     /// The modifier as the protocol and pg_attribute report it.
     pub fn reported_typmod(self) -> i32 {
         match self.alias.map(TypeAlias::definition) {
-            Some(domain) if !self.is_array || domain.of_arrays => domain.typmod.unwrap_or(self.typmod),
+            Some(domain) if !self.is_array || domain.of_arrays => {
+                domain.typmod.unwrap_or(self.typmod)
+            }
             None if !self.is_vector() => self.typmod,
             _ => -1,
         }
@@ -413,7 +486,10 @@ impl SqlType {
     pub fn array_of(element: Self) -> Self {
         match element.alias.filter(|_| element.is_domain_over_arrays()) {
             Some(domain) => {
-                let scalar = Scalar::Array(Interned::intern(InnerArrays { domain, base: element.without_alias() }));
+                let scalar = Scalar::Array(Interned::intern(InnerArrays {
+                    domain,
+                    base: element.without_alias(),
+                }));
                 Self { is_array: true, ..scalar.into() }
             }
             None => Self { is_array: true, ..element },
@@ -423,13 +499,20 @@ impl SqlType {
     /// The type of an array's elements; the type itself when it is no array.
     pub fn element(self) -> Self {
         match self.scalar {
-            Scalar::Array(of) => Self { alias: Some(of.definition().domain), ..of.definition().base },
+            Scalar::Array(of) => {
+                Self { alias: Some(of.definition().domain), ..of.definition().base }
+            }
             _ if self.is_vector() => self.scalar.into(),
-            _ => Self { is_array: false, alias: self.alias.filter(|_| !self.is_domain_over_arrays()), ..self },
+            _ => Self {
+                is_array: false,
+                alias: self.alias.filter(|_| !self.is_domain_over_arrays()),
+                ..self
+            },
         }
     }
 
-    /// Whether the values are arrays that have a name of their own, and so can be elements of arrays.
+    /// Whether the values are arrays that have a name of their own, and so can be elements of
+    /// arrays.
     pub fn is_domain_over_arrays(self) -> bool {
         self.alias.is_some_and(|alias| alias.definition().of_arrays)
     }
@@ -459,7 +542,10 @@ impl SqlType {
 
     /// `numeric(precision, scale)`.
     pub fn numeric(precision: u16, scale: i16) -> Self {
-        Self::with_typmod(Scalar::Numeric, ((i32::from(precision) << 16) | (i32::from(scale) & 0x7ff)) + 4)
+        Self::with_typmod(
+            Scalar::Numeric,
+            ((i32::from(precision) << 16) | (i32::from(scale) & 0x7ff)) + 4,
+        )
     }
 
     /// The identifier in pg_type.
@@ -501,7 +587,9 @@ impl SqlType {
     /// The declared length of a varchar(n) or char(n); `None` without one.
     pub fn char_length(self) -> Option<usize> {
         match self.scalar {
-            Scalar::Varchar | Scalar::Bpchar if self.typmod >= 4 => usize::try_from(self.typmod - 4).ok(),
+            Scalar::Varchar | Scalar::Bpchar if self.typmod >= 4 => {
+                usize::try_from(self.typmod - 4).ok()
+            }
             _ => None,
         }
     }
@@ -516,7 +604,8 @@ impl SqlType {
         matches!(self.numeric_precision_scale(), Some((p, s)) if p <= 38 && s >= 0 && s.unsigned_abs() <= p)
     }
 
-    /// The definition of a row's type; `None` for arrays, for rows of which nothing is known, and for what is no row.
+    /// The definition of a row's type; `None` for arrays, for rows of which nothing is known, and
+    /// for what is no row.
     pub fn row_definition(self) -> Option<&'static crate::composites::RowDefinition> {
         match self.scalar {
             Scalar::Row(ty) if !self.is_array => Some(ty.definition()),
@@ -537,7 +626,10 @@ impl SqlType {
             Scalar::Float4 => DataType::Float32,
             Scalar::Float8 => DataType::Float64,
             Scalar::Numeric => match self.numeric_precision_scale() {
-                Some((p, s)) if self.is_decimal128() => DataType::Decimal128(u8::try_from(p).unwrap_or(38), i8::try_from(s).unwrap_or(0)),
+                Some((p, s)) if self.is_decimal128() => DataType::Decimal128(
+                    u8::try_from(p).unwrap_or(38),
+                    i8::try_from(s).unwrap_or(0),
+                ),
                 _ => DataType::Binary,
             },
             Scalar::Bytea | byte_form!() => DataType::Binary,
@@ -573,7 +665,11 @@ impl SqlType {
     /// The name as `format_type` prints it: `character varying(20)`, `numeric(10,2)`, `integer[]`.
     pub fn display_name(self) -> String {
         if let Some(alias) = self.alias.map(TypeAlias::definition) {
-            return format!("{}{}", alias.display_name, if self.is_array && !alias.of_arrays { "[]" } else { "" });
+            return format!(
+                "{}{}",
+                alias.display_name,
+                if self.is_array && !alias.of_arrays { "[]" } else { "" }
+            );
         }
         if let Some((_, _, name)) = self.vector() {
             return name.to_owned();
@@ -589,7 +685,9 @@ impl SqlType {
             (Scalar::Bit | Scalar::Varbit, n) if n >= 0 => format!("{base}({n})"),
             (Scalar::Bit, _) => "\"bit\"".to_owned(),
             (Scalar::Interval, n) if n >= 0 => crate::interval::type_name(n),
-            (Scalar::Timestamp | Scalar::Timestamptz | Scalar::Time | Scalar::Timetz, n) if n >= 0 => {
+            (Scalar::Timestamp | Scalar::Timestamptz | Scalar::Time | Scalar::Timetz, n)
+                if n >= 0 =>
+            {
                 let (first, rest) = base.split_once(' ').unwrap_or((base, ""));
                 format!("{first}({n}) {rest}")
             }
@@ -603,7 +701,8 @@ impl SqlType {
 }
 
 impl SqlType {
-    /// The name of the type without a modifier, as regtype and messages print it: there `bpchar` is `character`.
+    /// The name of the type without a modifier, as regtype and messages print it: there `bpchar` is
+    /// `character`.
     pub fn plain_name(self) -> String {
         if self.is_vector() || self.alias.is_some() {
             return self.display_name();

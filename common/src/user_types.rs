@@ -1,4 +1,5 @@
-//! The types, collations, [`extensions`] and [`text_search`] objects of a database, and how their names are found.
+//! The types, collations, [`extensions`] and [`text_search`] objects of a database, and how their
+//! names are found.
 
 pub mod extensions;
 pub mod text_search;
@@ -101,7 +102,11 @@ type LazyType = LazyLock<Arc<UserType>, Box<dyn FnOnce() -> Arc<UserType> + Send
 
 impl RelationType {
     /// That of the relation `schema`.`name`.
-    pub fn new(schema: String, name: String, make: impl FnOnce() -> UserType + Send + 'static) -> Self {
+    pub fn new(
+        schema: String,
+        name: String,
+        make: impl FnOnce() -> UserType + Send + 'static,
+    ) -> Self {
         Self(Named { schema, name, value: LazyLock::new(Box::new(|| Arc::new(make()))) })
     }
 }
@@ -178,7 +183,10 @@ impl<T> Directory<T> {
 
     fn named(&self, schema: &str, name: &str) -> Option<&T> {
         let hash = name_hash(schema, name);
-        let mut found = self.names.range((hash, Oid(0))..=(hash, Oid(u32::MAX))).filter_map(|((_, oid), ())| self.by_oid.get(oid));
+        let mut found = self
+            .names
+            .range((hash, Oid(0))..=(hash, Oid(u32::MAX)))
+            .filter_map(|((_, oid), ())| self.by_oid.get(oid));
         found.find(|named| named.schema == schema && named.name == name).map(|named| &named.value)
     }
 
@@ -209,7 +217,8 @@ fn name_hash(schema: &str, name: &str) -> u64 {
     hasher.finish()
 }
 
-/// The types and collations of one catalog state, by oid and by schema and name. Copies share what they have in common.
+/// The types and collations of one catalog state, by oid and by schema and name. Copies share what
+/// they have in common.
 #[derive(Clone, Default)]
 pub struct UserTypes {
     types: Directory<Arc<UserType>>,
@@ -236,7 +245,14 @@ impl UserTypes {
             self.elements.remove(&old.array_oid);
         }
         self.elements.extend(new.as_ref().map(|(_, ty)| (ty.array_oid, oid)));
-        self.types.set(oid, new.map(|(schema, ty)| Named { schema: schema.to_owned(), name: ty.name.clone(), value: ty }));
+        self.types.set(
+            oid,
+            new.map(|(schema, ty)| Named {
+                schema: schema.to_owned(),
+                name: ty.name.clone(),
+                value: ty,
+            }),
+        );
     }
 
     /// The same for the row type of a relation.
@@ -246,18 +262,36 @@ impl UserTypes {
 
     /// The same for a collation.
     pub fn set_collation(&mut self, oid: Oid, new: Option<(&str, Collation)>) {
-        let named = |(schema, value): (&str, Collation)| Named { schema: schema.to_owned(), name: value.definition().name.clone(), value };
+        let named = |(schema, value): (&str, Collation)| Named {
+            schema: schema.to_owned(),
+            name: value.definition().name.clone(),
+            value,
+        };
         self.collations.set(oid, new.map(named));
     }
 
     /// The same for an extension.
     pub fn set_extension(&mut self, oid: Oid, new: Option<(&str, Extension)>) {
-        self.extensions.set(oid, new.map(|(schema, value)| Named { schema: schema.to_owned(), name: value.name().to_owned(), value }));
+        self.extensions.set(
+            oid,
+            new.map(|(schema, value)| Named {
+                schema: schema.to_owned(),
+                name: value.name().to_owned(),
+                value,
+            }),
+        );
     }
 
     /// The same for a text search configuration or dictionary.
     pub fn set_search_object(&mut self, oid: Oid, new: Option<(&str, Arc<SearchObject>)>) {
-        self.text_search.set(oid, new.map(|(schema, value)| Named { schema: schema.to_owned(), name: value.name.clone(), value }));
+        self.text_search.set(
+            oid,
+            new.map(|(schema, value)| Named {
+                schema: schema.to_owned(),
+                name: value.name.clone(),
+                value,
+            }),
+        );
     }
 
     /// The extensions that were created.
@@ -267,10 +301,15 @@ impl UserTypes {
 
     /// The schema that an extension was created in.
     pub fn schema_of(&self, extension: Extension) -> Option<&str> {
-        self.extensions.by_oid.values().find(|named| named.value == extension).map(|named| named.schema.as_str())
+        self.extensions
+            .by_oid
+            .values()
+            .find(|named| named.value == extension)
+            .map(|named| named.schema.as_str())
     }
 
-    /// The user-defined text search configurations and dictionaries, with the names of their schemas.
+    /// The user-defined text search configurations and dictionaries, with the names of their
+    /// schemas.
     pub fn search_objects(&self) -> impl Iterator<Item = (&str, &Arc<SearchObject>)> {
         self.text_search.by_oid.values().map(|named| (named.schema.as_str(), &named.value))
     }
@@ -294,7 +333,9 @@ impl UserTypes {
     /// A type by schema and name; the row types of relations have their names.
     pub fn named(&self, schema: &str, name: &str) -> Option<&Arc<UserType>> {
         self.log.iter().for_each(|log| log.add_name(schema, name));
-        self.types.named(schema, name).or_else(|| self.relations.named(schema, name).map(|ty| &**ty))
+        self.types
+            .named(schema, name)
+            .or_else(|| self.relations.named(schema, name).map(|ty| &**ty))
     }
 
     /// The row types of all relations.
@@ -314,27 +355,39 @@ impl UserTypes {
         search_path.iter().find_map(|schema| self.named(schema, name))
     }
 
-    /// The same, where the name may also be that of the type's arrays, which begins with `_`: whether it is.
-    pub fn found_or_array(&self, search_path: &[String], name: &str) -> Option<(&Arc<UserType>, bool)> {
+    /// The same, where the name may also be that of the type's arrays, which begins with `_`:
+    /// whether it is.
+    pub fn found_or_array(
+        &self,
+        search_path: &[String],
+        name: &str,
+    ) -> Option<(&Arc<UserType>, bool)> {
         let array = || Some((self.found(search_path, name.strip_prefix('_')?)?, true));
         self.found(search_path, name).map(|ty| (ty, false)).or_else(array)
     }
 
     /// A type by oid.
     pub fn by_oid(&self, oid: Oid) -> Option<&Arc<UserType>> {
-        self.types.get(oid).or_else(|| self.of_relation(relation_of_row_type(oid)?).filter(|ty| ty.oid == oid))
+        self.types
+            .get(oid)
+            .or_else(|| self.of_relation(relation_of_row_type(oid)?).filter(|ty| ty.oid == oid))
     }
 
     /// A type by its oid or by that of its arrays; whether it is the latter.
     pub fn by_either_oid(&self, oid: Oid) -> Option<(&Arc<UserType>, bool)> {
         let of_relation = || self.of_relation(relation_of_row_type(oid)?);
-        let found = self.by_oid(oid).or_else(|| self.types.get(*self.elements.get(&oid)?)).or_else(of_relation)?;
+        let found = self
+            .by_oid(oid)
+            .or_else(|| self.types.get(*self.elements.get(&oid)?))
+            .or_else(of_relation)?;
         Some((found, found.array_oid == oid))
     }
 
     /// The labels of a name, of all enums.
     pub fn labels_named(&self, name: &str) -> impl Iterator<Item = Oid> {
-        let enums = self.types.values().filter_map(|ty| if let UserTypeKind::Enum(ty) = &ty.kind { Some(ty.definition()) } else { None });
+        let enums = self.types.values().filter_map(|ty| {
+            if let UserTypeKind::Enum(ty) = &ty.kind { Some(ty.definition()) } else { None }
+        });
         enums.filter_map(move |definition| definition.label_named(name)).map(|label| label.oid)
     }
 

@@ -1,15 +1,18 @@
 //! A node's HTTP port: `/metrics`, `/health`, `/ready`, and the console.
 //!
-//! - `port`: connections, with or without TLS. `routes`: what each path answers, and which requests are refused.
+//! - `port`: connections, with or without TLS. `routes`: what each path answers, and which requests
+//!   are refused.
 //! - `sessions`: who is logged in. `queries`: the statements that the page may ask for.
 //! - `page/` beside `src/`: the page itself, which is compiled in as it is.
 //!
 //! Invariants:
 //!
-//! - The console has no rights of its own. A login opens a SQL session, under the rules of authentication for the browser's address, and every figure is
-//!   read through it. The page names one of the fixed queries; it never sends SQL.
+//! - The console has no rights of its own. A login opens a SQL session, under the rules of
+//!   authentication for the browser's address, and every figure is read through it. The page names
+//!   one of the fixed queries; it never sends SQL.
 //! - The session's token travels in a header and not in a cookie, so no other page can use it.
-//! - The page builds its elements with `textContent`, and its content security policy allows no inline script and no other origin.
+//! - The page builds its elements with `textContent`, and its content security policy allows no
+//!   inline script and no other origin.
 
 mod port;
 mod queries;

@@ -29,17 +29,28 @@ const EXPIRY_PAUSE: Duration = Duration::from_secs(30);
 /// What a TLS handshake begins with.
 const HANDSHAKE: u8 = 0x16;
 
-/// Serves until `stop`. `hosts` are the names under which the port may be reached, beside `localhost` and addresses.
-pub async fn serve(listener: TcpListener, hosts: Vec<String>, node: Arc<dyn Node>, stop: CancellationToken) {
-    let console = Arc::new(Console { node: Arc::clone(&node), hosts, sessions: Sessions::default() });
-    let (router, places) = (routes::router(Arc::clone(&console)), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+/// Serves until `stop`. `hosts` are the names under which the port may be reached, beside
+/// `localhost` and addresses.
+pub async fn serve(
+    listener: TcpListener,
+    hosts: Vec<String>,
+    node: Arc<dyn Node>,
+    stop: CancellationToken,
+) {
+    let console =
+        Arc::new(Console { node: Arc::clone(&node), hosts, sessions: Sessions::default() });
+    let (router, places) =
+        (routes::router(Arc::clone(&console)), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     let accepting = async {
         while let Ok(place) = Arc::clone(&places).acquire_owned().await {
             let Ok((stream, _)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            let served = tokio::time::timeout(CONNECTION_TIME, connection(stream, Arc::clone(&node), router.clone()));
+            let served = tokio::time::timeout(
+                CONNECTION_TIME,
+                connection(stream, Arc::clone(&node), router.clone()),
+            );
             let served = stop.clone().run_until_cancelled_owned(served);
             common::tasks::spawn("http", async move {
                 if let Some(Ok(Err(error))) = served.await {
@@ -66,11 +77,18 @@ async fn connection(stream: TcpStream, node: Arc<dyn Node>, router: Router) -> i
     stream.set_nodelay(true)?;
     tokio::time::timeout(HEAD_TIME, stream.peek(&mut first)).await??;
     let stream = match node.tls().filter(|_| first == [HANDSHAKE]) {
-        Some(acceptor) => Either::Right(Box::new(tokio::time::timeout(HEAD_TIME, acceptor.accept(stream)).await??)),
+        Some(acceptor) => Either::Right(Box::new(
+            tokio::time::timeout(HEAD_TIME, acceptor.accept(stream)).await??,
+        )),
         None => Either::Left(stream),
     };
-    let service = TowerToHyperService::new(router.layer(Extension(Peer { ends, is_encrypted: matches!(stream, Either::Right(_)) })));
+    let service = TowerToHyperService::new(
+        router.layer(Extension(Peer { ends, is_encrypted: matches!(stream, Either::Right(_)) })),
+    );
     let mut http = hyper::server::conn::http1::Builder::new();
-    let served = http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).serve_connection(TokioIo::new(stream), service);
+    let served = http
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIME)
+        .serve_connection(TokioIo::new(stream), service);
     served.await.map_err(io::Error::other)
 }

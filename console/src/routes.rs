@@ -28,7 +28,8 @@ const PAGE: [(&str, &str, &str); 4] = [
 const HEADERS: [(HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
-        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'none'; frame-ancestors 'none'; base-uri 'none'",
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src \
+         data:; form-action 'none'; frame-ancestors 'none'; base-uri 'none'",
     ),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "same-origin"),
@@ -46,8 +47,9 @@ type Shared = State<Arc<Console>>;
 type Refusal = (StatusCode, String);
 
 pub(crate) fn router(console: Arc<Console>) -> Router {
-    let page =
-        PAGE.into_iter().fold(Router::new(), |router, (path, kind, text)| router.route(path, get(([(header::CONTENT_TYPE, kind)], text))));
+    let page = PAGE.into_iter().fold(Router::new(), |router, (path, kind, text)| {
+        router.route(path, get(([(header::CONTENT_TYPE, kind)], text)))
+    });
     page.route("/metrics", get(metrics))
         .route("/api/login", post(login))
         .route("/api/logout", post(logout))
@@ -60,24 +62,38 @@ pub(crate) fn router(console: Arc<Console>) -> Router {
         .with_state(console)
 }
 
-async fn guard(State(console): Shared, Extension(peer): Extension<Peer>, request: Request, next: Next) -> Response {
+async fn guard(
+    State(console): Shared,
+    Extension(peer): Extension<Peer>,
+    request: Request,
+    next: Next,
+) -> Response {
     let mut response = match refusal(&console, peer, request.headers()) {
         Some(reason) => (StatusCode::FORBIDDEN, reason).into_response(),
-        None => tokio::time::timeout(REQUEST_TIME, next.run(request)).await.unwrap_or_else(|_| StatusCode::REQUEST_TIMEOUT.into_response()),
+        None => tokio::time::timeout(REQUEST_TIME, next.run(request))
+            .await
+            .unwrap_or_else(|_| StatusCode::REQUEST_TIMEOUT.into_response()),
     };
-    response.headers_mut().extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+        .headers_mut()
+        .extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
 }
 
-/// A page of another site can make a browser send requests here, also under a name of its own that it resolves to this address.
+/// A page of another site can make a browser send requests here, also under a name of its own that
+/// it resolves to this address.
 fn refusal(console: &Console, peer: Peer, headers: &HeaderMap) -> Option<&'static str> {
-    let authority = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let authority =
+        headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let own = format!("{}://{authority}", if peer.is_encrypted { "https" } else { "http" });
     if !peer.is_encrypted && console.node.tls().is_some() {
         Some("This node has a certificate: use https.\n")
     } else if !is_own_host(authority, &console.hosts) {
         Some("This node is not known under that name; --http-hosts lists its names.\n")
-    } else if headers.get(header::ORIGIN).is_some_and(|origin| !origin.as_bytes().eq_ignore_ascii_case(own.as_bytes())) {
+    } else if headers
+        .get(header::ORIGIN)
+        .is_some_and(|origin| !origin.as_bytes().eq_ignore_ascii_case(own.as_bytes()))
+    {
         Some("Requests from other origins are refused.\n")
     } else {
         None
@@ -85,26 +101,53 @@ fn refusal(console: &Console, peer: Peer, headers: &HeaderMap) -> Option<&'stati
 }
 
 fn is_own_host(authority: &str, hosts: &[String]) -> bool {
-    let host = authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(authority, |(host, _)| host);
+    let host = authority
+        .rsplit_once(':')
+        .filter(|(_, port)| port.parse::<u16>().is_ok())
+        .map_or(authority, |(host, _)| host);
     let is_address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>().is_ok();
-    is_address || hosts.iter().map(String::as_str).chain(["localhost"]).any(|own| !own.is_empty() && own.eq_ignore_ascii_case(host))
+    is_address
+        || hosts
+            .iter()
+            .map(String::as_str)
+            .chain(["localhost"])
+            .any(|own| !own.is_empty() && own.eq_ignore_ascii_case(host))
 }
 
 async fn metrics(State(console): Shared) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], console.node.metrics().await)
+    (
+        [(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")],
+        console.node.metrics().await,
+    )
 }
 
 async fn ready(State(console): Shared) -> Result<&'static str, Refusal> {
-    console.node.readiness().await.map(|()| "ready\n").map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"))
+    console
+        .node
+        .readiness()
+        .await
+        .map(|()| "ready\n")
+        .map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"))
 }
 
-async fn login(State(console): Shared, Extension(peer): Extension<Peer>, Json(login): Json<Login>) -> Result<String, Refusal> {
-    let stream = console.node.connect(peer).await.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
+async fn login(
+    State(console): Shared,
+    Extension(peer): Extension<Peer>,
+    Json(login): Json<Login>,
+) -> Result<String, Refusal> {
+    let stream = console
+        .node
+        .connect(peer)
+        .await
+        .map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
     console.sessions.open(stream, &login).await.map_err(|reason| (StatusCode::UNAUTHORIZED, reason))
 }
 
 fn token(headers: &HeaderMap) -> &str {
-    headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer ")).unwrap_or_default()
+    headers
+        .get(header::AUTHORIZATION)
+        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "))
+        .unwrap_or_default()
 }
 
 async fn logout(State(console): Shared, headers: HeaderMap) {
@@ -120,11 +163,25 @@ struct Query {
 }
 
 /// Answers the rows as a JSON array.
-async fn query(State(console): Shared, headers: HeaderMap, Json(query): Json<Query>) -> Result<impl IntoResponse, Refusal> {
-    let client = console.sessions.client(token(&headers)).ok_or((StatusCode::UNAUTHORIZED, "The session has ended.".to_owned()))?;
-    let sql = queries::named(&query.name).ok_or((StatusCode::NOT_FOUND, "There is no such query.".to_owned()))?;
-    let rows = client.query_typed(&sql, &[(&query.of, Type::INT8)]).await.map_err(|error| (StatusCode::BAD_REQUEST, message(&error)))?;
-    let json = rows.first().and_then(|row| row.try_get::<_, String>(0).ok()).unwrap_or_else(|| "[]".to_owned());
+async fn query(
+    State(console): Shared,
+    headers: HeaderMap,
+    Json(query): Json<Query>,
+) -> Result<impl IntoResponse, Refusal> {
+    let client = console
+        .sessions
+        .client(token(&headers))
+        .ok_or((StatusCode::UNAUTHORIZED, "The session has ended.".to_owned()))?;
+    let sql = queries::named(&query.name)
+        .ok_or((StatusCode::NOT_FOUND, "There is no such query.".to_owned()))?;
+    let rows = client
+        .query_typed(&sql, &[(&query.of, Type::INT8)])
+        .await
+        .map_err(|error| (StatusCode::BAD_REQUEST, message(&error)))?;
+    let json = rows
+        .first()
+        .and_then(|row| row.try_get::<_, String>(0).ok())
+        .unwrap_or_else(|| "[]".to_owned());
     Ok(([(header::CONTENT_TYPE, "application/json")], json))
 }
 

@@ -15,8 +15,10 @@ use tokio_postgres::{Client, Config, NoTls};
 const SESSIONS_MAX: usize = 64;
 /// An open page asks every few seconds.
 const IDLE_TIME: Duration = Duration::from_secs(600);
-/// No object of a user can take the place of one that the queries name, and no query outlasts its request.
-const OPTIONS: &str = "-c search_path=pg_catalog -c statement_timeout=30s -c idle_session_timeout=0";
+/// No object of a user can take the place of one that the queries name, and no query outlasts its
+/// request.
+const OPTIONS: &str =
+    "-c search_path=pg_catalog -c statement_timeout=30s -c idle_session_timeout=0";
 
 /// What the form sends.
 #[derive(Deserialize)]
@@ -32,7 +34,11 @@ pub(crate) struct Sessions(Mutex<HashMap<u128, (Arc<Client>, Instant)>>);
 
 impl Sessions {
     /// Answers the token, or why the login has failed.
-    pub(crate) async fn open(&self, stream: UnixStream, Login { user, password, database }: &Login) -> Result<String, String> {
+    pub(crate) async fn open(
+        &self,
+        stream: UnixStream,
+        Login { user, password, database }: &Login,
+    ) -> Result<String, String> {
         let mut config = Config::new();
         config
             .user(user)
@@ -41,11 +47,15 @@ impl Sessions {
             .application_name("partita console")
             .options(OPTIONS)
             .ssl_mode(SslMode::Disable);
-        let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(|error| message(&error))?;
+        let (client, connection) =
+            config.connect_raw(stream, NoTls).await.map_err(|error| message(&error))?;
         common::tasks::spawn("console_session", connection);
         let (token, mut sessions) = (rand::random::<u128>(), self.0.lock());
-        if let Some(oldest) =
-            sessions.iter().min_by_key(|(_, (_, used))| *used).map(|(token, _)| *token).filter(|_| sessions.len() >= SESSIONS_MAX)
+        if let Some(oldest) = sessions
+            .iter()
+            .min_by_key(|(_, (_, used))| *used)
+            .map(|(token, _)| *token)
+            .filter(|_| sessions.len() >= SESSIONS_MAX)
         {
             sessions.remove(&oldest);
         }
@@ -55,7 +65,8 @@ impl Sessions {
 
     pub(crate) fn client(&self, token: &str) -> Option<Arc<Client>> {
         let mut sessions = self.0.lock();
-        let (client, used) = sessions.get_mut(&parse(token)?).filter(|(client, _)| !client.is_closed())?;
+        let (client, used) =
+            sessions.get_mut(&parse(token)?).filter(|(client, _)| !client.is_closed())?;
         *used = Instant::now();
         Some(Arc::clone(client))
     }

@@ -1,7 +1,9 @@
 //! From a bound statement to the crate that runs it.
 //!
-//! [`execute`] is what every statement goes through, whether a client or a function sends it: it binds the statement again if the schema has changed, opens a
-//! transaction where one is needed, and hands it to the executor. The executor runs queries and DML itself, and returns all others through [`StatementRunner`].
+//! [`execute`] is what every statement goes through, whether a client or a function sends it: it
+//! binds the statement again if the schema has changed, opens a transaction where one is needed,
+//! and hands it to the executor. The executor runs queries and DML itself, and returns all others
+//! through [`StatementRunner`].
 
 use std::future::ready;
 use std::sync::Arc;
@@ -80,21 +82,37 @@ impl StatementRunner for Dispatcher {
         parameters: &'a [Datum],
     ) -> Running<'a, StatementResult> {
         match statement {
-            BoundStatement::Maintenance(_) => Box::pin(ddl::execute_maintenance(session, &prepared.statement)),
-            BoundStatement::Object(object) => Box::pin(ddl::execute_object(session, &prepared.statement, object)),
-            BoundStatement::Database(database) => Box::pin(ddl::execute_database(session, database)),
+            BoundStatement::Maintenance(_) => {
+                Box::pin(ddl::execute_maintenance(session, &prepared.statement))
+            }
+            BoundStatement::Object(object) => {
+                Box::pin(ddl::execute_object(session, &prepared.statement, object))
+            }
+            BoundStatement::Database(database) => {
+                Box::pin(ddl::execute_database(session, database))
+            }
             BoundStatement::Routine(routine) => match &**routine {
-                RoutineStatement::Do { language, body } => Box::pin(routines::inline::execute(session, prepared, language, body)),
-                RoutineStatement::Call(_) => Box::pin(ready(Err(Report::internal("CALL is bound as a statement of its own")))),
+                RoutineStatement::Do { language, body } => {
+                    Box::pin(routines::inline::execute(session, prepared, language, body))
+                }
+                RoutineStatement::Call(_) => Box::pin(ready(Err(Report::internal(
+                    "CALL is bound as a statement of its own",
+                )))),
                 definition => Box::pin(ddl::execute_routine(session, prepared, definition)),
             },
             BoundStatement::Call(call) => {
                 let host = Arc::clone(&session.hosts.routines);
-                Box::pin(async move { host.call_procedure(session, prepared, call, parameters).await })
+                Box::pin(
+                    async move { host.call_procedure(session, prepared, call, parameters).await },
+                )
             }
-            BoundStatement::TwoPhase(two_phase) => Box::pin(transaction_control::execute_two_phase(session, two_phase)),
+            BoundStatement::TwoPhase(two_phase) => {
+                Box::pin(transaction_control::execute_two_phase(session, two_phase))
+            }
             BoundStatement::Utility(tree) => Box::pin(utility::execute(session, prepared, tree)),
-            _ => Box::pin(ready(Err(Report::internal("a query or DML statement was dispatched as a utility statement")))),
+            _ => Box::pin(ready(Err(Report::internal(
+                "a query or DML statement was dispatched as a utility statement",
+            )))),
         }
     }
 
@@ -125,9 +143,10 @@ pub(crate) async fn execute(
         temporary_tables::note_work(session, written.as_deref());
     }
     let kind = transaction_control::StatementKind::of(&current.bound.statement);
-    // A statement by itself that keeps a snapshot, or whose reads are validated, is a block of one statement.
-    // So is one whose functions run statements of their own.
-    let keeps_together = current.bound.calls_routines || session.settings.default_modes().isolation.keeps_snapshot();
+    // A statement by itself that keeps a snapshot, or whose reads are validated, is a block of one
+    // statement. So is one whose functions run statements of their own.
+    let keeps_together =
+        current.bound.calls_routines || session.settings.default_modes().isolation.keeps_snapshot();
     let may_be_stale = kind.queries() && session.settings.read_staleness().is_some();
     let is_stale_alone = may_be_stale && Box::pin(session.begin_stale_read(&current)).await;
     let is_alone = is_stale_alone || (kind.queries() && keeps_together && session.open_block(true));
@@ -169,19 +188,25 @@ async fn run(
     executor::execute::execute(session, prepared, parameters, origin).await
 }
 
-/// The statement as the newest catalog version understands it: bound again when the schema has changed since.
+/// The statement as the newest catalog version understands it: bound again when the schema has
+/// changed since.
 fn refreshed(session: &SessionState, prepared: &Arc<Prepared>) -> Result<Arc<Prepared>, Report> {
     if prepared.is_current(session) {
         return Ok(Arc::clone(prepared));
     }
-    let declared = session.current_types(&prepared.bound.parameters).into_iter().map(Some).collect();
+    let declared =
+        session.current_types(&prepared.bound.parameters).into_iter().map(Some).collect();
     let fresh = session.prepare(&prepared.statement, declared)?;
     // Where a column comes from may change.
     let without_origin = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
-    if !fresh.columns().iter().map(without_origin).eq(prepared.columns().iter().map(without_origin)) {
+    if !fresh.columns().iter().map(without_origin).eq(prepared.columns().iter().map(without_origin))
+    {
         return Err(Report {
             routine: Some(common::error::Routine::RevalidateCachedQuery),
-            ..Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
+            ..Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cached plan must not change result type",
+            )
         });
     }
     Ok(fresh)

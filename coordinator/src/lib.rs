@@ -1,4 +1,5 @@
-//! The node that clients connect to: PostgreSQL's wire protocol, sessions, and the dispatcher that connects the coordinator's other crates.
+//! The node that clients connect to: PostgreSQL's wire protocol, sessions, and the dispatcher that
+//! connects the coordinator's other crates.
 //!
 //! ```text
 //! schema <- txn <- executor <- {ddl, pg_catalog, routines} <- coordinator
@@ -6,19 +7,25 @@
 //!
 //! - [`wire`]: listeners, logins and messages. Start at [`wire::serve`].
 //! - [`session`]: one client's state, together with the dispatcher.
-//! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that runs it.
+//! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that
+//!   runs it.
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
-//! - `own_session`: sessions of the server's own. In them `salting` salts keys, and `old_indexes` fills the GIN indexes of earlier releases.
-//! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither queries nor DML.
+//! - `own_session`: sessions of the server's own. In them `salting` salts keys, and `old_indexes`
+//!   fills the GIN indexes of earlier releases.
+//! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
+//!   queries nor DML.
 //!
 //! Invariants:
 //!
-//! - A coordinator keeps no durable state. Nothing here survives a restart, and nothing that was acknowledged needs to.
-//! - A cached statement holds no catalog state. Binding logs the names that it looks up; after a catalog change, a fingerprint of their definitions decides
-//!   whether the binding still holds (`catalog::dependencies`).
+//! - A coordinator keeps no durable state. Nothing here survives a restart, and nothing that was
+//!   acknowledged needs to.
+//! - A cached statement holds no catalog state. Binding logs the names that it looks up; after a
+//!   catalog change, a fingerprint of their definitions decides whether the binding still holds
+//!   (`catalog::dependencies`).
 //! - Text is UTF-8 everywhere except at the socket.
-//! - Cancelling a statement unwinds from the next `common::interrupt::check` to `wire::guard`. State that is changed around binding or evaluation must
-//!   therefore be restored by `Drop`, or before the next statement.
+//! - Cancelling a statement unwinds from the next `common::interrupt::check` to `wire::guard`.
+//!   State that is changed around binding or evaluation must therefore be restored by `Drop`, or
+//!   before the next statement.
 
 pub mod dispatcher;
 mod old_indexes;

@@ -1,4 +1,5 @@
-//! Builds the entries of the GIN indexes that an earlier release has stored as definitions alone, once every worker can maintain them.
+//! Builds the entries of the GIN indexes that an earlier release has stored as definitions alone,
+//! once every worker can maintain them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,11 @@ pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
                 return;
             }
             for index in &indexes {
-                let Some(database) = state.schema(index.schema).and_then(|schema| state.database(schema.database)) else { continue };
+                let Some(database) =
+                    state.schema(index.schema).and_then(|schema| state.database(schema.database))
+                else {
+                    continue;
+                };
                 if coordinator.is_caretaker()
                     && let Err(error) = fill_one(&dispatcher, &database.name, index).await
                 {
@@ -43,7 +48,11 @@ pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
     stop.run_until_cancelled(rounds).await;
 }
 
-async fn fill_one(dispatcher: &Arc<Dispatcher>, database: &str, index: &Index) -> Result<(), Report> {
+async fn fill_one(
+    dispatcher: &Arc<Dispatcher>,
+    database: &str,
+    index: &Index,
+) -> Result<(), Report> {
     let (own, mut session) = OwnSession::open(dispatcher, database, "partita index build").await?;
     own.run(Box::pin(ddl::fill_index(&mut session, index))).await
 }

@@ -1,4 +1,5 @@
-//! Sessions of the server's own, for background work that changes the schema. `pg_stat_activity` shows them, and `pg_terminate_backend` ends their work.
+//! Sessions of the server's own, for background work that changes the schema. `pg_stat_activity`
+//! shows them, and `pg_terminate_backend` ends their work.
 
 use std::sync::Arc;
 
@@ -21,17 +22,32 @@ pub(crate) struct OwnSession<'a> {
 }
 
 impl<'a> OwnSession<'a> {
-    pub(crate) async fn open(dispatcher: &'a Arc<Dispatcher>, database: &str, application: &str) -> Result<(Self, Session), Report> {
+    pub(crate) async fn open(
+        dispatcher: &'a Arc<Dispatcher>,
+        database: &str,
+        application: &str,
+    ) -> Result<(Self, Session), Report> {
         let coordinator = &dispatcher.coordinator;
         let pid = coordinator.next_pid().await?;
-        let connected = coordinator.connect(pid, USER.to_owned(), database.to_owned(), application.to_owned(), Default::default())?;
+        let connected = coordinator.connect(
+            pid,
+            USER.to_owned(),
+            database.to_owned(),
+            application.to_owned(),
+            Default::default(),
+        )?;
         let own = Self { coordinator, pid, ended: connected.statement.lock().clone() };
         Ok((own, Session::new(dispatcher, connected, Settings::new(USER, database))))
     }
 
-    pub(crate) async fn run(&self, work: impl Future<Output = Result<(), Report>>) -> Result<(), Report> {
+    pub(crate) async fn run(
+        &self,
+        work: impl Future<Output = Result<(), Report>>,
+    ) -> Result<(), Report> {
         let done = self.ended.run_until_cancelled(work).await;
-        done.unwrap_or_else(|| Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")))
+        done.unwrap_or_else(|| {
+            Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"))
+        })
     }
 }
 

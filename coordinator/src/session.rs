@@ -1,6 +1,7 @@
 //! A client's session: its state, and the dispatcher that runs its statements.
 //!
-//! The wire owns a session and calls it; a session knows nothing of messages. Portals belong to the wire: they are results that have been begun.
+//! The wire owns a session and calls it; a session knows nothing of messages. Portals belong to the
+//! wire: they are results that have been begun.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -27,14 +28,27 @@ pub struct Session {
 
 impl Session {
     /// A session for a client that was admitted.
-    pub fn new(dispatcher: &Arc<Dispatcher>, connected: Arc<ConnectedSession>, settings: Settings) -> Self {
-        let hosts = Hosts { statements: Arc::clone(dispatcher) as _, routines: Arc::new(Programs::default()), catalog: &PgCatalog };
-        let state = SessionState::new(Arc::clone(&dispatcher.coordinator), connected, settings, hosts);
+    pub fn new(
+        dispatcher: &Arc<Dispatcher>,
+        connected: Arc<ConnectedSession>,
+        settings: Settings,
+    ) -> Self {
+        let hosts = Hosts {
+            statements: Arc::clone(dispatcher) as _,
+            routines: Arc::new(Programs::default()),
+            catalog: &PgCatalog,
+        };
+        let state =
+            SessionState::new(Arc::clone(&dispatcher.coordinator), connected, settings, hosts);
         Self { dispatcher: Arc::clone(dispatcher), state }
     }
 
     /// Runs a bound statement with its parameters' values.
-    pub fn execute(&mut self, prepared: &Arc<Prepared>, parameters: Vec<Datum>) -> impl Future<Output = Result<StatementResult, Report>> {
+    pub fn execute(
+        &mut self,
+        prepared: &Arc<Prepared>,
+        parameters: Vec<Datum>,
+    ) -> impl Future<Output = Result<StatementResult, Report>> {
         dispatcher::execute(&mut self.state, prepared, parameters, Origin::Client)
     }
 }

@@ -1,8 +1,10 @@
 //! The statements that a coordinator has bound lately, by text.
 //!
-//! Clients that send the same text again and again, in the simple protocol too, pay for parsing and binding once. The key holds what binding depends
-//! on besides the text and the catalog: the database, the role, the search path, declared parameter types, and the settings that constants are read
-//! with. An entry holds no catalog state. When it is first asked for after a change of the catalog, its [`Dependencies`] tell whether it still holds.
+//! Clients that send the same text again and again, in the simple protocol too, pay for parsing and
+//! binding once. The key holds what binding depends on besides the text and the catalog: the
+//! database, the role, the search path, declared parameter types, and the settings that constants
+//! are read with. An entry holds no catalog state. When it is first asked for after a change of the
+//! catalog, its [`Dependencies`] tell whether it still holds.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -56,7 +58,12 @@ struct CacheKey {
 }
 
 impl CacheKey {
-    fn new(session: &SessionState, view: &SchemaView, text: Arc<str>, declared: Vec<Option<SqlType>>) -> Self {
+    fn new(
+        session: &SessionState,
+        view: &SchemaView,
+        text: Arc<str>,
+        declared: Vec<Option<SqlType>>,
+    ) -> Self {
         Self {
             text,
             database: view.state().own_database(),
@@ -66,10 +73,15 @@ impl CacheKey {
         }
     }
 
-    /// A log for binding under this key. Versions of a row type are equal as keys, so a declared one counts as looked up.
+    /// A log for binding under this key. Versions of a row type are equal as keys, so a declared
+    /// one counts as looked up.
     fn log(&self) -> Arc<LookupLog> {
         let log = LookupLog::default();
-        self.declared.iter().flatten().filter_map(|ty| relation_of_row_type(ty.oid())).for_each(|oid| log.add(Lookup::Relation(oid)));
+        self.declared
+            .iter()
+            .flatten()
+            .filter_map(|ty| relation_of_row_type(ty.oid()))
+            .for_each(|oid| log.add(Lookup::Relation(oid)));
         Arc::new(log)
     }
 }
@@ -83,12 +95,22 @@ struct Cached<T> {
 }
 
 impl<T> Cached<T> {
-    /// `None` when the catalog has changed while the statement was bound: parts of the outcome may then be of either state.
-    fn new(session: &SessionState, view: &SchemaView, log: &LookupLog, binding: Option<&Binding>, outcome: T) -> Option<Arc<Self>> {
+    /// `None` when the catalog has changed while the statement was bound: parts of the outcome may
+    /// then be of either state.
+    fn new(
+        session: &SessionState,
+        view: &SchemaView,
+        log: &LookupLog,
+        binding: Option<&Binding>,
+        outcome: T,
+    ) -> Option<Arc<Self>> {
         let state = view.state();
-        let writes = binding.is_none_or(|binding| !matches!(binding.bound.statement, BoundStatement::Query { .. }));
+        let writes = binding
+            .is_none_or(|binding| !matches!(binding.bound.statement, BoundStatement::Query { .. }));
         let dependencies = Dependencies::new(state, log.close(), writes);
-        (session.state().stamp() == state.stamp()).then(|| Arc::new(Self { outcome, dependencies, checked: AtomicU64::new(state.stamp()) }))
+        (session.state().stamp() == state.stamp()).then(|| {
+            Arc::new(Self { outcome, dependencies, checked: AtomicU64::new(state.stamp()) })
+        })
     }
 
     fn holds_in(&self, state: &CatalogState) -> bool {
@@ -103,8 +125,8 @@ impl<T> Cached<T> {
     }
 }
 
-/// A bounded map that forgets what was not asked for lately: what is found in the old half moves to the young one, and when that is full it becomes
-/// the old one.
+/// A bounded map that forgets what was not asked for lately: what is found in the old half moves to
+/// the young one, and when that is full it becomes the old one.
 struct Generations<K, V> {
     young: HashMap<K, V>,
     old: HashMap<K, V>,
@@ -173,16 +195,24 @@ impl StatementCache {
         }
         tracing::debug!(version = %view.state().version(), "statement cache miss");
         let log = key.log();
-        let binding = Arc::new(Binding::new(session, &view, statement, key.declared.clone(), Some(&log))?);
-        if let Some(cached) = Cached::new(session, &view, &log, Some(&binding), Arc::clone(&binding)).filter(|_| !names_a_moment(text)) {
+        let binding =
+            Arc::new(Binding::new(session, &view, statement, key.declared.clone(), Some(&log))?);
+        if let Some(cached) =
+            Cached::new(session, &view, &log, Some(&binding), Arc::clone(&binding))
+                .filter(|_| !names_a_moment(text))
+        {
             self.0.lock().by_key.insert(key, cached);
         }
         Ok(Arc::new(Prepared::new(view, binding)))
     }
 
-    /// The statement that a text is without its literals, with their values: from the cache where it is. `None` when the text must be taken as it
-    /// is, be it only to say what is wrong with it.
-    pub fn get_or_parameterise(&self, session: &SessionState, text: &str) -> Option<(Arc<Prepared>, Vec<Datum>)> {
+    /// The statement that a text is without its literals, with their values: from the cache where
+    /// it is. `None` when the text must be taken as it is, be it only to say what is wrong with it.
+    pub fn get_or_parameterise(
+        &self,
+        session: &SessionState,
+        text: &str,
+    ) -> Option<(Arc<Prepared>, Vec<Datum>)> {
         match literals::lift(text, Which::All) {
             Some(all) if all.are_compared => self.of_template(session, all),
             all => {
@@ -192,14 +222,19 @@ impl StatementCache {
         }
     }
 
-    fn of_template(&self, session: &SessionState, lifted: Lifted) -> Option<(Arc<Prepared>, Vec<Datum>)> {
+    fn of_template(
+        &self,
+        session: &SessionState,
+        lifted: Lifted,
+    ) -> Option<(Arc<Prepared>, Vec<Datum>)> {
         let declared = lifted.literals.iter().map(|literal| match literal {
             Literal::Int4(_) => Some(Scalar::Int4.into()),
             Literal::Int8(_) => Some(Scalar::Int8.into()),
             Literal::Unknown(_) => None,
         });
         let view = session.view();
-        let key = CacheKey::new(session, &view, lifted.template.as_str().into(), declared.collect());
+        let key =
+            CacheKey::new(session, &view, lifted.template.as_str().into(), declared.collect());
         let known = self.0.lock().lifted.get(&key);
         let binding = match known.filter(|known| known.holds_in(view.state())) {
             Some(known) => known.outcome.clone(),
@@ -207,25 +242,34 @@ impl StatementCache {
                 tracing::debug!(version = %view.state().version(), "statement cache miss");
                 let log = key.log();
                 let binding = bind_lifted(session, &view, &key, &log, lifted.are_compared);
-                if let Some(cached) = Cached::new(session, &view, &log, binding.as_deref(), binding.clone()) {
+                if let Some(cached) =
+                    Cached::new(session, &view, &log, binding.as_deref(), binding.clone())
+                {
                     self.0.lock().lifted.insert(key, cached);
                 }
                 binding
             }
         }?;
         let prepared = Arc::new(Prepared::new(view, binding));
-        let values = lifted.literals.into_iter().zip(&prepared.bound.parameters).map(|(literal, ty)| match literal {
-            Literal::Int4(value) => Some(Datum::Int4(value)),
-            Literal::Int8(value) => Some(Datum::Int8(value)),
-            Literal::Unknown(text) => text_input::parse(&text, *ty, &session.input_format()).ok(),
-        });
+        let values =
+            lifted.literals.into_iter().zip(&prepared.bound.parameters).map(|(literal, ty)| {
+                match literal {
+                    Literal::Int4(value) => Some(Datum::Int4(value)),
+                    Literal::Int8(value) => Some(Datum::Int8(value)),
+                    Literal::Unknown(text) => {
+                        text_input::parse(&text, *ty, &session.input_format()).ok()
+                    }
+                }
+            });
         let values = values.collect::<Option<Vec<_>>>()?;
-        check_parameters(&prepared.bound.parameters, &values, || session.expression_settings()).ok()?;
+        check_parameters(&prepared.bound.parameters, &values, || session.expression_settings())
+            .ok()?;
         Some((prepared, values))
     }
 }
 
-/// Binds a text without literals; `None` unless it is a read or change by key, or looks rows up by values that `are_compared`.
+/// Binds a text without literals; `None` unless it is a read or change by key, or looks rows up by
+/// values that `are_compared`.
 fn bind_lifted(
     session: &SessionState,
     view: &Arc<SchemaView>,
@@ -235,10 +279,15 @@ fn bind_lifted(
 ) -> Option<Arc<Binding>> {
     let parsed = parse_statements(&key.text).ok()?;
     let [statement] = parsed.as_slice() else { return None };
-    let binding = Arc::new(Binding::new(session, view, statement, key.declared.clone(), Some(log)).ok()?);
-    let looks_up =
-        || are_compared && !names_a_moment(&key.text) && Prepared::new(Arc::clone(view), Arc::clone(&binding)).looks_rows_up(session);
-    // A literal is read by the fields of its interval, as '1' for `interval year`; a parameter is not.
+    let binding =
+        Arc::new(Binding::new(session, view, statement, key.declared.clone(), Some(log)).ok()?);
+    let looks_up = || {
+        are_compared
+            && !names_a_moment(&key.text)
+            && Prepared::new(Arc::clone(view), Arc::clone(&binding)).looks_rows_up(session)
+    };
+    // A literal is read by the fields of its interval, as '1' for `interval year`; a parameter is
+    // not.
     let serves = binding.bound.parameters.iter().all(|ty| ty.scalar != Scalar::Interval)
         && binding.denied.is_none()
         && statement.notices.is_empty()
@@ -247,7 +296,8 @@ fn bind_lifted(
     serves.then_some(binding)
 }
 
-/// Whether it is DDL, which is seldom sent twice and has large syntax trees: it would only push other statements out.
+/// Whether it is DDL, which is seldom sent twice and has large syntax trees: it would only push
+/// other statements out.
 fn is_definition(statement: &ParsedStatement) -> bool {
     match &statement.syntax {
         Syntax::Statement(tree) => matches!(
@@ -265,7 +315,8 @@ fn is_definition(statement: &ParsedStatement) -> bool {
     }
 }
 
-/// Whether a text may hold a constant such as `'now'`, which is another one each time that the statement is bound.
+/// Whether a text may hold a constant such as `'now'`, which is another one each time that the
+/// statement is bound.
 fn names_a_moment(text: &str) -> bool {
     const MOMENTS: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
     let text = text.to_ascii_lowercase();
@@ -274,7 +325,9 @@ fn names_a_moment(text: &str) -> bool {
         text.match_indices(moment).any(|(at, _)| {
             let behind = &text[at + moment.len()..];
             // `now()` is a function.
-            !text[..at].ends_with(is_part) && !behind.starts_with(is_part) && !behind.trim_start().starts_with('(')
+            !text[..at].ends_with(is_part)
+                && !behind.starts_with(is_part)
+                && !behind.trim_start().starts_with('(')
         })
     })
 }

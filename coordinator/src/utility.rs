@@ -1,4 +1,5 @@
-//! Utility statements: SET, SHOW, PREPARE, DISCARD, LISTEN and NOTIFY are run here; transaction control, DDL, COPY and LOCK are passed on.
+//! Utility statements: SET, SHOW, PREPARE, DISCARD, LISTEN and NOTIFY are run here; transaction
+//! control, DDL, COPY and LOCK are passed on.
 
 use std::sync::Arc;
 
@@ -14,18 +15,25 @@ use executor::locks::lock_table;
 use executor::prepared::Prepared;
 use executor::result::{Rows, RowsTag, StatementResult};
 use executor::session::SessionState;
-use executor::session::prepared_statements::{PREPARED_MAX, PreparedStatement, prepared_name, prepared_with_values};
+use executor::session::prepared_statements::{
+    PREPARED_MAX, PreparedStatement, prepared_name, prepared_with_values,
+};
 use executor::session::set_statement::{assigned_text, setting_name, shown_name, value_text};
 use executor::transaction_control;
 use schema::names::folded;
-use sqlparser::ast::{ContextModifier, DiscardObject, Ident, Reset, Set, SetSessionAuthorizationParamKind, Statement};
+use sqlparser::ast::{
+    ContextModifier, DiscardObject, Ident, Reset, Set, SetSessionAuthorizationParamKind, Statement,
+};
 use txn::pending_notifications::Listening;
 
 /// What is kept of a longer identifier.
 const IDENTIFIER_BYTES_MAX: usize = 63;
 
 /// The columns that a statement's result will have: EXECUTE has those of what it executes.
-pub(crate) fn described_columns(session: &SessionState, prepared: &Prepared) -> Arc<[OutputColumn]> {
+pub(crate) fn described_columns(
+    session: &SessionState,
+    prepared: &Prepared,
+) -> Arc<[OutputColumn]> {
     if let BoundStatement::Utility(tree) = &prepared.bound.statement
         && let Statement::Execute { name: Some(name), .. } = tree.as_ref()
         && let Some(executed) = session.prepared.get(&prepared_name(name))
@@ -39,7 +47,11 @@ pub(crate) fn described_columns(session: &SessionState, prepared: &Prepared) -> 
 }
 
 /// Runs a utility statement.
-pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree: &Statement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    tree: &Statement,
+) -> Result<StatementResult, Report> {
     if let Some(result) = transaction_control::execute(session, prepared, tree).await? {
         return Ok(result);
     }
@@ -79,22 +91,33 @@ pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>
         }
         Statement::ShowVariable { variable } => show(session, prepared, variable),
         Statement::Discard { object_type } => discard(session, *object_type).await,
-        Statement::Prepare { name, data_types, statement } => prepare(session, prepared, name, data_types, statement),
+        Statement::Prepare { name, data_types, statement } => {
+            prepare(session, prepared, name, data_types, statement)
+        }
         Statement::Execute { name: Some(name), parameters, .. } => {
             let (prepared, values) = prepared_with_values(session, name, parameters)?;
             Arc::clone(&session.hosts.statements).execute(session, &prepared, values).await
         }
         Statement::Deallocate { name, .. } => deallocate(session, name),
-        Statement::Copy { to: false, .. } => Ok(StatementResult::CopyIn(Box::new(copy_in::begin(session, prepared, tree)?))),
-        Statement::Copy { to: true, .. } => Ok(StatementResult::CopyOut(copy_out::begin(session, prepared, tree).await?)),
+        Statement::Copy { to: false, .. } => {
+            Ok(StatementResult::CopyIn(Box::new(copy_in::begin(session, prepared, tree)?)))
+        }
+        Statement::Copy { to: true, .. } => {
+            Ok(StatementResult::CopyOut(copy_out::begin(session, prepared, tree).await?))
+        }
         Statement::Lock(lock) => lock_table::execute(session, prepared, lock).await,
-        Statement::LISTEN { .. } | Statement::UNLISTEN { .. } | Statement::NOTIFY { .. } => notify(session, tree).await,
+        Statement::LISTEN { .. } | Statement::UNLISTEN { .. } | Statement::NOTIFY { .. } => {
+            notify(session, tree).await
+        }
         other => Err(Report::unsupported(kind(other))),
     }
 }
 
 /// DISCARD.
-async fn discard(session: &mut SessionState, what: DiscardObject) -> Result<StatementResult, Report> {
+async fn discard(
+    session: &mut SessionState,
+    what: DiscardObject,
+) -> Result<StatementResult, Report> {
     match what {
         DiscardObject::TEMP => ddl::discard_temporary(session).await?,
         DiscardObject::PLANS => {}
@@ -128,11 +151,17 @@ async fn notify(session: &mut SessionState, tree: &Statement) -> Result<Statemen
         }
         Statement::UNLISTEN { channel } => {
             let is_all = channel.quote_style.is_none() && channel.value == "*";
-            session.notifications.listen(if is_all { Listening::ToNothing } else { Listening::NoMore(channel_name(channel)) });
+            session.notifications.listen(if is_all {
+                Listening::ToNothing
+            } else {
+                Listening::NoMore(channel_name(channel))
+            });
             "UNLISTEN"
         }
         Statement::NOTIFY { channel, payload } => {
-            session.notifications.notify(&channel_name(channel), payload.as_deref().unwrap_or_default())?;
+            session
+                .notifications
+                .notify(&channel_name(channel), payload.as_deref().unwrap_or_default())?;
             "NOTIFY"
         }
         other => return Err(Report::unsupported(kind(other))),
@@ -148,12 +177,19 @@ fn kind(tree: &Statement) -> String {
     format!("the statement {}", words.join(" "))
 }
 
-fn apply_set(session: &mut SessionState, prepared: &Prepared, set: &Set) -> Result<StatementResult, Report> {
+fn apply_set(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    set: &Set,
+) -> Result<StatementResult, Report> {
     match set {
         Set::SingleAssignment { scope, variable, values, .. } => {
             let local = matches!(scope, Some(ContextModifier::Local));
             if local && !session.transaction.is_begun() {
-                session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET LOCAL can only be used in transaction blocks"));
+                session.notices.push(Report::new(
+                    SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                    "SET LOCAL can only be used in transaction blocks",
+                ));
                 return Ok(StatementResult::Command("SET".into()));
             }
             let name = setting_name(variable);
@@ -175,7 +211,10 @@ fn apply_set(session: &mut SessionState, prepared: &Prepared, set: &Set) -> Resu
         }
         Set::SetTimeZone { local, value } => {
             if *local && !session.transaction.is_begun() {
-                session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET LOCAL can only be used in transaction blocks"));
+                session.notices.push(Report::new(
+                    SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                    "SET LOCAL can only be used in transaction blocks",
+                ));
                 return Ok(StatementResult::Command("SET".into()));
             }
             let text = value_text(value);
@@ -186,16 +225,28 @@ fn apply_set(session: &mut SessionState, prepared: &Prepared, set: &Set) -> Resu
             }
         }
         Set::SetNames { charset_name, .. } => {
-            session.change_settings(false, |settings| settings.set("client_encoding", &charset_name.value))?;
+            session.change_settings(false, |settings| {
+                settings.set("client_encoding", &charset_name.value)
+            })?;
         }
-        Set::SetNamesDefault {} => session.change_settings(false, |settings| settings.reset("client_encoding"))?,
+        Set::SetNamesDefault {} => {
+            session.change_settings(false, |settings| settings.reset("client_encoding"))?
+        }
         Set::SetTransaction { modes, session: for_session, .. } => {
-            transaction_control::set_modes(session, modes, prepared.statement.deferrable, *for_session)?;
+            transaction_control::set_modes(
+                session,
+                modes,
+                prepared.statement.deferrable,
+                *for_session,
+            )?;
         }
         Set::SetRole { context_modifier, role_name } => {
             let local = matches!(context_modifier, Some(ContextModifier::Local));
             if !warned_of_local(session, local) {
-                session.set_role(local, role_name.as_ref().map(syntax::ident::ident_name).as_deref())?;
+                session.set_role(
+                    local,
+                    role_name.as_ref().map(syntax::ident::ident_name).as_deref(),
+                )?;
             }
         }
         Set::SetSessionAuthorization(authorization) => {
@@ -203,7 +254,9 @@ fn apply_set(session: &mut SessionState, prepared: &Prepared, set: &Set) -> Resu
             if !warned_of_local(session, local) {
                 let name = match &authorization.kind {
                     SetSessionAuthorizationParamKind::Default => None,
-                    SetSessionAuthorizationParamKind::User(name) => Some(syntax::ident::ident_name(name)),
+                    SetSessionAuthorizationParamKind::User(name) => {
+                        Some(syntax::ident::ident_name(name))
+                    }
                 };
                 session.set_session_authorization(local, name.as_deref())?;
             }
@@ -217,22 +270,37 @@ fn apply_set(session: &mut SessionState, prepared: &Prepared, set: &Set) -> Resu
 fn warned_of_local(session: &mut SessionState, local: bool) -> bool {
     let is_outside = local && !session.transaction.is_begun();
     if is_outside {
-        session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET LOCAL can only be used in transaction blocks"));
+        session.notices.push(Report::new(
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
+            "SET LOCAL can only be used in transaction blocks",
+        ));
     }
     is_outside
 }
 
-fn show(session: &SessionState, prepared: &Arc<Prepared>, variable: &[Ident]) -> Result<StatementResult, Report> {
+fn show(
+    session: &SessionState,
+    prepared: &Arc<Prepared>,
+    variable: &[Ident],
+) -> Result<StatementResult, Report> {
     let rows = match shown_name(variable).as_str() {
         "all" => {
             let row = |(name, value, description): (&str, String, &str)| {
-                vec![Datum::Text(name.to_owned()), Datum::Text(value), Datum::Text(description.to_owned())]
+                vec![
+                    Datum::Text(name.to_owned()),
+                    Datum::Text(value),
+                    Datum::Text(description.to_owned()),
+                ]
             };
             session.shown_settings().all().map(row).collect()
         }
         name => vec![vec![Datum::Text(session.show(name)?)]],
     };
-    Ok(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows: Rows::Values(rows), tag: RowsTag::Fixed("SHOW".into()) })
+    Ok(StatementResult::Rows {
+        columns: Arc::clone(prepared.columns()),
+        rows: Rows::Values(rows),
+        tag: RowsTag::Fixed("SHOW".into()),
+    })
 }
 
 /// A channel's name is cut off as all identifiers are.
@@ -261,11 +329,17 @@ fn prepare(
     {
         let text = statement.to_string();
         let first = text.split(' ').next().unwrap_or_default();
-        return Err(Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{first}\"")));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("syntax error at or near \"{first}\""),
+        ));
     }
     let name = folded(name);
     if session.prepared.contains(&name) {
-        return Err(Report::new(SqlState::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists")));
+        return Err(Report::new(
+            SqlState::DUPLICATE_PREPARED_STATEMENT,
+            format!("prepared statement \"{name}\" already exists"),
+        ));
     }
     if session.prepared.count() >= PREPARED_MAX {
         return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many prepared statements"));
@@ -273,11 +347,14 @@ fn prepare(
     let settings = session.expression_settings();
     // A modifier counts for nothing, but for that of a domain.
     let bare = |ty: SqlType| Some(if ty.alias.is_some() { ty } else { ty.without_typmod() });
-    let declared: Result<Vec<_>, Report> = types.iter().map(|t| sql_type(t, &settings).map(bare).map_err(|e| e.report())).collect();
+    let declared: Result<Vec<_>, Report> =
+        types.iter().map(|t| sql_type(t, &settings).map(bare).map_err(|e| e.report())).collect();
     let parsed = outer.statement.with_statement(statement.clone());
     let bound = session.prepare(&parsed, declared?)?;
     let created_micros = settings.statement_micros;
-    session.prepared.insert(name, PreparedStatement { prepared: bound, created_micros, from_sql: true });
+    session
+        .prepared
+        .insert(name, PreparedStatement { prepared: bound, created_micros, from_sql: true });
     Ok(StatementResult::Command("PREPARE".into()))
 }
 
@@ -289,6 +366,9 @@ fn deallocate(session: &mut SessionState, name: &Ident) -> Result<StatementResul
     let name = folded(name);
     match session.prepared.remove(&name) {
         true => Ok(StatementResult::Command("DEALLOCATE".into())),
-        false => Err(Report::new(SqlState::INVALID_SQL_STATEMENT_NAME, format!("prepared statement \"{name}\" does not exist"))),
+        false => Err(Report::new(
+            SqlState::INVALID_SQL_STATEMENT_NAME,
+            format!("prepared statement \"{name}\" does not exist"),
+        )),
     }
 }

@@ -1,16 +1,22 @@
 //! PostgreSQL's protocol, version 3: connections, messages, and how they drive a [`Session`].
 //!
-//! - [`startup`]: from a new [`socket`] to an authenticated client, or to an answered cancel request. [`tls`], [`policy`], [`authentication`],
-//!   [`scram`] and [`throttle`] are its parts; [`admission`] then opens the session.
-//! - [`connection`]: bytes in, bytes out, whole messages. pgwire gives the messages their form; the loop is ours, because a statement
-//!   runs while its connection is watched (for a client that goes, a cancel, a time limit), and rows go out as they come.
-//!   [`messages`] and [`executor::transcoder`] convert texts from and to the client's encoding.
-//! - [`client`]: the loop: one message after the other. [`simple`], [`extended`]: the two ways of sending statements.
-//! - [`portal`]: a statement with its parameters, and its rows as far as they were sent. [`rows`]: values as DataRow.
-//! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its time. [`retry`]: running it again after a failover.
+//! - [`startup`]: from a new [`socket`] to an authenticated client, or to an answered cancel
+//!   request. [`tls`], [`policy`], [`authentication`], [`scram`] and [`throttle`] are its parts;
+//!   [`admission`] then opens the session.
+//! - [`connection`]: bytes in, bytes out, whole messages. pgwire gives the messages their form; the
+//!   loop is ours, because a statement runs while its connection is watched (for a client that
+//!   goes, a cancel, a time limit), and rows go out as they come. [`messages`] and
+//!   [`executor::transcoder`] convert texts from and to the client's encoding.
+//! - [`client`]: the loop: one message after the other. [`simple`], [`extended`]: the two ways of
+//!   sending statements.
+//! - [`portal`]: a statement with its parameters, and its rows as far as they were sent. [`rows`]:
+//!   values as DataRow.
+//! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its
+//!   time. [`retry`]: running it again after a failover.
 //!
-//! Invariants: rows are encoded into one buffer that is flushed at [`connection::FLUSH_BYTES`], so a result of any size takes constant
-//! memory; a client that does not read stops its statement, and nothing else; garbage ends its own connection with 08P01.
+//! Invariants: rows are encoded into one buffer that is flushed at [`connection::FLUSH_BYTES`], so
+//! a result of any size takes constant memory; a client that does not read stops its statement, and
+//! nothing else; garbage ends its own connection with 08P01.
 
 mod admission;
 mod authentication;
@@ -79,7 +85,8 @@ pub struct Listeners {
     pub access: Arc<Access>,
 }
 
-/// A connection that this process makes for a client of its HTTP port. The rules of authentication apply to that client.
+/// A connection that this process makes for a client of its HTTP port. The rules of authentication
+/// apply to that client.
 #[derive(Debug)]
 pub struct Relayed {
     pub stream: UnixStream,
@@ -90,32 +97,61 @@ pub struct Relayed {
 
 /// Serves clients until `stop`, then ends their connections and waits for them.
 ///
-/// The future is boxed so that this crate compiles it, with every statement's path. An `async fn` is compiled by its caller, at the caller's
-/// optimisation level.
+/// The future is boxed so that this crate compiles it, with every statement's path. An `async fn`
+/// is compiled by its caller, at the caller's optimisation level.
 #[inline(never)]
-pub fn serve(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop: CancellationToken) -> BoxFuture<'static, ()> {
+pub fn serve(
+    dispatcher: Arc<Dispatcher>,
+    listeners: Listeners,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
     Box::pin(accept_clients(dispatcher, listeners, stop))
 }
 
-async fn accept_clients(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop: CancellationToken) {
+async fn accept_clients(
+    dispatcher: Arc<Dispatcher>,
+    listeners: Listeners,
+    stop: CancellationToken,
+) {
     let coordinator = &dispatcher.coordinator;
-    let keeping = common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(coordinator), stop.clone()));
-    let keeping_sessions = common::tasks::spawn("keep_sessions", keep_sessions(Arc::clone(coordinator), stop.clone()));
-    let tending = common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(coordinator), stop.clone()));
+    let keeping = common::tasks::spawn(
+        "keep_alive",
+        keep_transactions_alive(Arc::clone(coordinator), stop.clone()),
+    );
+    let keeping_sessions =
+        common::tasks::spawn("keep_sessions", keep_sessions(Arc::clone(coordinator), stop.clone()));
+    let tending = common::tasks::spawn(
+        "schema_changes",
+        tend_schema_changes(Arc::clone(coordinator), stop.clone()),
+    );
     common::tasks::spawn("alive", tell_alive(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop.clone()));
-    common::tasks::spawn("check_indexes", txn::upkeep::index_check::check_indexes(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn(
+        "check_indexes",
+        txn::upkeep::index_check::check_indexes(Arc::clone(coordinator), stop.clone()),
+    );
     common::tasks::spawn("auto_salt", crate::salting::watch(Arc::clone(&dispatcher), stop.clone()));
-    common::tasks::spawn("old_indexes", crate::old_indexes::fill(Arc::clone(&dispatcher), stop.clone()));
-    common::tasks::spawn("timeline", txn::upkeep::timeline::keep(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn(
+        "old_indexes",
+        crate::old_indexes::fill(Arc::clone(&dispatcher), stop.clone()),
+    );
+    common::tasks::spawn(
+        "timeline",
+        txn::upkeep::timeline::keep(Arc::clone(coordinator), stop.clone()),
+    );
     let clients = TaskTracker::new();
     let unauthenticated = Arc::new(Unauthenticated::default());
     let mut sockets = sockets(listeners.tcp, listeners.unix, listeners.relayed);
     while let Some(Some(accepted)) = stop.run_until_cancelled(sockets.next()).await {
         match accepted {
             Ok(socket) => {
-                let serving =
-                    serve_client(Arc::clone(&dispatcher), Arc::clone(&listeners.access), socket, unauthenticated.enter(), stop.clone());
+                let serving = serve_client(
+                    Arc::clone(&dispatcher),
+                    Arc::clone(&listeners.access),
+                    socket,
+                    unauthenticated.enter(),
+                    stop.clone(),
+                );
                 common::tasks::spawn("client", clients.track_future(serving));
             }
             Err(error) => {
@@ -135,19 +171,36 @@ async fn accept_clients(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop:
 }
 
 /// The new connections of all listeners.
-fn sockets(tcp: TcpListener, unix: Vec<UnixListener>, relayed: mpsc::Receiver<Relayed>) -> BoxStream<'static, io::Result<Socket>> {
+fn sockets(
+    tcp: TcpListener,
+    unix: Vec<UnixListener>,
+    relayed: mpsc::Receiver<Relayed>,
+) -> BoxStream<'static, io::Result<Socket>> {
     // A connection that cannot be set up was lost at once; that is no reason to pause.
-    let tcp =
-        TcpListenerStream::new(tcp).filter_map(|accepted| std::future::ready(accepted.map(|stream| Socket::tcp(stream).ok()).transpose()));
-    let unix = unix.into_iter().map(|listener| UnixListenerStream::new(listener).map(|accepted| accepted.map(Socket::unix)).boxed());
-    let relayed =
-        ReceiverStream::new(relayed).map(|Relayed { stream, ends, is_encrypted }| Ok(Socket::relayed(stream, ends, is_encrypted)));
+    let tcp = TcpListenerStream::new(tcp).filter_map(|accepted| {
+        std::future::ready(accepted.map(|stream| Socket::tcp(stream).ok()).transpose())
+    });
+    let unix = unix.into_iter().map(|listener| {
+        UnixListenerStream::new(listener).map(|accepted| accepted.map(Socket::unix)).boxed()
+    });
+    let relayed = ReceiverStream::new(relayed).map(|Relayed { stream, ends, is_encrypted }| {
+        Ok(Socket::relayed(stream, ends, is_encrypted))
+    });
     select_all(unix.chain([tcp.boxed(), relayed.boxed()])).boxed()
 }
 
-async fn serve_client(dispatcher: Arc<Dispatcher>, access: Arc<Access>, socket: Socket, entry: Entry, stop: CancellationToken) {
+async fn serve_client(
+    dispatcher: Arc<Dispatcher>,
+    access: Arc<Access>,
+    socket: Socket,
+    entry: Entry,
+    stop: CancellationToken,
+) {
     let mut connection = Connection::new(socket);
-    let Some(opened) = stop.run_until_cancelled(Box::pin(open_session(&dispatcher, &access, &mut connection, entry))).await else {
+    let Some(opened) = stop
+        .run_until_cancelled(Box::pin(open_session(&dispatcher, &access, &mut connection, entry)))
+        .await
+    else {
         return;
     };
     let (session, registration) = match opened {
@@ -157,7 +210,11 @@ async fn serve_client(dispatcher: Arc<Dispatcher>, access: Arc<Access>, socket: 
         Err(ConnectionError::Fatal(report)) => {
             // A wrong password is in the log already, with its reason.
             if report.sqlstate != SqlState::INVALID_PASSWORD {
-                tracing::warn!(client = connection.client_name(), reason = report.message, "login failed");
+                tracing::warn!(
+                    client = connection.client_name(),
+                    reason = report.message,
+                    "login failed"
+                );
             }
             return drop(connection.farewell(&report).await);
         }
@@ -168,7 +225,9 @@ async fn serve_client(dispatcher: Arc<Dispatcher>, access: Arc<Access>, socket: 
             ended.cancel();
         }
     });
-    if let Err(error) = telemetry::tally::keep(Box::pin(Client::new(connection, session).run())).await {
+    if let Err(error) =
+        telemetry::tally::keep(Box::pin(Client::new(connection, session).run())).await
+    {
         tracing::debug!(%error, "a client's connection ended");
     }
     drop(registration);
@@ -182,10 +241,16 @@ async fn open_session(
     connection: &mut Connection,
     entry: Entry,
 ) -> Result<Option<(Session, Registration)>, ConnectionError> {
-    let starting = tokio::time::timeout(AUTHENTICATION_TIMEOUT, startup::start(&dispatcher.coordinator, access, connection));
+    let starting = tokio::time::timeout(
+        AUTHENTICATION_TIMEOUT,
+        startup::start(&dispatcher.coordinator, access, connection),
+    );
     let Some(started) = entry.evicted.run_until_cancelled(starting).await else { return Ok(None) };
     let Some(login) = started.map_err(io::Error::from)?? else { return Ok(None) };
     drop(entry);
-    let admitting = tokio::time::timeout(ADMISSION_TIMEOUT, admission::admit(dispatcher, login, connection.socket().ends()));
+    let admitting = tokio::time::timeout(
+        ADMISSION_TIMEOUT,
+        admission::admit(dispatcher, login, connection.socket().ends()),
+    );
     Ok(Some(admitting.await.map_err(io::Error::from)??))
 }

@@ -1,9 +1,10 @@
 //! The built-in aggregates. `resolve::aggregates` resolves their calls.
 //!
-//! `count`, and `min` and `max` of types that Arrow orders as PostgreSQL does, are DataFusion's. All others are an [`udf::OwnAggregate`]
-//! over a [`rows::RowState`], which takes one row at a time; sums and averages of numbers have accumulators over columns besides
-//! ([`totals`]). `DISTINCT` and `ORDER BY` inside the call belong to the function object (its sort keys are further arguments), so that
-//! no plan has to sort for it.
+//! `count`, and `min` and `max` of types that Arrow orders as PostgreSQL does, are DataFusion's.
+//! All others are an [`udf::OwnAggregate`] over a [`rows::RowState`], which takes one row at a
+//! time; sums and averages of numbers have accumulators over columns besides ([`totals`]).
+//! `DISTINCT` and `ORDER BY` inside the call belong to the function object (its sort keys are
+//! further arguments), so that no plan has to sort for it.
 
 mod collecting;
 pub(crate) mod float_extremes;
@@ -42,7 +43,15 @@ pub struct AggregateCall {
 impl AggregateCall {
     /// A call without any clause.
     pub fn plain(name: &str, args: Vec<TypedExpr>) -> Self {
-        Self { name: name.to_owned(), args, star: false, distinct: false, order_by: Vec::new(), filter: None, within_group: false }
+        Self {
+            name: name.to_owned(),
+            args,
+            star: false,
+            distinct: false,
+            order_by: Vec::new(),
+            filter: None,
+            within_group: false,
+        }
     }
 }
 

@@ -1,7 +1,8 @@
-//! Results of user-defined functions for expressions that no plan computes: checks, generated columns, index entries.
+//! Results of user-defined functions for expressions that no plan computes: checks, generated
+//! columns, index entries.
 //!
-//! Such an expression cannot wait for a function. It fails instead and leaves the call behind; the executor runs the function, adds the result, and
-//! evaluates the expression again.
+//! Such an expression cannot wait for a function. It fails instead and leaves the call behind; the
+//! executor runs the function, adds the result, and evaluates the expression again.
 
 use std::cell::RefCell;
 
@@ -10,7 +11,8 @@ use common::error::Report;
 
 use crate::routines::Invocation;
 
-/// An expression that asks for other arguments each time is given up after so many evaluations without progress.
+/// An expression that asks for other arguments each time is given up after so many evaluations
+/// without progress.
 const STALLS_MAX: usize = 16;
 
 thread_local! {
@@ -48,14 +50,15 @@ impl Answers {
         work()
     }
 
-    /// The call for whose result the work has failed; 0A000 if results are of no use, because the arguments are never the same.
+    /// The call for whose result the work has failed; 0A000 if results are of no use, because the
+    /// arguments are never the same.
     pub fn take_missing(&mut self) -> Result<Option<Call>, Report> {
         self.stalls += usize::from(self.taken <= self.taken_max);
         self.taken_max = self.taken_max.max(self.taken);
         match self.missing.take() {
-            Some(_) if self.stalls > STALLS_MAX => {
-                Err(Report::unsupported("a volatile argument of a user-defined function in a constraint"))
-            }
+            Some(_) if self.stalls > STALLS_MAX => Err(Report::unsupported(
+                "a volatile argument of a user-defined function in a constraint",
+            )),
             missing => Ok(missing),
         }
     }
@@ -67,16 +70,26 @@ impl Answers {
 }
 
 /// The results for some rows; `None` outside of [`Answers::during`].
-pub(crate) fn known(invocation: &Invocation, rows: &[Vec<Datum>]) -> Option<Result<Vec<Datum>, Report>> {
+pub(crate) fn known(
+    invocation: &Invocation,
+    rows: &[Vec<Datum>],
+) -> Option<Result<Vec<Datum>, Report>> {
     CURRENT.with_borrow_mut(|answers| {
         let Answers { known, missing, taken, .. } = answers.as_mut()?;
         let result = |row: &Vec<Datum>| {
             // Equal values may differ, as 1.0 and 1.00 do, and NaN must find itself.
-            let is_it = |call: &Call| call.0 == *invocation && format!("{:?}", call.1) == format!("{row:?}");
-            known.iter().find(|(call, _)| is_it(call)).inspect(|_| *taken += 1).map(|(_, result)| result.clone()).ok_or_else(|| {
-                *missing = Some((invocation.clone(), row.clone()));
-                Report::internal("a function has not run yet")
-            })
+            let is_it = |call: &Call| {
+                call.0 == *invocation && format!("{:?}", call.1) == format!("{row:?}")
+            };
+            known
+                .iter()
+                .find(|(call, _)| is_it(call))
+                .inspect(|_| *taken += 1)
+                .map(|(_, result)| result.clone())
+                .ok_or_else(|| {
+                    *missing = Some((invocation.clone(), row.clone()));
+                    Report::internal("a function has not run yet")
+                })
         };
         Some(rows.iter().map(result).collect())
     })

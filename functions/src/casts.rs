@@ -1,5 +1,5 @@
-//! Built-in casts: which exist ([`paths`]), and how values ([`values`]) and columns ([`kernel`]) are converted. `resolve::coercion` chooses
-//! the cast for an expression.
+//! Built-in casts: which exist ([`paths`]), and how values ([`values`]) and columns ([`kernel`])
+//! are converted. `resolve::coercion` chooses the cast for an expression.
 
 pub(crate) mod kernel;
 pub(crate) mod paths;
@@ -13,14 +13,20 @@ use crate::typed_expr::{DecimalForm, TypedExpr};
 
 /// A numeric without modifier in the byte form; any other expression as it is.
 pub(crate) fn canonical(expr: TypedExpr) -> TypedExpr {
-    if expr.ty.scalar != Scalar::Numeric || expr.ty.is_array || expr.decimal == DecimalForm::of_type(expr.ty) {
+    if expr.ty.scalar != Scalar::Numeric
+        || expr.ty.is_array
+        || expr.decimal == DecimalForm::of_type(expr.ty)
+    {
         return expr;
     }
     let ty = expr.ty;
     if let Some(value) = constant(&expr.expr, ty) {
         return literal(&value, ty);
     }
-    TypedExpr::new(kernel::FAMILY.call("numeric_bytes(numeric) numeric", vec![ty], ty, vec![expr.expr]), ty)
+    TypedExpr::new(
+        kernel::FAMILY.call("numeric_bytes(numeric) numeric", vec![ty], ty, vec![expr.expr]),
+        ty,
+    )
 }
 
 /// A constant; a numeric without modifier in the smallest decimal form.

@@ -1,7 +1,8 @@
 //! Which collation an expression has, and what it changes.
 //!
-//! A collation is derived from an expression's parts, as PostgreSQL does: one that COLLATE names wins over a column's, and two that contradict
-//! each other are an error as soon as somebody needs to know. Where texts are sorted by a locale's rules, keys take their place
+//! A collation is derived from an expression's parts, as PostgreSQL does: one that COLLATE names
+//! wins over a column's, and two that contradict each other are an error as soon as somebody needs
+//! to know. Where texts are sorted by a locale's rules, keys take their place
 //! ([`types::text::collation`]); by code points, nothing changes.
 
 use std::sync::Arc;
@@ -42,7 +43,9 @@ impl Derivation {
     /// The collation of a type's values that nothing else tells.
     pub(crate) fn of_type(ty: SqlType) -> Self {
         let of_domain = ty.domain_collation();
-        of_domain.or_else(|| (ty.scalar == Scalar::Name).then(of_names)).map_or(Self::Default, Self::Implicit)
+        of_domain
+            .or_else(|| (ty.scalar == Scalar::Name).then(of_names))
+            .map_or(Self::Default, Self::Implicit)
     }
 
     /// What both together have; 42P21 for two that COLLATE names.
@@ -50,8 +53,13 @@ impl Derivation {
         Ok(match (self, other) {
             (Self::Explicit(one), Self::Explicit(two)) if one != two => {
                 let (one, two) = (&one.definition().name, &two.definition().name);
-                let message = format!("collation mismatch between explicit collations \"{one}\" and \"{two}\"");
-                return Err(FunctionError::WrongUse { sqlstate: SqlState::COLLATION_MISMATCH, message });
+                let message = format!(
+                    "collation mismatch between explicit collations \"{one}\" and \"{two}\""
+                );
+                return Err(FunctionError::WrongUse {
+                    sqlstate: SqlState::COLLATION_MISMATCH,
+                    message,
+                });
             }
             (explicit @ Self::Explicit(_), _) | (_, explicit @ Self::Explicit(_)) => explicit,
             (Self::Default, other) | (other, Self::Default) => other,
@@ -73,16 +81,23 @@ impl Derivation {
         }
     }
 
-    /// What a column has that two queries fill; 42P21 when they contradict each other, unless `may_conflict`.
+    /// What a column has that two queries fill; 42P21 when they contradict each other, unless
+    /// `may_conflict`.
     pub fn in_one_column(self, other: Self, may_conflict: bool) -> Result<Self> {
         match self.with(other)? {
             Self::Conflict(one, two) if !may_conflict => {
                 let (one, two) = (&one.definition().name, &two.definition().name);
                 Err(FunctionError::Value(ValueError::Other {
                     sqlstate: SqlState::COLLATION_MISMATCH,
-                    message: format!("collation mismatch between implicit collations \"{one}\" and \"{two}\""),
+                    message: format!(
+                        "collation mismatch between implicit collations \"{one}\" and \"{two}\""
+                    ),
                     detail: None,
-                    hint: Some("You can choose the collation by applying the COLLATE clause to one or both expressions.".to_owned()),
+                    hint: Some(
+                        "You can choose the collation by applying the COLLATE clause to one or \
+                         both expressions."
+                            .to_owned(),
+                    ),
                 }))
             }
             together => Ok(together.of_column()),
@@ -102,7 +117,15 @@ impl Derivation {
 
 /// Whether values of a type have a collation.
 pub fn is_collatable(ty: SqlType) -> bool {
-    matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Name | Scalar::Unknown)
+    matches!(
+        ty.scalar,
+        Scalar::Text
+            | Scalar::Varchar
+            | Scalar::Bpchar
+            | Scalar::Citext
+            | Scalar::Name
+            | Scalar::Unknown
+    )
 }
 
 /// `expr COLLATE collation`.
@@ -119,8 +142,8 @@ pub fn common_collation<'a>(exprs: impl IntoIterator<Item = &'a TypedExpr>) -> R
     exprs.into_iter().try_fold(Derivation::Default, |all, expr| all.with(expr.collation))
 }
 
-/// The collation under which a function is called; an error when it has to know and cannot, and for what cannot work where different texts are
-/// equal.
+/// The collation under which a function is called; an error when it has to know and cannot, and for
+/// what cannot work where different texts are equal.
 pub(crate) fn of_call(name: &str, args: &[TypedExpr]) -> Result<Derivation> {
     let derivation = common_collation(args)?;
     let is_conflict = matches!(derivation, Derivation::Conflict(..));
@@ -135,26 +158,41 @@ pub(crate) fn of_call(name: &str, args: &[TypedExpr]) -> Result<Derivation> {
         "lower" => ("lower() function", None),
         "upper" => ("upper() function", None),
         "initcap" => ("initcap() function", None),
-        "position" | "strpos" | "replace" | "split_part" | "starts_with" | "^@" | "string_to_array" | "set_of_string_to_table" => {
-            ("string comparison", Some("substring searches"))
-        }
+        "position"
+        | "strpos"
+        | "replace"
+        | "split_part"
+        | "starts_with"
+        | "^@"
+        | "string_to_array"
+        | "set_of_string_to_table" => ("string comparison", Some("substring searches")),
         _ if name.starts_with("regexp_") => ("regular expression", Some("regular expressions")),
         _ => return Ok(derivation),
     };
-    let other = |sqlstate, message, hint| Err(FunctionError::Value(ValueError::Other { sqlstate, message, detail: None, hint }));
+    let other = |sqlstate, message, hint| {
+        Err(FunctionError::Value(ValueError::Other { sqlstate, message, detail: None, hint }))
+    };
     match refused {
         _ if is_conflict => other(
             SqlState::INDETERMINATE_COLLATION,
             format!("could not determine which collation to use for {conflict}"),
             Some("Use the COLLATE clause to set the collation explicitly.".to_owned()),
         ),
-        Some(what) => other(SqlState::FEATURE_NOT_SUPPORTED, format!("nondeterministic collations are not supported for {what}"), None),
+        Some(what) => other(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("nondeterministic collations are not supported for {what}"),
+            None,
+        ),
         None => Ok(derivation),
     }
 }
 
 /// `lower`, `upper` and `initcap` in the language of a locale.
-pub(crate) fn in_language(name: &str, derivation: Derivation, args: &[TypedExpr]) -> Option<TypedExpr> {
+pub(crate) fn in_language(
+    name: &str,
+    derivation: Derivation,
+    args: &[TypedExpr],
+) -> Option<TypedExpr> {
     let (rules, [arg]) = (derivation.rules()?, args) else { return None };
     let key = match name {
         "lower" => "lower_of(text,text) text",
@@ -169,7 +207,8 @@ static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
-        columns("collation_class(text,text) bytea", |_, args| keys(args, Rules::write_class)).hidden(),
+        columns("collation_class(text,text) bytea", |_, args| keys(args, Rules::write_class))
+            .hidden(),
         columns("collation_key(text,text) bytea", |_, args| keys(args, Rules::write_key)).hidden(),
         row("text_of_key(bytea) text", |a| match text_of_key(a.bytes(0)?) {
             Some(found) => text(found),
@@ -193,9 +232,14 @@ fn by_rules(key: &str, arg: &TypedExpr, rules: &CollationDefinition, result: Sca
     crate::literals::fold(TypedExpr::new(expr, result))
 }
 
-/// What a text is compared by; the same for all texts that a collation which is not deterministic holds for equal.
+/// What a text is compared by; the same for all texts that a collation which is not deterministic
+/// holds for equal.
 pub(crate) fn compared(text: &TypedExpr, rules: &CollationDefinition) -> TypedExpr {
-    let key = if rules.is_deterministic { "collation_key(text,text) bytea" } else { "collation_class(text,text) bytea" };
+    let key = if rules.is_deterministic {
+        "collation_key(text,text) bytea"
+    } else {
+        "collation_class(text,text) bytea"
+    };
     by_rules(key, text, rules, Scalar::Bytea)
 }
 
@@ -206,11 +250,20 @@ pub(crate) fn extreme_key(text: &TypedExpr, rules: &CollationDefinition) -> Type
 
 /// The text in a key of [`extreme_key`].
 pub(crate) fn text_of(key: Expr) -> Expr {
-    FAMILY.call("text_of_key(bytea) text", vec![Scalar::Bytea.into()], Scalar::Text.into(), vec![key])
+    FAMILY.call(
+        "text_of_key(bytea) text",
+        vec![Scalar::Bytea.into()],
+        Scalar::Text.into(),
+        vec![key],
+    )
 }
 
-fn keys(args: &ScalarFunctionArgs, write: fn(&Rules, &str, &mut Vec<u8>)) -> DataFusionResult<ColumnarValue> {
-    let [texts, ColumnarValue::Scalar(ScalarValue::Utf8(Some(locale)))] = args.args.as_slice() else {
+fn keys(
+    args: &ScalarFunctionArgs,
+    write: fn(&Rules, &str, &mut Vec<u8>),
+) -> DataFusionResult<ColumnarValue> {
+    let [texts, ColumnarValue::Scalar(ScalarValue::Utf8(Some(locale)))] = args.args.as_slice()
+    else {
         return Err(internal("a collation's key has a text and a locale"));
     };
     let rules = Rules::of(locale).map_err(raise)?;
@@ -231,13 +284,16 @@ fn keys(args: &ScalarFunctionArgs, write: fn(&Rules, &str, &mut Vec<u8>)) -> Dat
 
 /// The collation as `pg_collation_for` names it.
 pub(crate) fn name_of(arg: &TypedExpr) -> Result<TypedExpr> {
-    if arg.is_unknown() && arg.collation == Derivation::Default || matches!(arg.collation, Derivation::Conflict(..)) {
+    if arg.is_unknown() && arg.collation == Derivation::Default
+        || matches!(arg.collation, Derivation::Conflict(..))
+    {
         return Ok(null(Scalar::Text.into()));
     }
     if !is_collatable(arg.ty) {
         let message = format!("collations are not supported by type {}", arg.ty.plain_name());
         return Err(FunctionError::TypeMismatch { message, hint: None });
     }
-    let name = arg.collation.collation().map_or("default", |collation| &collation.definition().name);
+    let name =
+        arg.collation.collation().map_or("default", |collation| &collation.definition().name);
     Ok(literal(&Datum::Text(types::text::quoting::quote_ident(name)), Scalar::Text.into()))
 }

@@ -1,10 +1,12 @@
 //! What binding and evaluation know of the session.
 //!
-//! [`SessionSettings`] travels with every plan: as an extension of DataFusion's `ConfigOptions` (prefix `partita`), and as bytes in a
-//! fragment request. A kernel reads it from `ScalarFunctionArgs::config_options` ([`settings_of`]).
+//! [`SessionSettings`] travels with every plan: as an extension of DataFusion's `ConfigOptions`
+//! (prefix `partita`), and as bytes in a fragment request. A kernel reads it from
+//! `ScalarFunctionArgs::config_options` ([`settings_of`]).
 //!
-//! Functions that read the catalog (`'t'::regclass`, `pg_table_is_visible`) find a [`CatalogLookup`] in the same place
-//! ([`CatalogExtension`], prefix `partita_catalog`); only a coordinator has one.
+//! Functions that read the catalog (`'t'::regclass`, `pg_table_is_visible`) find a
+//! [`CatalogLookup`] in the same place ([`CatalogExtension`], prefix `partita_catalog`); only a
+//! coordinator has one.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -20,7 +22,9 @@ use common::user_types::extensions::{Extension, Extensions};
 use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use serde::{Deserialize, Serialize};
-use types::format_settings::{ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone};
+use types::format_settings::{
+    ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone,
+};
 
 use crate::error::FunctionError;
 use crate::routines::Routines;
@@ -51,7 +55,8 @@ pub struct SessionSettings {
     pub trigger_depth: i32,
     /// `transform_null_equals`: whether `= NULL` means IS NULL.
     pub null_equals: bool,
-    /// The `xmin` that the statement [stamps](common::row::stamp) its rows with; only a coordinator knows it.
+    /// The `xmin` that the statement [stamps](common::row::stamp) its rows with; only a coordinator
+    /// knows it.
     pub stamp: Option<u32>,
     /// What is bound into the calls of text search and of pg_trgm.
     pub search: SearchSettings,
@@ -70,7 +75,8 @@ pub struct SessionSettings {
 pub struct SearchSettings {
     /// `default_text_search_config`; `None`: English.
     pub configuration: Option<Arc<str>>,
-    /// `pg_trgm.similarity_threshold`, and the same for the similarity of words and their strict similarity.
+    /// `pg_trgm.similarity_threshold`, and the same for the similarity of words and their strict
+    /// similarity.
     pub thresholds: [f64; 3],
 }
 
@@ -132,16 +138,26 @@ struct WireSettings {
 pub const TEMPORARY_SCHEMA: &str = "pg_temp";
 
 impl SessionSettings {
-    /// What the text of a stored definition is read with, whoever reads it: its bare names are the server's own, since it names what users made by
-    /// [`Oid::reference`], and its constants are written in one form. Which schemas it names is the business of whoever made it.
+    /// What the text of a stored definition is read with, whoever reads it: its bare names are the
+    /// server's own, since it names what users made by [`Oid::reference`], and its constants are
+    /// written in one form. Which schemas it names is the business of whoever made it.
     #[must_use]
     pub fn for_definition(&self) -> Self {
         if self.around.is_some() {
             return self.clone();
         }
-        let format = FormatSettings { transaction_micros: self.format.transaction_micros, ..FormatSettings::default() };
+        let format = FormatSettings {
+            transaction_micros: self.format.transaction_micros,
+            ..FormatSettings::default()
+        };
         let (search_path, barred_schemas) = Default::default();
-        Self { format, search_path, barred_schemas, around: Some(Arc::new(self.clone())), ..self.clone() }
+        Self {
+            format,
+            search_path,
+            barred_schemas,
+            around: Some(Arc::new(self.clone())),
+            ..self.clone()
+        }
     }
 
     /// What the texts of functions are read with, also of those that a definition calls.
@@ -149,13 +165,16 @@ impl SessionSettings {
         self.around.as_deref().unwrap_or(self)
     }
 
-    /// The schemas in which a bare name of a relation is looked up, in order. Temporary objects come first and `pg_catalog` next, unless the search path
-    /// names them.
+    /// The schemas in which a bare name of a relation is looked up, in order. Temporary objects
+    /// come first and `pg_catalog` next, unless the search path names them.
     pub fn relation_schemas(&self) -> impl Iterator<Item = &str> {
         let named = |schema: &str| self.search_path.iter().any(|s| s == schema);
         let temporary = self.temporary_schema.as_deref().filter(|_| !named(TEMPORARY_SCHEMA));
         let system = Some("pg_catalog").filter(|_| !named("pg_catalog"));
-        temporary.into_iter().chain(system).chain(self.search_path.iter().map(|schema| self.schema_meant(schema)))
+        temporary
+            .into_iter()
+            .chain(system)
+            .chain(self.search_path.iter().map(|schema| self.schema_meant(schema)))
     }
 
     /// The schema that a name means: `pg_temp` is the session's own.
@@ -163,7 +182,8 @@ impl SessionSettings {
         self.temporary_schema.as_deref().filter(|_| name == TEMPORARY_SCHEMA).unwrap_or(name)
     }
 
-    /// Whether an extension's objects may be qualified by this schema. In a stored definition any schema will do, since extensions can move.
+    /// Whether an extension's objects may be qualified by this schema. In a stored definition any
+    /// schema will do, since extensions can move.
     pub fn is_schema_of(&self, schema: &str, extension: Extension) -> bool {
         self.types.schema_of(extension).is_some_and(|own| own == schema || self.around.is_some())
     }
@@ -253,7 +273,9 @@ impl ExtensionOptions for SessionSettings {
     }
 
     fn set(&mut self, key: &str, _value: &str) -> DataFusionResult<()> {
-        Err(DataFusionError::Configuration(format!("{key} is set through the session, not by name")))
+        Err(DataFusionError::Configuration(format!(
+            "{key} is set through the session, not by name"
+        )))
     }
 
     fn entries(&self) -> Vec<ConfigEntry> {
@@ -271,17 +293,26 @@ pub fn settings_of(config: &ConfigOptions) -> &SessionSettings {
     config.extensions.get::<SessionSettings>().unwrap_or(&DEFAULTS)
 }
 
-/// What functions may ask the catalog. The coordinator answers, from the state that the statement sees.
+/// What functions may ask the catalog. The coordinator answers, from the state that the statement
+/// sees.
 #[async_trait]
-pub trait CatalogLookup: types::system::object_names::ObjectNames + Any + std::fmt::Debug + Send + Sync {
+pub trait CatalogLookup:
+    types::system::object_names::ObjectNames + Any + std::fmt::Debug + Send + Sync
+{
     /// Whether a bare name finds this relation, as `pg_table_is_visible` answers.
     fn is_visible(&self, kind: Scalar, oid: u32) -> Option<bool>;
     /// Any other function that reads the catalog, by name: `pg_get_indexdef`, `pg_relation_size`, …
     fn call(&self, name: &str, args: &[Datum]) -> Result<Datum, Report>;
-    /// A function for which other nodes are asked, or waited for: advisory locks, `pg_blocking_pids`.
+    /// A function for which other nodes are asked, or waited for: advisory locks,
+    /// `pg_blocking_pids`.
     async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report>;
-    /// Runs a function that a user made, for the arguments of several rows: their results, for sets as arrays.
-    fn run_routine(&self, invocation: crate::routines::Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report>;
+    /// Runs a function that a user made, for the arguments of several rows: their results, for sets
+    /// as arrays.
+    fn run_routine(
+        &self,
+        invocation: crate::routines::Invocation,
+        rows: Vec<Vec<Datum>>,
+    ) -> Result<Vec<Datum>, Report>;
 }
 
 /// Carries a [`CatalogLookup`] in DataFusion's configuration.
@@ -347,7 +378,8 @@ impl ParameterTypes {
         self.types.borrow().get(index.checked_sub(1)?).copied().flatten()
     }
 
-    /// Notes that `$index` (from 1) exists and, when `ty` is given, decides its type. Answers the type that it has now.
+    /// Notes that `$index` (from 1) exists and, when `ty` is given, decides its type. Answers the
+    /// type that it has now.
     pub fn note(&self, index: usize, ty: Option<SqlType>) -> Option<SqlType> {
         let mut types = self.types.borrow_mut();
         if types.len() < index {
@@ -366,13 +398,20 @@ impl ParameterTypes {
         self.left_open.borrow_mut().push(index);
     }
 
-    /// All types; an error for a parameter that nothing has decided, or that was decided after it had been left open.
+    /// All types; an error for a parameter that nothing has decided, or that was decided after it
+    /// had been left open.
     pub fn decided(&self) -> Result<Vec<SqlType>, FunctionError> {
         let types = self.types.borrow();
-        if let Some(index) = self.left_open.borrow().iter().find(|index| self.get(**index).is_some()) {
+        if let Some(index) =
+            self.left_open.borrow().iter().find(|index| self.get(**index).is_some())
+        {
             return Err(FunctionError::AmbiguousParameter(*index));
         }
-        types.iter().enumerate().map(|(at, ty)| ty.ok_or(FunctionError::UndecidedParameter(at + 1))).collect()
+        types
+            .iter()
+            .enumerate()
+            .map(|(at, ty)| ty.ok_or(FunctionError::UndecidedParameter(at + 1)))
+            .collect()
     }
 }
 

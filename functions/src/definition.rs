@@ -1,10 +1,12 @@
 //! One definition of a function serves rows and columns.
 //!
-//! A [`Definition`] has a signature in SQL's words, as `substr(text,int4,int4) text`, and a [`Body`]:
-//! a scalar Rust function over [`Datum`]s that is lifted to columns, a column kernel, or a rule that builds an expression out of
-//! others (so that `a = b` stays DataFusion's own comparison). Operators are definitions whose name is the operator's symbol.
+//! A [`Definition`] has a signature in SQL's words, as `substr(text,int4,int4) text`, and a
+//! [`Body`]: a scalar Rust function over [`Datum`]s that is lifted to columns, a column kernel, or
+//! a rule that builds an expression out of others (so that `a = b` stays DataFusion's own
+//! comparison). Operators are definitions whose name is the operator's symbol.
 //!
-//! The signature's text is the key of the definition in plans that travel between nodes; see [`crate::udf_names`].
+//! The signature's text is the key of the definition in plans that travel between nodes; see
+//! [`crate::udf_names`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,11 +86,15 @@ impl ArgType {
     }
 }
 
-/// A type by its name in pg_type, with `[]` for its array. The names come from signatures in this crate only.
+/// A type by its name in pg_type, with `[]` for its array. The names come from signatures in this
+/// crate only.
 pub(crate) fn parse_type(text: &str) -> SqlType {
     let (base, is_array) = text.strip_suffix("[]").map_or((text, false), |base| (base, true));
     let scalar = SCALARS.iter().find(|row| row.3 == base).map_or(Scalar::Void, |row| row.0);
-    debug_assert!(base == "void" || scalar != Scalar::Void, "signature names an unknown type {text}");
+    debug_assert!(
+        base == "void" || scalar != Scalar::Void,
+        "signature names an unknown type {text}"
+    );
     SqlType { is_array, ..scalar.into() }
 }
 
@@ -96,7 +102,8 @@ pub(crate) fn parse_type(text: &str) -> SqlType {
 pub(crate) type RowFn = fn(&Args<'_>) -> Result<Datum, ValueError>;
 /// A column kernel.
 pub(crate) type ColumnFn = fn(&Call<'_>, &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue>;
-/// The Arrow type of a kernel's result from the arguments' Arrow types, where the SQL type does not tell (decimals).
+/// The Arrow type of a kernel's result from the arguments' Arrow types, where the SQL type does not
+/// tell (decimals).
 pub(crate) type ArrowTypeFn = fn(&[DataType]) -> DataType;
 /// Builds an expression from arguments that are cast to the signature's types already.
 pub(crate) type BuildFn = fn(&Build<'_>, Vec<TypedExpr>) -> Result<TypedExpr>;
@@ -146,9 +153,14 @@ impl Definition {
         let (name, args) = head.split_once('(').unwrap_or((head, ")"));
         let list = args.strip_suffix(')').unwrap_or(args);
         let variadic = list.contains("variadic ");
-        let args: Vec<ArgType> =
-            list.split(',').filter(|a| !a.is_empty()).map(|a| ArgType::parse(a.trim_start_matches("variadic "))).collect();
-        let extension = args.iter().find_map(|arg| if let ArgType::Exact(ty) = arg { Extension::of_type(ty.scalar) } else { None });
+        let args: Vec<ArgType> = list
+            .split(',')
+            .filter(|a| !a.is_empty())
+            .map(|a| ArgType::parse(a.trim_start_matches("variadic ")))
+            .collect();
+        let extension = args.iter().find_map(|arg| {
+            if let ArgType::Exact(ty) = arg { Extension::of_type(ty.scalar) } else { None }
+        });
         Self {
             extension,
             name: name.to_owned(),
@@ -188,11 +200,18 @@ impl Definition {
 }
 
 /// The definitions as those of an extension.
-pub(crate) fn of_extension(extension: Extension, definitions: impl IntoIterator<Item = Definition>) -> Vec<Definition> {
-    definitions.into_iter().map(|definition| Definition { extension: Some(extension), ..definition }).collect()
+pub(crate) fn of_extension(
+    extension: Extension,
+    definitions: impl IntoIterator<Item = Definition>,
+) -> Vec<Definition> {
+    definitions
+        .into_iter()
+        .map(|definition| Definition { extension: Some(extension), ..definition })
+        .collect()
 }
 
-/// One definition under each of some names, which `names` separates by blanks: an operator and its function.
+/// One definition under each of some names, which `names` separates by blanks: an operator and its
+/// function.
 pub(crate) fn aliased(names: &str, types: &str, body: RowFn) -> impl Iterator<Item = Definition> {
     names.split(' ').map(move |name| row(&format!("{name}{types}"), body))
 }
@@ -208,7 +227,11 @@ pub(crate) fn columns(signature: &str, body: ColumnFn) -> Definition {
 }
 
 /// A definition by a column kernel whose Arrow type follows from its arguments'.
-pub(crate) fn columns_typed(signature: &str, body: ColumnFn, arrow_type: ArrowTypeFn) -> Definition {
+pub(crate) fn columns_typed(
+    signature: &str,
+    body: ColumnFn,
+    arrow_type: ArrowTypeFn,
+) -> Definition {
     Definition::new(signature, Body::Columns(body, Some(arrow_type)))
 }
 
@@ -227,7 +250,8 @@ pub(crate) fn ask(signature: &str) -> Definition {
     Definition::new(signature, Body::Ask).volatile()
 }
 
-/// Lets a building rule use casts, operators and functions. `resolve` depends on all definitions, so it implements this for them.
+/// Lets a building rule use casts, operators and functions. `resolve` depends on all definitions,
+/// so it implements this for them.
 pub(crate) trait Resolver {
     fn settings(&self) -> &SessionSettings;
     /// A cast whose result, if it is a numeric without modifier, may have any Arrow form.
@@ -262,12 +286,16 @@ pub(crate) struct Call<'a> {
 impl Call<'_> {
     /// The letters that the collation knows.
     pub(crate) fn letters(&self) -> Letters {
-        if self.collation.is_some_and(|collation| collation.definition().is_ascii) { Letters::Ascii } else { Letters::All }
+        if self.collation.is_some_and(|collation| collation.definition().is_ascii) {
+            Letters::Ascii
+        } else {
+            Letters::All
+        }
     }
 }
 
-/// The arguments of one row. The readers answer an internal error for a value of another representation than the
-/// signature promises: binding has cast all arguments, so that is a bug.
+/// The arguments of one row. The readers answer an internal error for a value of another
+/// representation than the signature promises: binding has cast all arguments, so that is a bug.
 pub(crate) struct Args<'a> {
     pub(crate) values: &'a [Datum],
     pub(crate) call: &'a Call<'a>,
@@ -309,8 +337,13 @@ impl<'a> Args<'a> {
     }
 
     /// The elements of an array of texts.
-    pub(crate) fn texts(&self, index: usize) -> Result<impl Iterator<Item = Option<&'a str>> + use<'a>, ValueError> {
-        Ok(self.array(index)?.iter().map(|element| if let Datum::Text(text) = element { Some(text.as_str()) } else { None }))
+    pub(crate) fn texts(
+        &self,
+        index: usize,
+    ) -> Result<impl Iterator<Item = Option<&'a str>> + use<'a>, ValueError> {
+        Ok(self.array(index)?.iter().map(|element| {
+            if let Datum::Text(text) = element { Some(text.as_str()) } else { None }
+        }))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -352,5 +385,10 @@ pub(crate) fn fail<T>(sqlstate: SqlState, message: impl Into<String>) -> Result<
 
 /// A report that a catalog lookup answered, as a value error.
 pub(crate) fn from_report(report: Report) -> ValueError {
-    ValueError::Other { sqlstate: report.sqlstate, message: report.message, detail: report.detail, hint: report.hint }
+    ValueError::Other {
+        sqlstate: report.sqlstate,
+        message: report.message,
+        detail: report.detail,
+        hint: report.hint,
+    }
 }

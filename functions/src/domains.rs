@@ -1,9 +1,12 @@
-//! What the domains in a type want of its values: of a value itself, of an array's elements, of a row's columns.
+//! What the domains in a type want of its values: of a value itself, of an array's elements, of a
+//! row's columns.
 //!
-//! A domain is only a name: a type's scalar decides how values are stored and computed, and its alias is what users call it (`common::type_aliases`).
+//! A domain is only a name: a type's scalar decides how values are stored and computed, and its
+//! alias is what users call it (`common::type_aliases`).
 //!
-//! [`Conditions`] are bound once for a type. A cast to the type is a function of the value that answers it unchanged ([`in_domain`]), so that the value is
-//! computed once however many conditions look at it; rows that are written are checked without a plan ([`Guard`]).
+//! [`Conditions`] are bound once for a type. A cast to the type is a function of the value that
+//! answers it unchanged ([`in_domain`]), so that the value is computed once however many conditions
+//! look at it; rows that are written are checked without a plan ([`Guard`]).
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -23,7 +26,9 @@ use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 
 use crate::casts::canonical;
@@ -68,18 +73,33 @@ impl Check {
             return Ok(known.clone());
         }
         let field = Arc::new(Field::new("0", base.arrow(), true));
-        let schema = DFSchema::new_with_metadata(vec![(Some(TableReference::bare("t")), field)], std::collections::HashMap::new())?;
-        let props = ExecutionProps { config_options: Some(Arc::clone(config)), ..ExecutionProps::new() };
-        let expr = create_physical_expr(&self.condition, &schema, &props, &PhysicalPlanningContext::default())?;
+        let schema = DFSchema::new_with_metadata(
+            vec![(Some(TableReference::bare("t")), field)],
+            std::collections::HashMap::new(),
+        )?;
+        let props =
+            ExecutionProps { config_options: Some(Arc::clone(config)), ..ExecutionProps::new() };
+        let expr = create_physical_expr(
+            &self.condition,
+            &schema,
+            &props,
+            &PhysicalPlanningContext::default(),
+        )?;
         let made = Ready { config: Arc::clone(config), expr, schema: Arc::clone(schema.inner()) };
         *ready = Some(made.clone());
         Ok(made)
     }
 
     /// Whether the condition is false for one of the values.
-    fn refuses(&self, base: SqlType, values: &[Datum], config: &Arc<ConfigOptions>) -> DataFusionResult<bool> {
+    fn refuses(
+        &self,
+        base: SqlType,
+        values: &[Datum],
+        config: &Arc<ConfigOptions>,
+    ) -> DataFusionResult<bool> {
         let ready = self.ready(base, config)?;
-        let batch = RecordBatch::try_new(ready.schema, vec![array_from(base, values).map_err(raise_row)?])?;
+        let batch =
+            RecordBatch::try_new(ready.schema, vec![array_from(base, values).map_err(raise_row)?])?;
         let holds = ready.expr.evaluate(&batch)?.into_array(values.len())?;
         for row in 0..holds.len() {
             if cell(&holds, row, Scalar::Bool.into()).map_err(raise_row)? == Datum::Bool(false) {
@@ -120,13 +140,20 @@ impl Conditions {
         match self {
             Self::Domain(domain) => domain.check(values, config),
             Self::Elements(of) => {
-                let elements = |value: &Datum| if let Datum::Array(array) = value { array.iter().cloned().collect() } else { Vec::new() };
+                let elements = |value: &Datum| {
+                    if let Datum::Array(array) = value {
+                        array.iter().cloned().collect()
+                    } else {
+                        Vec::new()
+                    }
+                };
                 let elements: Vec<Datum> = values.iter().flat_map(elements).collect();
                 if elements.is_empty() { Ok(()) } else { of.check(&elements, config) }
             }
             Self::Bounds(ty, of) => values.iter().try_for_each(|value| {
                 let Datum::Bytea(bytes) = value else { return Ok(()) };
-                let ranges = types::value::multirange::of_either(bytes, *ty).map_err(crate::error::raise)?;
+                let ranges =
+                    types::value::multirange::of_either(bytes, *ty).map_err(crate::error::raise)?;
                 ranges
                     .into_iter()
                     .flat_map(|(lower, upper)| [lower.value, upper.value])
@@ -149,13 +176,19 @@ impl Conditions {
     }
 
     /// The same, where the first value that has a fault tells which.
-    fn check_in_order(&self, values: &[Datum], config: &Arc<ConfigOptions>) -> DataFusionResult<()> {
-        let one_by_one = || values.iter().try_for_each(|value| self.check(std::slice::from_ref(value), config));
+    fn check_in_order(
+        &self,
+        values: &[Datum],
+        config: &Arc<ConfigOptions>,
+    ) -> DataFusionResult<()> {
+        let one_by_one =
+            || values.iter().try_for_each(|value| self.check(std::slice::from_ref(value), config));
         // What a function does besides answering is done once for each value.
         if self.calls_routines() {
             return one_by_one();
         }
-        self.check(values, config).or_else(|error| if values.len() > 1 { one_by_one() } else { Err(error) })
+        self.check(values, config)
+            .or_else(|error| if values.len() > 1 { one_by_one() } else { Err(error) })
     }
 
     /// Checks what a constant has in it: its own domain looks at it when it is cast.
@@ -166,7 +199,9 @@ impl Conditions {
         };
         let Some(parts) = parts.filter(|parts| !parts.calls_routines()) else { return Ok(()) };
         parts.check(std::slice::from_ref(value), &config(settings)).or_else(|error| match error {
-            DataFusionError::External(error) => error.downcast::<Report>().map_or(Ok(()), |report| Err(*report)),
+            DataFusionError::External(error) => {
+                error.downcast::<Report>().map_or(Ok(()), |report| Err(*report))
+            }
             // It comes again when the constant is computed.
             _ => Ok(()),
         })
@@ -222,7 +257,10 @@ impl DomainConditions {
         }
         for check in &self.checks {
             if check.refuses(self.base, values, config)? {
-                let message = format!("value for domain {} violates check constraint \"{}\"", self.name, check.name);
+                let message = format!(
+                    "value for domain {} violates check constraint \"{}\"",
+                    self.name, check.name
+                );
                 let mut report = Report::new(SqlState::CHECK_VIOLATION, message);
                 report.constraint = Some(check.name.clone());
                 return Err(refused(report));
@@ -261,7 +299,9 @@ impl Guard {
 
     /// The same for one column of a row, by its place.
     pub fn check_column(&self, place: usize, value: &Datum) -> DataFusionResult<()> {
-        self.conditions.of_column(place).map_or(Ok(()), |of| of.check(std::slice::from_ref(value), &self.config))
+        self.conditions
+            .of_column(place)
+            .map_or(Ok(()), |of| of.check(std::slice::from_ref(value), &self.config))
     }
 }
 
@@ -276,7 +316,11 @@ fn config(settings: &SessionSettings) -> Arc<ConfigOptions> {
 pub fn checks_by_routines(expr: &Expr) -> bool {
     use datafusion::common::tree_node::TreeNode;
     let is_it = |part: &Expr| match part {
-        Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<InDomain>().is_some_and(|f| f.conditions.calls_routines()),
+        Expr::ScalarFunction(call) => call
+            .func
+            .inner()
+            .downcast_ref::<InDomain>()
+            .is_some_and(|f| f.conditions.calls_routines()),
         _ => false,
     };
     expr.exists(|part| Ok(is_it(part))).unwrap_or(true)
@@ -285,10 +329,15 @@ pub fn checks_by_routines(expr: &Expr) -> bool {
 /// The value, if it has what is wanted.
 pub fn in_domain(value: TypedExpr, conditions: Arc<Conditions>) -> TypedExpr {
     let value = canonical(value);
-    let volatility = conditions.expressions().into_iter().map(volatility).max().unwrap_or(Volatility::Immutable);
-    let function = InDomain { signature: Signature::user_defined(volatility), ty: value.ty, conditions };
+    let volatility =
+        conditions.expressions().into_iter().map(volatility).max().unwrap_or(Volatility::Immutable);
+    let function =
+        InDomain { signature: Signature::user_defined(volatility), ty: value.ty, conditions };
     let func = Arc::new(ScalarUDF::new_from_impl(function));
-    TypedExpr { expr: Expr::ScalarFunction(ScalarFunction { func, args: vec![value.expr] }), ..value }
+    TypedExpr {
+        expr: Expr::ScalarFunction(ScalarFunction { func, args: vec![value.expr] }),
+        ..value
+    }
 }
 
 /// The function behind [`in_domain`]. No worker knows it: it runs where the statement does.
@@ -325,13 +374,22 @@ impl ScalarUDFImpl for InDomain {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-        let Some(value) = args.args.into_iter().next() else { return Err(crate::error::internal("a cast to a domain without a value")) };
+        let Some(value) = args.args.into_iter().next() else {
+            return Err(crate::error::internal("a cast to a domain without a value"));
+        };
         let array = match &value {
             ColumnarValue::Array(array) => Arc::clone(array),
             ColumnarValue::Scalar(scalar) => scalar.to_array()?,
         };
-        let values = (0..array.len()).map(|row| cell(&array, row, self.ty)).collect::<Result<Vec<_>, _>>().map_err(raise_row)?;
-        let checked = if values.is_empty() { Ok(()) } else { self.conditions.check_in_order(&values, &args.config_options) };
+        let values = (0..array.len())
+            .map(|row| cell(&array, row, self.ty))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(raise_row)?;
+        let checked = if values.is_empty() {
+            Ok(())
+        } else {
+            self.conditions.check_in_order(&values, &args.config_options)
+        };
         checked.map(|()| value)
     }
 }

@@ -1,4 +1,5 @@
-//! What computing an expression or a plan may do besides giving values: fail, answer something else each time, run subqueries.
+//! What computing an expression or a plan may do besides giving values: fail, answer something else
+//! each time, run subqueries.
 
 use common::interrupt;
 use common::types::Scalar;
@@ -12,11 +13,24 @@ use crate::lifted::LiftedFunction;
 /// What visiting a part of an expression costs, in [`interrupt::ticks`].
 const PART_TICKS: usize = 8;
 
-/// Functions that are not worth a guard: they fail by overflow or a bad pattern alone, and are in the conditions of most scans.
-const UNGUARDED: [&str; 11] =
-    ["+", "-", "*", "decimal_add", "decimal_subtract", "decimal_multiply", "decimal_widen", "~~", "!~~", "~~*", "!~~*"];
+/// Functions that are not worth a guard: they fail by overflow or a bad pattern alone, and are in
+/// the conditions of most scans.
+const UNGUARDED: [&str; 11] = [
+    "+",
+    "-",
+    "*",
+    "decimal_add",
+    "decimal_subtract",
+    "decimal_multiply",
+    "decimal_widen",
+    "~~",
+    "!~~",
+    "~~*",
+    "!~~*",
+];
 
-/// Whether an expression may fail for some values, or does more than compute: then it is not computed for rows that a condition keeps from it.
+/// Whether an expression may fail for some values, or does more than compute: then it is not
+/// computed for rows that a condition keeps from it.
 pub fn needs_guard(expr: &Expr) -> bool {
     has_part(expr, |part| match part {
         Expr::ScalarFunction(call) => {
@@ -28,11 +42,13 @@ pub fn needs_guard(expr: &Expr) -> bool {
 }
 
 fn is_unguarded(function: &LiftedFunction) -> bool {
-    let joins_texts = function.is("||") && function.arg_types().iter().all(|ty| ty.scalar == Scalar::Text && !ty.is_array);
+    let joins_texts = function.is("||")
+        && function.arg_types().iter().all(|ty| ty.scalar == Scalar::Text && !ty.is_array);
     function.is_key() || joins_texts || UNGUARDED.iter().any(|name| function.is(name))
 }
 
-/// Whether a step of an expression fails for everyday values: a division by what may be zero, a text that is read as another type, a user's function.
+/// Whether a step of an expression fails for everyday values: a division by what may be zero, a
+/// text that is read as another type, a user's function.
 pub fn fails_readily(part: &Expr) -> bool {
     let Expr::ScalarFunction(call) = part else { return false };
     let Some(function) = call.func.inner().downcast_ref::<LiftedFunction>() else { return false };
@@ -40,7 +56,10 @@ pub fn fails_readily(part: &Expr) -> bool {
     let varies = |expr: &Expr| expr.any_column_refs() || expr.contains_outer();
     is_one_of(&["/", "%", "decimal_remainder"]) && call.args.last().is_some_and(varies)
         || is_one_of(&["cast", "cast_by_settings", "to_date", "to_number", "to_timestamp"])
-            && function.arg_types().first().is_some_and(|ty| ty.scalar.category() == 'S' || ty.scalar == Scalar::Jsonb)
+            && function
+                .arg_types()
+                .first()
+                .is_some_and(|ty| ty.scalar.category() == 'S' || ty.scalar == Scalar::Jsonb)
             && varies(part)
         || function.routine().is_some()
 }
@@ -48,12 +67,20 @@ pub fn fails_readily(part: &Expr) -> bool {
 /// Whether a call is NULL because a constant among its arguments is, whatever the others are.
 pub fn is_null_call(call: &ScalarFunction) -> bool {
     call.args.iter().any(|arg| arg.as_literal().is_some_and(ScalarValue::is_null))
-        && call.func.inner().downcast_ref::<LiftedFunction>().is_some_and(LiftedFunction::passes_null)
+        && call
+            .func
+            .inner()
+            .downcast_ref::<LiftedFunction>()
+            .is_some_and(LiftedFunction::passes_null)
 }
 
-/// The operand for a CASE of these conditions. DataFusion tries those of a CASE without one while it plans, so volatile ones are compared with TRUE.
+/// The operand for a CASE of these conditions. DataFusion tries those of a CASE without one while
+/// it plans, so volatile ones are compared with TRUE.
 pub fn case_operand<'a>(conditions: impl IntoIterator<Item = &'a Expr>) -> Option<Box<Expr>> {
-    conditions.into_iter().any(Expr::is_volatile).then(|| Box::new(datafusion::logical_expr::lit(true)))
+    conditions
+        .into_iter()
+        .any(Expr::is_volatile)
+        .then(|| Box::new(datafusion::logical_expr::lit(true)))
 }
 
 /// Whether a function may write or read the names of objects, which a coordinator alone knows.
@@ -63,7 +90,10 @@ pub fn names_objects(function: &ScalarUDF) -> bool {
 
 /// Whether an expression calls a function that waits: only a plan computes these.
 pub fn waits(expr: &Expr) -> bool {
-    has_part(expr, |part| matches!(part, Expr::ScalarFunction(call) if call.func.as_async().is_some()))
+    has_part(
+        expr,
+        |part| matches!(part, Expr::ScalarFunction(call) if call.func.as_async().is_some()),
+    )
 }
 
 /// The subquery that an expression is.
@@ -82,7 +112,8 @@ pub fn has_subquery(expr: &Expr) -> bool {
     has_part(expr, |part| subquery_of(part).is_some())
 }
 
-/// Whether a query of one value has a column without NULLs and yet may have no row: DataFusion would take its value for one that is never NULL.
+/// Whether a query of one value has a column without NULLs and yet may have no row: DataFusion
+/// would take its value for one that is never NULL.
 pub fn hides_null(plan: &LogicalPlan) -> bool {
     fn has_a_row(plan: &LogicalPlan) -> bool {
         match plan {
@@ -113,7 +144,13 @@ pub fn has_part(expr: &Expr, mut is_it: impl FnMut(&Expr) -> bool) -> bool {
 /// The same of all expressions of a plan and of its subqueries.
 pub fn plan_has_part(plan: &LogicalPlan, mut is_it: impl FnMut(&Expr) -> bool) -> bool {
     let walked = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| Ok(if has_part(expr, &mut is_it) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))
+        node.apply_expressions(|expr| {
+            Ok(if has_part(expr, &mut is_it) {
+                TreeNodeRecursion::Stop
+            } else {
+                TreeNodeRecursion::Continue
+            })
+        })
     });
     !matches!(walked, Ok(TreeNodeRecursion::Continue))
 }

@@ -1,4 +1,5 @@
-//! What can be wrong with an expression: PostgreSQL's codes and words, and the bridge between our errors and DataFusion's.
+//! What can be wrong with an expression: PostgreSQL's codes and words, and the bridge between our
+//! errors and DataFusion's.
 
 use common::error::{Report, SqlError};
 use common::row::RowError;
@@ -9,11 +10,14 @@ use datafusion::error::DataFusionError;
 use types::error::ValueError;
 
 /// The usual hint for an operator that is not there.
-const OPERATOR_HINT: &str = "No operator matches the given name and argument types. You might need to add explicit type casts.";
+const OPERATOR_HINT: &str = "No operator matches the given name and argument types. You might \
+                             need to add explicit type casts.";
 /// The usual hint for an operator of one operand that is not there.
-const PREFIX_OPERATOR_HINT: &str = "No operator matches the given name and argument type. You might need to add an explicit type cast.";
+const PREFIX_OPERATOR_HINT: &str = "No operator matches the given name and argument type. You \
+                                    might need to add an explicit type cast.";
 /// The usual hint for a function that is not there.
-const FUNCTION_HINT: &str = "No function matches the given name and argument types. You might need to add explicit type casts.";
+const FUNCTION_HINT: &str = "No function matches the given name and argument types. You might \
+                             need to add explicit type casts.";
 
 /// Result of resolution.
 pub type Result<T, E = FunctionError> = std::result::Result<T, E>;
@@ -61,7 +65,8 @@ pub enum FunctionError {
     /// A constant that is no value of its type.
     #[error(transparent)]
     Value(#[from] ValueError),
-    /// What computing with constants gave. PostgreSQL computes later, and no longer knows a place in the statement.
+    /// What computing with constants gave. PostgreSQL computes later, and no longer knows a place
+    /// in the statement.
     #[error(transparent)]
     Computed(ValueError),
 }
@@ -69,13 +74,17 @@ pub enum FunctionError {
 impl SqlError for FunctionError {
     fn sqlstate(&self) -> SqlState {
         match self {
-            Self::UndefinedOperator(_) | Self::UndefinedPrefixOperator(_) | Self::UndefinedFunction(_) => SqlState::UNDEFINED_FUNCTION,
+            Self::UndefinedOperator(_)
+            | Self::UndefinedPrefixOperator(_)
+            | Self::UndefinedFunction(_) => SqlState::UNDEFINED_FUNCTION,
             Self::Unordered(_) | Self::Incomparable(_) => SqlState::UNDEFINED_FUNCTION,
             Self::AmbiguousOperator(_) | Self::AmbiguousFunction(_) => SqlState::AMBIGUOUS_FUNCTION,
             Self::CannotCast { .. } => SqlState::CANNOT_COERCE,
             Self::TypeMismatch { .. } | Self::UndecidedPolymorphic => SqlState::DATATYPE_MISMATCH,
             Self::UndecidedParameter(_) => SqlState::INDETERMINATE_DATATYPE,
-            Self::InconsistentParameter { .. } | Self::AmbiguousParameter(_) => SqlState::AMBIGUOUS_PARAMETER,
+            Self::InconsistentParameter { .. } | Self::AmbiguousParameter(_) => {
+                SqlState::AMBIGUOUS_PARAMETER
+            }
             Self::Unsupported(_) => SqlState::FEATURE_NOT_SUPPORTED,
             Self::WrongUse { sqlstate, .. } => *sqlstate,
             Self::Internal(_) => SqlState::INTERNAL_ERROR,
@@ -86,7 +95,9 @@ impl SqlError for FunctionError {
     fn detail(&self) -> Option<String> {
         match self {
             Self::Value(error) | Self::Computed(error) => error.detail(),
-            Self::InconsistentParameter { first, second, .. } => Some(format!("{} versus {}", first.plain_name(), second.plain_name())),
+            Self::InconsistentParameter { first, second, .. } => {
+                Some(format!("{} versus {}", first.plain_name(), second.plain_name()))
+            }
             _ => None,
         }
     }
@@ -96,13 +107,19 @@ impl SqlError for FunctionError {
             Self::UndefinedOperator(_) => Some(OPERATOR_HINT.into()),
             Self::UndefinedPrefixOperator(_) => Some(PREFIX_OPERATOR_HINT.into()),
             Self::UndefinedFunction(_) => Some(FUNCTION_HINT.into()),
-            Self::Unordered(_) => Some("Use an explicit ordering operator or modify the query.".into()),
-            Self::AmbiguousOperator(_) => {
-                Some("Could not choose a best candidate operator. You might need to add explicit type casts.".into())
+            Self::Unordered(_) => {
+                Some("Use an explicit ordering operator or modify the query.".into())
             }
-            Self::AmbiguousFunction(_) => {
-                Some("Could not choose a best candidate function. You might need to add explicit type casts.".into())
-            }
+            Self::AmbiguousOperator(_) => Some(
+                "Could not choose a best candidate operator. You might need to add explicit type \
+                 casts."
+                    .into(),
+            ),
+            Self::AmbiguousFunction(_) => Some(
+                "Could not choose a best candidate function. You might need to add explicit type \
+                 casts."
+                    .into(),
+            ),
             Self::TypeMismatch { hint, .. } => hint.clone(),
             Self::Value(error) | Self::Computed(error) => error.hint(),
             _ => None,

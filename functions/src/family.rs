@@ -1,7 +1,8 @@
 //! Calls of a file's own definitions, by key.
 //!
-//! The registry collects the definitions of all files, so those files cannot depend on it. A file that builds calls of its definitions declares a
-//! [`Family`] instead. Both find the same definition under a key, so a worker decodes such a call through the registry.
+//! The registry collects the definitions of all files, so those files cannot depend on it. A file
+//! that builds calls of its definitions declares a [`Family`] instead. Both find the same
+//! definition under a key, so a worker decodes such a call through the registry.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -25,7 +26,13 @@ impl Family {
     }
 
     /// A call of the definition with this key. The arguments must have their types already.
-    pub(crate) fn call(&'static self, key: &str, arg_types: Vec<SqlType>, result: SqlType, args: Vec<Expr>) -> Expr {
+    pub(crate) fn call(
+        &'static self,
+        key: &str,
+        arg_types: Vec<SqlType>,
+        result: SqlType,
+        args: Vec<Expr>,
+    ) -> Expr {
         self.call_collated(key, Derivation::Default, arg_types, result, args)
     }
 
@@ -38,8 +45,12 @@ impl Family {
         result: SqlType,
         args: Vec<Expr>,
     ) -> Expr {
-        let by_key =
-            self.by_key.get_or_init(|| (self.definitions)().into_iter().map(|definition| (definition.key.clone(), definition)).collect());
+        let by_key = self.by_key.get_or_init(|| {
+            (self.definitions)()
+                .into_iter()
+                .map(|definition| (definition.key.clone(), definition))
+                .collect()
+        });
         let definition = by_key.get(key).unwrap_or_else(|| unreachable!("no definition of {key}"));
         LiftedFunction::new(definition, arg_types, result).collated(collation.collation()).of(args)
     }

@@ -1,9 +1,12 @@
-//! Kernels over columns of fixed-size values, for operations that may fail. Constants are read once; NULL in, NULL out.
+//! Kernels over columns of fixed-size values, for operations that may fail. Constants are read
+//! once; NULL in, NULL out.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray, new_null_array};
+use datafusion::arrow::array::{
+    Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray, new_null_array,
+};
 use datafusion::arrow::compute::kernels::arity;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::error::ArrowError;
@@ -22,13 +25,17 @@ fn single<T: ArrowPrimitiveType>(scalar: &ScalarValue) -> DataFusionResult<Optio
         return Ok(direct);
     }
     let array = scalar.to_array()?;
-    let values = array.as_primitive_opt::<T>().ok_or_else(|| internal(format!("a constant is no {:?}", T::DATA_TYPE)))?;
+    let values = array
+        .as_primitive_opt::<T>()
+        .ok_or_else(|| internal(format!("a constant is no {:?}", T::DATA_TYPE)))?;
     Ok(Some(values.value(0)))
 }
 
 /// The values of a column.
 fn values<T: ArrowPrimitiveType>(array: &ArrayRef) -> DataFusionResult<&PrimitiveArray<T>> {
-    array.as_primitive_opt::<T>().ok_or_else(|| internal(format!("{:?} is no {:?}", array.data_type(), T::DATA_TYPE)))
+    array
+        .as_primitive_opt::<T>()
+        .ok_or_else(|| internal(format!("{:?} is no {:?}", array.data_type(), T::DATA_TYPE)))
 }
 
 /// One argument. The result has the Arrow type `result`, whose values are `R`'s.
@@ -73,9 +80,13 @@ pub(crate) fn binary<A: ArrowPrimitiveType, B: ArrowPrimitiveType, R: ArrowPrimi
     result: DataType,
     op: impl Fn(A::Native, B::Native) -> Result<R::Native, ValueError>,
 ) -> DataFusionResult<ColumnarValue> {
-    let [left, right] = args.args.as_slice() else { return Err(internal("an operator has two operands")) };
+    let [left, right] = args.args.as_slice() else {
+        return Err(internal("an operator has two operands"));
+    };
     let computed: PrimitiveArray<R> = match (left, right) {
-        (ColumnarValue::Array(left), ColumnarValue::Array(right)) => both(values::<A>(left)?, values::<B>(right)?, op)?,
+        (ColumnarValue::Array(left), ColumnarValue::Array(right)) => {
+            both(values::<A>(left)?, values::<B>(right)?, op)?
+        }
         (ColumnarValue::Array(left), ColumnarValue::Scalar(right)) => match single::<B>(right)? {
             Some(right) => values::<A>(left)?.try_unary(|left| op(left, right)).map_err(raise)?,
             None => return Ok(nulls(&result, left.len())),
@@ -113,7 +124,10 @@ fn both<A: ArrowPrimitiveType, B: ArrowPrimitiveType, R: ArrowPrimitiveType>(
     }
 }
 
-fn constant<R: ArrowPrimitiveType>(value: R::Native, result: DataType) -> DataFusionResult<ColumnarValue> {
+fn constant<R: ArrowPrimitiveType>(
+    value: R::Native,
+    result: DataType,
+) -> DataFusionResult<ColumnarValue> {
     if let Some(direct) = of_native(&value, &result) {
         return Ok(ColumnarValue::Scalar(direct));
     }
@@ -150,5 +164,9 @@ pub(crate) fn on_arrays(
 ) -> DataFusionResult<ColumnarValue> {
     let constant = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
     let result = kernel(&ColumnarValue::values_to_arrays(&args.args)?)?;
-    Ok(if constant { ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?) } else { ColumnarValue::Array(result) })
+    Ok(if constant {
+        ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?)
+    } else {
+        ColumnarValue::Array(result)
+    })
 }

@@ -1,4 +1,5 @@
-//! Values of megabytes. One pass over such a value, if only to copy it, can take a second, so it is [`interrupt::detached`] from the statement.
+//! Values of megabytes. One pass over such a value, if only to copy it, can take a second, so it is
+//! [`interrupt::detached`] from the statement.
 
 pub mod scalars;
 
@@ -54,7 +55,9 @@ pub fn into_datum(value: ColumnarValue, ty: SqlType) -> Result<Datum> {
     let read = move || match value {
         ColumnarValue::Scalar(scalar) => scalars::datum_of(&scalar, ty),
         ColumnarValue::Array(array) if array.is_empty() => Ok(Datum::Null),
-        ColumnarValue::Array(array) => cell(&array, 0, ty).map_err(|error| DataFusionError::External(Box::new(error.report()))),
+        ColumnarValue::Array(array) => {
+            cell(&array, 0, ty).map_err(|error| DataFusionError::External(Box::new(error.report())))
+        }
     };
     if is_large { interrupt::detached(read) } else { read() }
 }
@@ -64,18 +67,27 @@ pub fn into_scalar(value: ColumnarValue) -> Result<ScalarValue> {
     let is_large = has_large_value(&value);
     match value {
         ColumnarValue::Scalar(scalar) => Ok(scalar),
-        ColumnarValue::Array(array) if is_large => interrupt::detached(move || ScalarValue::try_from_array(&array, 0)),
+        ColumnarValue::Array(array) if is_large => {
+            interrupt::detached(move || ScalarValue::try_from_array(&array, 0))
+        }
         ColumnarValue::Array(array) => ScalarValue::try_from_array(&array, 0),
     }
 }
 
-/// Whether a constant is large, or one value of a column. All types that vary in size are texts or byte strings in Arrow.
+/// Whether a constant is large, or one value of a column. All types that vary in size are texts or
+/// byte strings in Arrow.
 pub(crate) fn has_large_value(value: &ColumnarValue) -> bool {
     let offsets = match value {
         ColumnarValue::Scalar(ScalarValue::Utf8(Some(text))) => return text.len() >= LARGE_BYTES,
-        ColumnarValue::Scalar(ScalarValue::Binary(Some(bytes))) => return bytes.len() >= LARGE_BYTES,
-        ColumnarValue::Array(array) if array.data_type() == &DataType::Utf8 => array.as_string::<i32>().value_offsets(),
-        ColumnarValue::Array(array) if array.data_type() == &DataType::Binary => array.as_binary::<i32>().value_offsets(),
+        ColumnarValue::Scalar(ScalarValue::Binary(Some(bytes))) => {
+            return bytes.len() >= LARGE_BYTES;
+        }
+        ColumnarValue::Array(array) if array.data_type() == &DataType::Utf8 => {
+            array.as_string::<i32>().value_offsets()
+        }
+        ColumnarValue::Array(array) if array.data_type() == &DataType::Binary => {
+            array.as_binary::<i32>().value_offsets()
+        }
         ColumnarValue::Scalar(_) | ColumnarValue::Array(_) => return false,
     };
     let is_large = |offsets: &[i32]| matches!(offsets, [first, .., last] if last.abs_diff(*first) as usize >= LARGE_BYTES);

@@ -1,4 +1,5 @@
-//! PostgreSQL's operators, functions, casts and aggregates: how a name and argument types resolve, and how each is computed over columns.
+//! PostgreSQL's operators, functions, casts and aggregates: how a name and argument types resolve,
+//! and how each is computed over columns.
 //!
 //! From the top down:
 //!
@@ -15,12 +16,15 @@
 //! | [`large_values`] | single values between DataFusion's form and ours, and how a statement is interrupted while it computes with one huge value |
 //! | `kernels`, [`sizes`], [`error`] | loops over columns, limits on the size of results, errors |
 //!
-//! Definitions do not depend on `resolve`. One that needs a cast or another operator asks the `definition::Resolver` that it is given.
+//! Definitions do not depend on `resolve`. One that needs a cast or another operator asks the
+//! `definition::Resolver` that it is given.
 //!
-//! Every expression that leaves this crate is fully cast, so DataFusion's type coercion has nothing left to do.
+//! Every expression that leaves this crate is fully cast, so DataFusion's type coercion has nothing
+//! left to do.
 //!
-//! SQL types stay outside Arrow. Arrow's types do not distinguish text from json, and its metadata does not survive the plan codec. The SQL type is
-//! therefore kept beside the expression, and is part of the function's name where it matters.
+//! SQL types stay outside Arrow. Arrow's types do not distinguish text from json, and its metadata
+//! does not survive the plan codec. The SQL type is therefore kept beside the expression, and is
+//! part of the function's name where it matters.
 
 mod aggregates;
 pub mod answers;
@@ -48,7 +52,9 @@ pub mod user_casts;
 mod windows;
 
 pub use effects::is_required_row;
-pub use library::system::catalog_information::{CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row};
+pub use library::system::catalog_information::{
+    CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row,
+};
 pub use library::text::operators::{with_native_operators, with_own_operators};
 pub use lifted::{DescribedCall, described_call, described_types};
 

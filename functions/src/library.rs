@@ -1,7 +1,8 @@
 //! The built-in scalar functions, and the operators of types other than numbers, by subject.
 //!
-//! Each file lists its functions in `definitions()`; a new file is added to the list below. Larger subjects have folders: [`text`], [`datetime`],
-//! [`json`], [`text_search`], [`extensions`], [`container`] and [`system`].
+//! Each file lists its functions in `definitions()`; a new file is added to the list below. Larger
+//! subjects have folders: [`text`], [`datetime`], [`json`], [`text_search`], [`extensions`],
+//! [`container`] and [`system`].
 
 mod bit_strings;
 mod bytea;

@@ -1,7 +1,8 @@
-//! A [`Definition`] as DataFusion sees it: one UDF for each definition and choice of argument types.
+//! A [`Definition`] as DataFusion sees it: one UDF for each definition and choice of argument
+//! types.
 //!
-//! Scalar functions are lifted to columns here: constants are read once, each row's values are collected, and NULL arguments of a
-//! strict function answer NULL without a call.
+//! Scalar functions are lifted to columns here: constants are read once, each row's values are
+//! collected, and NULL arguments of a strict function answer NULL without a call.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -24,7 +25,9 @@ use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+};
 use types::error::ValueError;
 use types::system::object_names;
 
@@ -42,7 +45,8 @@ const ROWLESS_TICKS: usize = 64;
 /// A definition with the SQL types of its arguments and result.
 #[derive(Clone, Debug)]
 pub(crate) struct LiftedFunction {
-    /// Unique: the definition's key and, where that does not tell them, the types. See [`crate::udf_names`].
+    /// Unique: the definition's key and, where that does not tell them, the types. See
+    /// [`crate::udf_names`].
     name: String,
     definition: &'static Definition,
     arg_types: Vec<SqlType>,
@@ -69,13 +73,23 @@ pub struct DescribedCall<'a> {
 /// The call that an expression is.
 pub fn described_call(expr: &Expr) -> Option<DescribedCall<'_>> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    let LiftedFunction { definition, arg_types, result, collation, .. } = call.func.inner().downcast_ref()?;
-    Some(DescribedCall { name: &definition.name, args: &call.args, arg_types, result: *result, collation: *collation })
+    let LiftedFunction { definition, arg_types, result, collation, .. } =
+        call.func.inner().downcast_ref()?;
+    Some(DescribedCall {
+        name: &definition.name,
+        args: &call.args,
+        arg_types,
+        result: *result,
+        collation: *collation,
+    })
 }
 
 /// The types of the arguments and of the result of a built-in function in a plan.
 pub fn described_types(function: &ScalarUDF) -> Option<(&[SqlType], SqlType)> {
-    function.inner().downcast_ref().map(|LiftedFunction { arg_types, result, .. }| (arg_types.as_slice(), *result))
+    function
+        .inner()
+        .downcast_ref()
+        .map(|LiftedFunction { arg_types, result, .. }| (arg_types.as_slice(), *result))
 }
 
 impl std::fmt::Debug for Definition {
@@ -87,7 +101,12 @@ impl std::fmt::Debug for Definition {
 /// The names do not tell what users call the types, which some functions do.
 impl PartialEq for LiftedFunction {
     fn eq(&self, other: &Self) -> bool {
-        self.name == other.name && self.arg_types.iter().map(|ty| ty.alias).eq(other.arg_types.iter().map(|ty| ty.alias))
+        self.name == other.name
+            && self
+                .arg_types
+                .iter()
+                .map(|ty| ty.alias)
+                .eq(other.arg_types.iter().map(|ty| ty.alias))
     }
 }
 
@@ -100,7 +119,11 @@ impl Hash for LiftedFunction {
 }
 
 impl LiftedFunction {
-    pub(crate) fn new(definition: &'static Definition, arg_types: Vec<SqlType>, result: SqlType) -> Self {
+    pub(crate) fn new(
+        definition: &'static Definition,
+        arg_types: Vec<SqlType>,
+        result: SqlType,
+    ) -> Self {
         let name = crate::udf_names::unique_name(definition, &arg_types, result);
         let signature = match definition.body {
             // DataFusion does not ask asynchronous functions how to coerce.
@@ -144,18 +167,31 @@ impl LiftedFunction {
 
     /// What a body has answered; one that has nothing to answer says NULL.
     fn or_void(&self, answer: Datum) -> Datum {
-        if answer.is_null() && self.result.scalar == common::types::Scalar::Void { Datum::VOID } else { answer }
+        if answer.is_null() && self.result.scalar == common::types::Scalar::Void {
+            Datum::VOID
+        } else {
+            answer
+        }
     }
 
     /// One row's result.
-    fn row(&self, body: crate::definition::RowFn, values: &[Datum], call: &Call<'_>) -> Result<Datum, ValueError> {
+    fn row(
+        &self,
+        body: crate::definition::RowFn,
+        values: &[Datum],
+        call: &Call<'_>,
+    ) -> Result<Datum, ValueError> {
         if !self.spreads {
             return body(&Args { values, call });
         }
         match self.spread(values) {
-            Some((values, arg_types)) => body(&Args { values: &values, call: &Call { arg_types: &arg_types, ..*call } }),
+            Some((values, arg_types)) => {
+                body(&Args { values: &values, call: &Call { arg_types: &arg_types, ..*call } })
+            }
             // Only format goes without.
-            None if call.name == "format" => body(&Args { values: &values[..values.len() - 1], call }),
+            None if call.name == "format" => {
+                body(&Args { values: &values[..values.len() - 1], call })
+            }
             None => Ok(Datum::Null),
         }
     }
@@ -168,18 +204,26 @@ impl LiftedFunction {
             Body::Columns(..) => !self.definition.hidden,
             Body::Build(_) | Body::Wait(_) | Body::Ask | Body::Routine { .. } => false,
         };
-        self.definition.strict && is_kept_from_null && !self.spreads && self.result.scalar != common::types::Scalar::Void
+        self.definition.strict
+            && is_kept_from_null
+            && !self.spreads
+            && self.result.scalar != common::types::Scalar::Void
     }
 
     /// The Arrow type of the result for arguments of these Arrow types.
     pub(crate) fn arrow_type(&self, args: &[DataType]) -> DataType {
         match self.definition.body {
             Body::Columns(_, Some(arrow_type)) => arrow_type(args),
-            Body::Row(_) if self.row_of_set().is_some() => self.row_of_set().unwrap_or(self.result).arrow_list(),
-            Body::Routine { returns_set: true, .. } => self.result.arrow_list(),
-            Body::Columns(_, None) | Body::Row(_) | Body::Build(_) | Body::Wait(_) | Body::Ask | Body::Routine { .. } => {
-                self.result.arrow()
+            Body::Row(_) if self.row_of_set().is_some() => {
+                self.row_of_set().unwrap_or(self.result).arrow_list()
             }
+            Body::Routine { returns_set: true, .. } => self.result.arrow_list(),
+            Body::Columns(_, None)
+            | Body::Row(_)
+            | Body::Build(_)
+            | Body::Wait(_)
+            | Body::Ask
+            | Body::Routine { .. } => self.result.arrow(),
         }
     }
 
@@ -195,10 +239,16 @@ impl LiftedFunction {
 
     /// How the function that a user made under an oid is called here.
     pub(crate) fn invocation(&self, oid: Oid) -> Invocation {
-        Invocation { oid, types: self.arg_types.clone(), result: self.result, collation: self.collation }
+        Invocation {
+            oid,
+            types: self.arg_types.clone(),
+            result: self.result,
+            collation: self.collation,
+        }
     }
 
-    /// For a function that a user made: its oid, whether it returns a set, and whether NULL arguments are answered without it.
+    /// For a function that a user made: its oid, whether it returns a set, and whether NULL
+    /// arguments are answered without it.
     pub(crate) fn routine(&self) -> Option<(Oid, bool, bool)> {
         match self.definition.body {
             Body::Routine { oid, returns_set } => Some((oid, returns_set, self.definition.strict)),
@@ -241,7 +291,12 @@ impl LiftedFunction {
         self.definition.hidden && self.definition.name.ends_with("_key") && !self.is("text_of_key")
     }
 
-    fn lift(&self, body: crate::definition::RowFn, call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    fn lift(
+        &self,
+        body: crate::definition::RowFn,
+        call: &Call<'_>,
+        args: &ScalarFunctionArgs,
+    ) -> DataFusionResult<ColumnarValue> {
         let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)))
             && self.definition.volatility != datafusion::logical_expr::Volatility::Volatile;
         let rows = if constant { 1 } else { args.number_rows };
@@ -253,7 +308,8 @@ impl LiftedFunction {
                 ColumnarValue::Array(array) => arrays.push((i, Arc::clone(array))),
             }
         }
-        let never = self.definition.strict && args.args.iter().any(|a| matches!(a, ColumnarValue::Scalar(s) if s.is_null()));
+        let never = self.definition.strict
+            && args.args.iter().any(|a| matches!(a, ColumnarValue::Scalar(s) if s.is_null()));
         if never {
             let nulls = new_null_array(&self.arrow_type(&[]), rows);
             return answer(nulls, constant);
@@ -271,12 +327,19 @@ impl LiftedFunction {
                 results.push(Datum::Null);
                 continue;
             }
-            results.push(self.or_void(self.row(body, &values, call).and_then(|value| size.add(value)).map_err(raise)?));
+            results.push(self.or_void(
+                self.row(body, &values, call).and_then(|value| size.add(value)).map_err(raise)?,
+            ));
         }
-        let (row_of_set, result, is_large) = (self.row_of_set(), self.result, size.bytes() >= LARGE_BYTES * rows.max(1));
+        let (row_of_set, result, is_large) =
+            (self.row_of_set(), self.result, size.bytes() >= LARGE_BYTES * rows.max(1));
         // A column is shared by those who use it, and a constant is copied.
         let constant = constant && !(is_large && args.number_rows == 1);
-        if let Some(plain) = results.first().filter(|_| constant && row_of_set.is_none()).and_then(|value| plain_scalar(value, result)) {
+        if let Some(plain) = results
+            .first()
+            .filter(|_| constant && row_of_set.is_none())
+            .and_then(|value| plain_scalar(value, result))
+        {
             return Ok(ColumnarValue::Scalar(plain));
         }
         let column = move || {
@@ -291,17 +354,25 @@ impl LiftedFunction {
 
     fn invoke(&self, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
         let call = self.call(&args.config_options);
-        let names = || self.names_objects().then(|| crate::context::catalog_of(call.config)).flatten().map(|catalog| catalog as _);
+        let names = || {
+            self.names_objects()
+                .then(|| crate::context::catalog_of(call.config))
+                .flatten()
+                .map(|catalog| catalog as _)
+        };
         match self.definition.body {
             Body::Row(body) => object_names::with(names(), || self.lift(body, &call, args)),
             Body::Columns(body, _) => object_names::with(names(), || body(&call, args)),
             Body::Routine { oid, returns_set } => self.run_routine(oid, returns_set, args),
             Body::Build(_) => Err(internal(format!("{} is a rule, not a function", self.name))),
-            Body::Wait(_) | Body::Ask => Err(internal(format!("{} waits, and cannot be computed at once", self.name))),
+            Body::Wait(_) | Body::Ask => {
+                Err(internal(format!("{} waits, and cannot be computed at once", self.name)))
+            }
         }
     }
 
-    /// Whether a call has no effect but its result, so that an interrupted statement may abandon it.
+    /// Whether a call has no effect but its result, so that an interrupted statement may abandon
+    /// it.
     fn only_computes(&self) -> bool {
         self.definition.volatility != datafusion::logical_expr::Volatility::Volatile
             && matches!(self.definition.body, Body::Row(_) | Body::Columns(..))
@@ -309,7 +380,11 @@ impl LiftedFunction {
 }
 
 fn answer(array: Arc<dyn Array>, constant: bool) -> DataFusionResult<ColumnarValue> {
-    if constant { Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?)) } else { Ok(ColumnarValue::Array(array)) }
+    if constant {
+        Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?))
+    } else {
+        Ok(ColumnarValue::Array(array))
+    }
 }
 
 impl ScalarUDFImpl for LiftedFunction {
@@ -331,14 +406,23 @@ impl ScalarUDFImpl for LiftedFunction {
         Ok(arg_types.to_vec())
     }
 
-    /// A strict function of a NULL is NULL, and its other arguments are not computed; but a call of constants that is still among them has an error to tell.
-    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> DataFusionResult<ExprSimplifyResult> {
+    /// A strict function of a NULL is NULL, and its other arguments are not computed; but a call of
+    /// constants that is still among them has an error to tell.
+    fn simplify(
+        &self,
+        args: Vec<Expr>,
+        info: &SimplifyContext,
+    ) -> DataFusionResult<ExprSimplifyResult> {
         let is_null = |arg: &Expr| matches!(arg, Expr::Literal(value, _) if value.is_null());
         let has_failed = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if !part.is_volatile_node() && call.args.iter().all(|arg| arg.as_literal().is_some()));
-        if !self.definition.strict || !args.iter().any(is_null) || args.iter().any(|arg| crate::effects::has_part(arg, has_failed)) {
+        if !self.definition.strict
+            || !args.iter().any(is_null)
+            || args.iter().any(|arg| crate::effects::has_part(arg, has_failed))
+        {
             return Ok(ExprSimplifyResult::Original(args));
         }
-        let types = args.iter().map(|arg| info.get_data_type(arg)).collect::<DataFusionResult<Vec<_>>>()?;
+        let types =
+            args.iter().map(|arg| info.get_data_type(arg)).collect::<DataFusionResult<Vec<_>>>()?;
         let null = ScalarValue::try_from(&self.arrow_type(&types))?;
         Ok(ExprSimplifyResult::Simplified(Expr::Literal(null, None)))
     }
@@ -355,7 +439,10 @@ impl ScalarUDFImpl for LiftedFunction {
 
 #[async_trait]
 impl AsyncScalarUDFImpl for LiftedFunction {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    async fn invoke_async_with_args(
+        &self,
+        args: ScalarFunctionArgs,
+    ) -> DataFusionResult<ColumnarValue> {
         let body = match self.definition.body {
             Body::Wait(body) => body,
             Body::Ask => return self.ask(&args).await,
@@ -384,17 +471,30 @@ impl LiftedFunction {
                 continue;
             }
             let Some(catalog) = crate::context::catalog_of(&args.config_options) else {
-                let message = format!("{} outside a coordinator is not supported", self.definition.name);
-                return Err(raise(crate::definition::from_report(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message))));
+                let message =
+                    format!("{} outside a coordinator is not supported", self.definition.name);
+                return Err(raise(crate::definition::from_report(Report::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    message,
+                ))));
             };
             let answer = catalog.ask(&self.definition.name, &values).await;
-            results.push(self.or_void(answer.map_err(|report| raise(crate::definition::from_report(report)))?));
+            results.push(
+                self.or_void(
+                    answer.map_err(|report| raise(crate::definition::from_report(report)))?,
+                ),
+            );
         }
         Ok(ColumnarValue::Array(array_from(self.result, &results).map_err(raise_row)?))
     }
 
     /// Lets the coordinator run a user's function for all rows at once.
-    fn run_routine(&self, oid: Oid, returns_set: bool, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    fn run_routine(
+        &self,
+        oid: Oid,
+        returns_set: bool,
+        args: &ScalarFunctionArgs,
+    ) -> DataFusionResult<ColumnarValue> {
         let mut results = vec![Datum::Null; args.number_rows];
         let (mut places, mut rows) = (Vec::new(), Vec::new());
         for row in 0..args.number_rows {
@@ -405,11 +505,18 @@ impl LiftedFunction {
             }
         }
         if !rows.is_empty() {
-            let raise = |report: Report| datafusion::error::DataFusionError::External(Box::new(report));
-            let missing = || Report::unsupported(format!("function {}() in this place", self.definition.name));
+            let raise =
+                |report: Report| datafusion::error::DataFusionError::External(Box::new(report));
+            let missing = || {
+                Report::unsupported(format!("function {}() in this place", self.definition.name))
+            };
             let invocation = self.invocation(oid);
             let known = crate::answers::known(&invocation, &rows);
-            let asked = || crate::context::catalog_of(&args.config_options).ok_or_else(missing)?.run_routine(invocation, rows);
+            let asked = || {
+                crate::context::catalog_of(&args.config_options)
+                    .ok_or_else(missing)?
+                    .run_routine(invocation, rows)
+            };
             let answers = known.unwrap_or_else(asked).map_err(raise)?;
             let mut size = ResultSize::default();
             for (place, answer) in places.into_iter().zip(answers) {
@@ -431,7 +538,12 @@ impl LiftedFunction {
     }
 
     /// How long a row waits: not at all for NULL.
-    fn pause(&self, body: WaitFn, args: &ScalarFunctionArgs, row: usize) -> DataFusionResult<Option<Duration>> {
+    fn pause(
+        &self,
+        body: WaitFn,
+        args: &ScalarFunctionArgs,
+        row: usize,
+    ) -> DataFusionResult<Option<Duration>> {
         let values = self.row_values(args, row)?;
         if self.definition.strict && values.iter().any(Datum::is_null) {
             return Ok(None);

@@ -22,7 +22,8 @@ pub fn scalar_value(value: &Datum, ty: SqlType) -> Result<ScalarValue> {
     if let Some(plain) = plain_scalar(value, ty) {
         return Ok(plain);
     }
-    let array = column_of(value, ty).map_err(|_| FunctionError::Internal(format!("a value is no {ty}")))?;
+    let array =
+        column_of(value, ty).map_err(|_| FunctionError::Internal(format!("a value is no {ty}")))?;
     into_scalar(ColumnarValue::Array(array)).map_err(|e| FunctionError::Internal(e.to_string()))
 }
 
@@ -51,16 +52,19 @@ pub(crate) fn scalar_datum(value: &ScalarValue, ty: SqlType) -> Option<Datum> {
     datum_of(value, ty).ok()
 }
 
-/// A call of an immutable function on constants as the constant that it answers; any other expression, and a call that fails (it must
-/// fail only when it is evaluated), as it is.
+/// A call of an immutable function on constants as the constant that it answers; any other
+/// expression, and a call that fails (it must fail only when it is evaluated), as it is.
 pub(crate) fn fold(call: TypedExpr) -> TypedExpr {
     static CONFIG: LazyLock<Arc<ConfigOptions>> = LazyLock::new(|| Arc::new(ConfigOptions::new()));
     let Expr::ScalarFunction(function) = &call.expr else { return call };
     if function.func.signature().volatility != Volatility::Immutable {
         return call;
     }
-    let constant = |arg: &Expr| if let Expr::Literal(value, _) = arg { Some(value.clone()) } else { None };
-    let Some(values) = function.args.iter().map(constant).collect::<Option<Vec<_>>>() else { return call };
+    let constant =
+        |arg: &Expr| if let Expr::Literal(value, _) = arg { Some(value.clone()) } else { None };
+    let Some(values) = function.args.iter().map(constant).collect::<Option<Vec<_>>>() else {
+        return call;
+    };
     let arg_fields = values.iter().map(|v| Arc::new(Field::new("", v.data_type(), true))).collect();
     let answer = function.func.invoke_with_args(ScalarFunctionArgs {
         args: values.into_iter().map(ColumnarValue::Scalar).collect(),
@@ -93,17 +97,25 @@ pub(crate) fn placeholder(index: usize, ty: SqlType) -> TypedExpr {
 /// The number of a parameter whose type is open.
 pub(crate) fn open_parameter(expr: &TypedExpr) -> Option<usize> {
     match &expr.expr {
-        Expr::Placeholder(placeholder) if expr.is_unknown() => placeholder.id.strip_prefix('$')?.parse().ok(),
+        Expr::Placeholder(placeholder) if expr.is_unknown() => {
+            placeholder.id.strip_prefix('$')?.parse().ok()
+        }
         _ => None,
     }
 }
 
 /// Decides the type of an open parameter; `None` when the expression is something else.
-pub(crate) fn decide_parameter(cx: &ExprContext<'_>, expr: &TypedExpr, ty: SqlType) -> Result<Option<TypedExpr>> {
+pub(crate) fn decide_parameter(
+    cx: &ExprContext<'_>,
+    expr: &TypedExpr,
+    ty: SqlType,
+) -> Result<Option<TypedExpr>> {
     let Some(index) = open_parameter(expr) else { return Ok(None) };
     let wanted = ty.without_typmod();
     match cx.parameters.note(index, Some(wanted)) {
-        Some(first) if first.without_typmod() != wanted => Err(FunctionError::InconsistentParameter { index, first, second: wanted }),
+        Some(first) if first.without_typmod() != wanted => {
+            Err(FunctionError::InconsistentParameter { index, first, second: wanted })
+        }
         _ => Ok(Some(placeholder(index, wanted))),
     }
 }
@@ -113,7 +125,8 @@ pub fn is_open_parameter(expr: &TypedExpr) -> bool {
     open_parameter(expr).is_some()
 }
 
-/// An open parameter with the type that it has been given since it was bound; any other expression as it is.
+/// An open parameter with the type that it has been given since it was bound; any other expression
+/// as it is.
 pub fn refreshed(cx: &ExprContext<'_>, expr: TypedExpr) -> TypedExpr {
     match open_parameter(&expr).and_then(|index| Some((index, cx.parameters.get(index)?))) {
         Some((index, ty)) => placeholder(index, ty),
@@ -126,8 +139,10 @@ pub(crate) fn decimal_constant(value: &Numeric) -> Option<(Expr, DecimalForm)> {
     let scale = i32::try_from(value.display_scale()).ok()?;
     let form_scale = i8::try_from(scale).ok()?;
     let unscaled = value.to_unscaled(form_scale)?;
-    let digits = if unscaled == 0 { 1 } else { i32::try_from(unscaled.unsigned_abs().ilog10()).ok()? + 1 };
-    let form = DecimalForm::new(digits.max(scale), scale).filter(|f| f.precision <= DECIMAL128_DIGITS)?;
+    let digits =
+        if unscaled == 0 { 1 } else { i32::try_from(unscaled.unsigned_abs().ilog10()).ok()? + 1 };
+    let form =
+        DecimalForm::new(digits.max(scale), scale).filter(|f| f.precision <= DECIMAL128_DIGITS)?;
     let literal = ScalarValue::Decimal128(Some(unscaled), form.precision, form.scale);
     Some((Expr::Literal(literal, None), form))
 }

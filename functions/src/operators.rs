@@ -1,7 +1,8 @@
 //! Arithmetic and comparison operators.
 //!
 //! - `arithmetic`: integers and floats. `decimals`: numerics, as Arrow decimals or as bytes.
-//! - `comparison`: comparisons. `keys`: the bytewise keys that values are compared, sorted and grouped by.
+//! - `comparison`: comparisons. `keys`: the bytewise keys that values are compared, sorted and
+//!   grouped by.
 
 pub(crate) mod arithmetic;
 pub(crate) mod comparison;

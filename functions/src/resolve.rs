@@ -1,5 +1,5 @@
-//! What the binder calls: resolves operators, functions, casts and aggregates by name, with PostgreSQL's types and errors.
-//! This file re-exports the binder's whole interface.
+//! What the binder calls: resolves operators, functions, casts and aggregates by name, with
+//! PostgreSQL's types and errors. This file re-exports the binder's whole interface.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -42,7 +42,9 @@ use crate::error::{FunctionError, Result};
 use crate::typed_expr::{TypedExpr, type_list, type_word};
 
 pub use self::aggregates::{aggregate, is_aggregate, takes as aggregate_takes};
-pub use self::arrays::{Subscript, any_all, array_constructor, assign_subscript, in_list, subscript};
+pub use self::arrays::{
+    Subscript, any_all, array_constructor, assign_subscript, in_list, subscript,
+};
 pub use crate::aggregates::{AggregateCall, SortKey};
 
 pub use self::coercion::{assignment_cast, cast};
@@ -56,9 +58,13 @@ pub use self::set_returning::{is_set_returning, set_returning};
 pub use self::sort_keys::{group_key_expr, sort_key_expr};
 pub use self::windows::{is_window, window};
 pub use crate::domains::in_domain;
-pub use crate::library::container::records::{row_entries, row_field, row_fields, row_is_null, row_value, with_row_field};
+pub use crate::library::container::records::{
+    row_entries, row_field, row_fields, row_is_null, row_value, with_row_field,
+};
 pub use crate::library::text_search::objects::{search_object_named, search_objects};
-pub use crate::literals::{constant, is_open_parameter, literal, parameter, refreshed, scalar_value, unknown_literal};
+pub use crate::literals::{
+    constant, is_open_parameter, literal, parameter, refreshed, scalar_value, unknown_literal,
+};
 pub use crate::operators::keys::{check_equality, check_order};
 pub use crate::set_returning::{SetReturning, ordinality, set_of_one};
 pub use crate::windows::{Exclusion, FrameEnd, FrameUnits, SoughtFrame, WindowCall};
@@ -66,7 +72,12 @@ pub use crate::windows::{Exclusion, FrameEnd, FrameUnits, SoughtFrame, WindowCal
 pub use self::overloads::{Signature, casts_implicitly};
 
 /// `left op right`.
-pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: TypedExpr) -> Result<TypedExpr> {
+pub fn binary_operator(
+    cx: &ExprContext<'_>,
+    op: &str,
+    left: TypedExpr,
+    right: TypedExpr,
+) -> Result<TypedExpr> {
     // What PostgreSQL's grammar turns into other operators.
     let symbol = match op {
         "!=" => "<>",
@@ -80,14 +91,26 @@ pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: T
     let shown = if symbol == "=" { "=" } else { op };
     match select_operator(cx.casts(), &registry::named(symbol, cx.extensions()), &types) {
         // An `=` that is a function knows nothing of NULL.
-        Selection::Found(candidate) if op.starts_with("IS") && !matches!(candidate.definition.body, crate::definition::Body::Build(_)) => {
+        Selection::Found(candidate)
+            if op.starts_with("IS")
+                && !matches!(candidate.definition.body, crate::definition::Body::Build(_)) =>
+        {
             let equal = binary_operator(cx, "=", left.clone(), right.clone())?.expr.is_true();
-            let same = equal.or(refreshed(cx, left).expr.is_null().and(refreshed(cx, right).expr.is_null()));
+            let same = equal
+                .or(refreshed(cx, left).expr.is_null().and(refreshed(cx, right).expr.is_null()));
             Ok(TypedExpr::new(if op == "IS DISTINCT FROM" { !same } else { same }, Scalar::Bool))
         }
         Selection::Found(candidate) => apply(cx, &candidate, vec![left, right], op),
-        Selection::Nothing => Err(FunctionError::UndefinedOperator(format!("{} {shown} {}", type_word(types[0]), type_word(types[1])))),
-        Selection::Ambiguous => Err(FunctionError::AmbiguousOperator(format!("{} {shown} {}", type_word(types[0]), type_word(types[1])))),
+        Selection::Nothing => Err(FunctionError::UndefinedOperator(format!(
+            "{} {shown} {}",
+            type_word(types[0]),
+            type_word(types[1])
+        ))),
+        Selection::Ambiguous => Err(FunctionError::AmbiguousOperator(format!(
+            "{} {shown} {}",
+            type_word(types[0]),
+            type_word(types[1])
+        ))),
     }
 }
 
@@ -95,19 +118,27 @@ pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: T
 pub fn unary_operator(cx: &ExprContext<'_>, op: &str, operand: TypedExpr) -> Result<TypedExpr> {
     let ty = operand.ty;
     if op == "-"
-        && matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Float4 | Scalar::Float8)
+        && matches!(
+            ty.scalar,
+            Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Float4 | Scalar::Float8
+        )
         && let Some(negative) = negative_constant(&operand)
     {
         return Ok(negative);
     }
     match select_operator(cx.casts(), &registry::named(op, cx.extensions()), &[ty]) {
         Selection::Found(candidate) => apply(cx, &candidate, vec![operand], op),
-        Selection::Nothing => Err(FunctionError::UndefinedPrefixOperator(format!("{op} {}", type_word(ty)))),
-        Selection::Ambiguous => Err(FunctionError::AmbiguousOperator(format!("{op} {}", type_word(ty)))),
+        Selection::Nothing => {
+            Err(FunctionError::UndefinedPrefixOperator(format!("{op} {}", type_word(ty))))
+        }
+        Selection::Ambiguous => {
+            Err(FunctionError::AmbiguousOperator(format!("{op} {}", type_word(ty))))
+        }
     }
 }
 
-/// The opposite of a constant number, as a constant. The smallest bigint is written as the opposite of a numeric.
+/// The opposite of a constant number, as a constant. The smallest bigint is written as the opposite
+/// of a numeric.
 fn negative_constant(operand: &TypedExpr) -> Option<TypedExpr> {
     use common::datum::Datum;
     let value = match constant(&operand.expr, operand.ty)? {
@@ -122,12 +153,18 @@ fn negative_constant(operand: &TypedExpr) -> Option<TypedExpr> {
 }
 
 /// A call of a scalar function. `variadic` is the keyword before the last argument.
-pub fn call(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>, variadic: bool) -> Result<TypedExpr> {
+pub fn call(
+    cx: &ExprContext<'_>,
+    name: &str,
+    args: Vec<TypedExpr>,
+    variadic: bool,
+) -> Result<TypedExpr> {
     if let Some(special) = conditional::special(cx, name, &args).filter(|_| !variadic) {
         return special;
     }
     // The precision of the present time is its type's.
-    if let ("current_time" | "current_timestamp" | "localtime" | "localtimestamp", [digits]) = (name, args.as_slice())
+    if let ("current_time" | "current_timestamp" | "localtime" | "localtimestamp", [digits]) =
+        (name, args.as_slice())
         && let Some(common::datum::Datum::Int4(digits)) = constant(&digits.expr, digits.ty)
     {
         let now = call(cx, name, Vec::new(), false)?;
@@ -146,13 +183,21 @@ pub fn call(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>, variadic: bo
     }
     match select(cx.casts(), definitions, &types) {
         Selection::Found(candidate) => apply(cx, &candidate, args, name),
-        Selection::Ambiguous => Err(FunctionError::AmbiguousFunction(format!("{name}({})", type_list(&args)))),
-        Selection::Nothing => Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(&args)))),
+        Selection::Ambiguous => {
+            Err(FunctionError::AmbiguousFunction(format!("{name}({})", type_list(&args))))
+        }
+        Selection::Nothing => {
+            Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(&args))))
+        }
     }
 }
 
 fn functions_named(cx: &ExprContext<'_>, name: &str) -> Cow<'static, [&'static Definition]> {
-    if registry::is_operator_symbol(name) { Cow::Borrowed(&[]) } else { registry::named(name, cx.extensions()) }
+    if registry::is_operator_symbol(name) {
+        Cow::Borrowed(&[])
+    } else {
+        registry::named(name, cx.extensions())
+    }
 }
 
 /// `f(a, VARIADIC array)`: the array's elements are the last arguments.
@@ -160,21 +205,29 @@ fn call_variadic(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> Resu
     let types: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
     let definitions = &functions_named(cx, name);
     match select_variadic(cx.casts(), definitions, &types) {
-        Selection::Found(candidate) if candidate.takes_any_array() && !types.last().is_some_and(|ty| ty.is_array) => {
+        Selection::Found(candidate)
+            if candidate.takes_any_array() && !types.last().is_some_and(|ty| ty.is_array) =>
+        {
             let message = "VARIADIC argument must be an array".to_owned();
             Err(FunctionError::TypeMismatch { message, hint: None })
         }
         Selection::Found(candidate) => apply(cx, &candidate, args, name),
-        Selection::Ambiguous => Err(FunctionError::AmbiguousFunction(format!("{name}({})", type_list(&args)))),
-        Selection::Nothing => Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(&args)))),
+        Selection::Ambiguous => {
+            Err(FunctionError::AmbiguousFunction(format!("{name}({})", type_list(&args))))
+        }
+        Selection::Nothing => {
+            Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(&args))))
+        }
     }
 }
 
-/// `type_name(x)` is a cast where no function of the name takes just that type, for a literal and where the cast changes nothing or goes through
-/// text. The others are functions of their own.
+/// `type_name(x)` is a cast where no function of the name takes just that type, for a literal and
+/// where the cast changes nothing or goes through text. The others are functions of their own.
 fn cast_by_name(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<Result<TypedExpr>> {
     let [arg] = args else { return None };
-    let row = common::types::SCALARS.iter().find(|row| row.3 == name && cx.extensions().has(Extension::of_type(row.0)))?;
+    let row = common::types::SCALARS
+        .iter()
+        .find(|row| row.3 == name && cx.extensions().has(Extension::of_type(row.0)))?;
     if matches!(row.0, Scalar::Unknown | Scalar::Void | Scalar::Record) {
         return None;
     }
@@ -190,16 +243,38 @@ fn cast_by_name(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<
     Some(coerce(cx, arg.clone(), to, CastContext::Explicit))
 }
 
-/// What an operator, with one operand or two of these types, makes of them; `None` when there is no such operator.
-pub fn operator_signature(cx: &ExprContext<'_>, symbol: &str, types: &[SqlType]) -> Option<Signature> {
-    Signature::chosen(select_operator(cx.casts(), &registry::named(symbol, cx.extensions()), types), types)
+/// What an operator, with one operand or two of these types, makes of them; `None` when there is no
+/// such operator.
+pub fn operator_signature(
+    cx: &ExprContext<'_>,
+    symbol: &str,
+    types: &[SqlType],
+) -> Option<Signature> {
+    Signature::chosen(
+        select_operator(cx.casts(), &registry::named(symbol, cx.extensions()), types),
+        types,
+    )
 }
 
-/// The same for one of the server's own functions or aggregates. `variadic` is the keyword before the last argument.
-pub fn call_signature(cx: &ExprContext<'_>, name: &str, types: &[SqlType], variadic: bool) -> Option<Signature> {
-    let definitions = &if is_aggregate(name) { aggregates::definitions(name).into() } else { functions_named(cx, name) };
+/// The same for one of the server's own functions or aggregates. `variadic` is the keyword before
+/// the last argument.
+pub fn call_signature(
+    cx: &ExprContext<'_>,
+    name: &str,
+    types: &[SqlType],
+    variadic: bool,
+) -> Option<Signature> {
+    let definitions = &if is_aggregate(name) {
+        aggregates::definitions(name).into()
+    } else {
+        functions_named(cx, name)
+    };
     Signature::chosen(
-        if variadic { select_variadic(cx.casts(), definitions, types) } else { select(cx.casts(), definitions, types) },
+        if variadic {
+            select_variadic(cx.casts(), definitions, types)
+        } else {
+            select(cx.casts(), definitions, types)
+        },
         types,
     )
 }
@@ -216,7 +291,8 @@ pub fn function_exists(name: &str, extensions: Extensions) -> bool {
         || matches!(name, "coalesce" | "nullif" | "greatest" | "least")
 }
 
-/// Whether one of the server's own functions takes values of these types, and just these; `None`: none does.
+/// Whether one of the server's own functions takes values of these types, and just these; `None`:
+/// none does.
 pub fn function_takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Option<bool> {
     overloads::takes(cx.casts(), &registry::named(name, cx.extensions()), types)
 }
@@ -232,7 +308,8 @@ pub fn is_missing_function(name: &str) -> bool {
 
 /// Whether any operator has that symbol.
 pub fn operator_exists(symbol: &str) -> bool {
-    registry::is_operator_symbol(symbol) && !registry::named(symbol, Extensions::default()).is_empty()
+    registry::is_operator_symbol(symbol)
+        && !registry::named(symbol, Extensions::default()).is_empty()
 }
 
 /// Whether an expression answers something else each time.
@@ -242,7 +319,12 @@ pub fn is_volatile(expr: &Expr) -> bool {
 
 /// The same value, which the planner takes for one that may be NULL.
 pub fn possibly_null(value: TypedExpr) -> TypedExpr {
-    let expr = registry::call_hidden("coalesce(variadic any) any", vec![value.ty], value.ty, vec![value.expr]);
+    let expr = registry::call_hidden(
+        "coalesce(variadic any) any",
+        vec![value.ty],
+        value.ty,
+        vec![value.expr],
+    );
     TypedExpr { expr, ..value }
 }
 
@@ -252,7 +334,8 @@ impl Resolver for ExprContext<'_> {
     }
 
     fn set_returning(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr> {
-        set_returning(self, name.trim_start_matches(crate::set_returning::PREFIX), args).map(|set| set.expr)
+        set_returning(self, name.trim_start_matches(crate::set_returning::PREFIX), args)
+            .map(|set| set.expr)
     }
 
     fn coerce(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {

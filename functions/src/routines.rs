@@ -1,6 +1,8 @@
-//! User-defined functions and operators, as the catalog describes them, and their calls in expressions.
+//! User-defined functions and operators, as the catalog describes them, and their calls in
+//! expressions.
 //!
-//! [`crate::resolve::routines`] decides which one a call means. A coordinator runs it ([`crate::context::CatalogLookup::run_routine`]).
+//! [`crate::resolve::routines`] decides which one a call means. A coordinator runs it
+//! ([`crate::context::CatalogLookup::run_routine`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -59,7 +61,8 @@ pub struct Routine {
     /// The last parameter takes the rest of the arguments as an array.
     pub is_variadic: bool,
     pub result: RoutineType,
-    /// Of a result that is a row of output arguments, their types: polymorphic ones are known in a call only.
+    /// Of a result that is a row of output arguments, their types: polymorphic ones are known in a
+    /// call only.
     pub outputs: Vec<RoutineType>,
     /// The domain whose conditions the result fulfils.
     pub result_domain: Option<Oid>,
@@ -92,7 +95,8 @@ pub struct Operator {
     pub function: Option<Callee>,
 }
 
-/// The functions of one state of the catalog, by name, with the operators and casts that users made of functions.
+/// The functions of one state of the catalog, by name, with the operators and casts that users made
+/// of functions.
 #[derive(Clone, Default, Debug)]
 pub struct Routines {
     /// Each list is in the order of oids.
@@ -119,7 +123,8 @@ impl Routines {
         }
         if let Some(new) = new.map(Arc::new) {
             let namesakes = self.by_name.entry(new.name.clone()).or_default();
-            namesakes.insert(namesakes.partition_point(|routine| routine.oid < oid), Arc::clone(&new));
+            namesakes
+                .insert(namesakes.partition_point(|routine| routine.oid < oid), Arc::clone(&new));
             self.by_oid.insert(oid, new);
         }
     }
@@ -131,10 +136,17 @@ impl Routines {
 
     /// The same functions with other operators and casts.
     #[must_use]
-    pub fn with_operators(self, operators: impl IntoIterator<Item = Operator>, casts: UserCasts) -> Self {
+    pub fn with_operators(
+        self,
+        operators: impl IntoIterator<Item = Operator>,
+        casts: UserCasts,
+    ) -> Self {
         let mut all = Self { operators: HashMap::new(), casts, ..self };
         for operator in operators {
-            all.operators.entry(operator.signature.name.clone()).or_default().push(Arc::new(operator));
+            all.operators
+                .entry(operator.signature.name.clone())
+                .or_default()
+                .push(Arc::new(operator));
         }
         all
     }
@@ -153,18 +165,33 @@ impl Routines {
         rest
     }
 
-    /// Those that a name may mean: in its schema, or in those of the search path, of which the first ones hide others with the same arguments. A reference
-    /// in the place of the schema means its object.
-    pub fn named(&self, search_path: &[String], schema: Option<&str>, name: &str) -> Vec<Arc<Routine>> {
+    /// Those that a name may mean: in its schema, or in those of the search path, of which the
+    /// first ones hide others with the same arguments. A reference in the place of the schema means
+    /// its object.
+    pub fn named(
+        &self,
+        search_path: &[String],
+        schema: Option<&str>,
+        name: &str,
+    ) -> Vec<Arc<Routine>> {
         if let Some(oid) = schema.and_then(Oid::of_reference) {
             return self.by_oid.get(&oid).cloned().into_iter().collect();
         }
-        self.by_name.get(name).map_or_else(Vec::new, |all| meant(all, search_path, schema, |routine| routine))
+        self.by_name
+            .get(name)
+            .map_or_else(Vec::new, |all| meant(all, search_path, schema, |routine| routine))
     }
 
     /// The operators that a symbol may mean, likewise.
-    pub fn operators(&self, search_path: &[String], schema: Option<&str>, symbol: &str) -> Vec<Arc<Operator>> {
-        self.operators.get(symbol).map_or_else(Vec::new, |all| meant(all, search_path, schema, |operator| &operator.signature))
+    pub fn operators(
+        &self,
+        search_path: &[String],
+        schema: Option<&str>,
+        symbol: &str,
+    ) -> Vec<Arc<Operator>> {
+        self.operators.get(symbol).map_or_else(Vec::new, |all| {
+            meant(all, search_path, schema, |operator| &operator.signature)
+        })
     }
 
     /// An operator by oid.
@@ -178,8 +205,15 @@ impl Routines {
     }
 }
 
-fn meant<T>(all: &[Arc<T>], search_path: &[String], schema: Option<&str>, signature: impl Fn(&T) -> &Routine) -> Vec<Arc<T>> {
-    let in_schema = |schema: &str| all.iter().filter(|one| signature(one).schema == schema).cloned().collect::<Vec<_>>();
+fn meant<T>(
+    all: &[Arc<T>],
+    search_path: &[String],
+    schema: Option<&str>,
+    signature: impl Fn(&T) -> &Routine,
+) -> Vec<Arc<T>> {
+    let in_schema = |schema: &str| {
+        all.iter().filter(|one| signature(one).schema == schema).cloned().collect::<Vec<_>>()
+    };
     if let Some(oid) = schema.and_then(Oid::of_reference) {
         return all.iter().filter(|one| signature(one).oid == oid).cloned().collect();
     }
@@ -188,7 +222,13 @@ fn meant<T>(all: &[Arc<T>], search_path: &[String], schema: Option<&str>, signat
     }
     let mut found: Vec<Arc<T>> = Vec::new();
     for one in search_path.iter().flat_map(|schema| in_schema(schema)) {
-        let types = |one: &T| signature(one).parameters.iter().map(|parameter| parameter.ty.clone()).collect::<Vec<_>>();
+        let types = |one: &T| {
+            signature(one)
+                .parameters
+                .iter()
+                .map(|parameter| parameter.ty.clone())
+                .collect::<Vec<_>>()
+        };
         if !found.iter().any(|known| types(known) == types(&one)) {
             found.push(one);
         }
@@ -205,7 +245,8 @@ pub struct RoutineCall<'e> {
     pub args: &'e [Expr],
 }
 
-/// Which function that a user made is called, and all that its body means by: the same for each row.
+/// Which function that a user made is called, and all that its body means by: the same for each
+/// row.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Invocation {
     pub oid: Oid,
@@ -234,12 +275,17 @@ pub fn has_call(expr: &Expr) -> bool {
     expr.exists(|part| Ok(as_call(part).is_some())).unwrap_or(true)
 }
 
-/// Whether an expression depends on its columns alone. User-defined functions are taken at their word.
+/// Whether an expression depends on its columns alone. User-defined functions are taken at their
+/// word.
 pub fn is_immutable(expr: &Expr, routines: &Routines) -> bool {
     use datafusion::common::tree_node::TreeNode;
     let may_change = |part: &Expr| match (as_call(part), part) {
-        (Some(call), _) => routines.by_oid(call.invocation.oid).is_none_or(|routine| !routine.is_immutable),
-        (None, Expr::ScalarFunction(call)) => call.func.signature().volatility != datafusion::logical_expr::Volatility::Immutable,
+        (Some(call), _) => {
+            routines.by_oid(call.invocation.oid).is_none_or(|routine| !routine.is_immutable)
+        }
+        (None, Expr::ScalarFunction(call)) => {
+            call.func.signature().volatility != datafusion::logical_expr::Volatility::Immutable
+        }
         (None, _) => false,
     };
     !expr.exists(|part| Ok(may_change(part))).unwrap_or(true)

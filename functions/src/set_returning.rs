@@ -1,4 +1,5 @@
-//! Set-returning functions: an expression computes a list for each row, and the query unnests it. `resolve::set_returning` resolves their calls.
+//! Set-returning functions: an expression computes a list for each row, and the query unnests it.
+//! `resolve::set_returning` resolves their calls.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -26,11 +27,13 @@ const ELEMENTS_MAX: usize = 50_000_000;
 /// A call that answers a set.
 #[derive(Debug, Clone)]
 pub struct SetReturning {
-    /// A list for each row. Where the set's rows are arrays, its SQL type is theirs, and its Arrow type a list of lists.
+    /// A list for each row. Where the set's rows are arrays, its SQL type is theirs, and its Arrow
+    /// type a list of lists.
     pub expr: TypedExpr,
     /// The set's columns. A column without a name takes the function's.
     pub columns: Vec<(String, SqlType)>,
-    /// The list's elements are Arrow structs, with a field for each column under the name of its place: `0`, `1`, …
+    /// The list's elements are Arrow structs, with a field for each column under the name of its
+    /// place: `0`, `1`, …
     pub of_records: bool,
     /// The records are wanted whole: as rows of this type.
     pub as_row: Option<RowType>,
@@ -45,22 +48,36 @@ static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
-        row("set_of_generate_series(int4,int4) int4[]", |a| integers(a, i64::from(a.int4(0)?), i64::from(a.int4(1)?), 1)),
+        row("set_of_generate_series(int4,int4) int4[]", |a| {
+            integers(a, i64::from(a.int4(0)?), i64::from(a.int4(1)?), 1)
+        }),
         row("set_of_generate_series(int4,int4,int4) int4[]", |a| {
             integers(a, i64::from(a.int4(0)?), i64::from(a.int4(1)?), i64::from(a.int4(2)?))
         }),
         row("set_of_generate_series(int8,int8) int8[]", |a| integers(a, a.int8(0)?, a.int8(1)?, 1)),
-        row("set_of_generate_series(int8,int8,int8) int8[]", |a| integers(a, a.int8(0)?, a.int8(1)?, a.int8(2)?)),
+        row("set_of_generate_series(int8,int8,int8) int8[]", |a| {
+            integers(a, a.int8(0)?, a.int8(1)?, a.int8(2)?)
+        }),
         row("set_of_generate_series(timestamp,timestamp,interval) timestamp[]", timestamps),
-        row("set_of_generate_series(timestamptz,timestamptz,interval) timestamptz[]", timestamps).stable(),
-        row("set_of_unnest(anyarray) anyarray", |a| Ok(Datum::Array(a.array(0)?.iter().cloned().collect()))),
+        row("set_of_generate_series(timestamptz,timestamptz,interval) timestamptz[]", timestamps)
+            .stable(),
+        row("set_of_unnest(anyarray) anyarray", |a| {
+            Ok(Datum::Array(a.array(0)?.iter().cloned().collect()))
+        }),
         row(SET_OF_ONE, |a| Ok(Datum::Array(vec![a.value(0).clone()].into()))).nullable().hidden(),
-        columns_typed("numbers_of(variadic any) int8[]", numbers_of, |_| SqlType::from(Scalar::Int8).arrow_list()).nullable().hidden(),
+        columns_typed("numbers_of(variadic any) int8[]", numbers_of, |_| {
+            SqlType::from(Scalar::Int8).arrow_list()
+        })
+        .nullable()
+        .hidden(),
     ]
 }
 
 /// A row of a set whose function answers an array of rows.
-pub(crate) fn record<const N: usize>(types: [&str; N], values: [Datum; N]) -> Result<Datum, ValueError> {
+pub(crate) fn record<const N: usize>(
+    types: [&str; N],
+    values: [Datum; N],
+) -> Result<Datum, ValueError> {
     let columns: Vec<(SqlType, Datum)> = types.into_iter().map(parse_type).zip(values).collect();
     types::value::record_text::anonymous(&columns).map(Datum::Bytea)
 }
@@ -70,11 +87,16 @@ pub(crate) fn zero_step<T>() -> Result<T, ValueError> {
 }
 
 pub(crate) fn too_long<T>() -> Result<T, ValueError> {
-    fail(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("a set of more than {ELEMENTS_MAX} rows from one call is not supported"))
+    fail(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        format!("a set of more than {ELEMENTS_MAX} rows from one call is not supported"),
+    )
 }
 
 /// Collects a series until `next` answers none.
-pub(crate) fn series(mut next: impl FnMut() -> Result<Option<Datum>, ValueError>) -> Result<Datum, ValueError> {
+pub(crate) fn series(
+    mut next: impl FnMut() -> Result<Option<Datum>, ValueError>,
+) -> Result<Datum, ValueError> {
     let mut out = Vec::new();
     while let Some(value) = next()? {
         interrupt::tick();
@@ -94,15 +116,22 @@ fn integers(args: &Args<'_>, start: i64, stop: i64, step: i64) -> Result<Datum, 
     let small = args.call.result.scalar == Scalar::Int4;
     let mut current = Some(start);
     series(|| {
-        let Some(value) = current.filter(|v| if step > 0 { *v <= stop } else { *v >= stop }) else { return Ok(None) };
+        let Some(value) = current.filter(|v| if step > 0 { *v <= stop } else { *v >= stop }) else {
+            return Ok(None);
+        };
         current = value.checked_add(step);
-        Ok(Some(if small { i32::try_from(value).map_or(Datum::Int8(value), Datum::Int4) } else { Datum::Int8(value) }))
+        Ok(Some(if small {
+            i32::try_from(value).map_or(Datum::Int8(value), Datum::Int4)
+        } else {
+            Datum::Int8(value)
+        }))
     })
 }
 
 fn timestamps(args: &Args<'_>) -> Result<Datum, ValueError> {
     let (stop, step) = (args.timestamp(1)?, args.interval(2)?);
-    let zone = (args.call.result.scalar == Scalar::Timestamptz).then_some(args.settings().format.time_zone);
+    let zone = (args.call.result.scalar == Scalar::Timestamptz)
+        .then_some(args.settings().format.time_zone);
     let sign = step.cmp(&Interval::default());
     if sign == Ordering::Equal {
         return zero_step();
@@ -123,8 +152,16 @@ fn timestamps(args: &Args<'_>) -> Result<Datum, ValueError> {
 
 /// The set of one value, for a function that stands beside sets.
 pub fn set_of_one(value: TypedExpr) -> SetReturning {
-    let list = TypedExpr::new(FAMILY.call(SET_OF_ONE, vec![value.ty], value.ty, vec![value.expr]), value.ty);
-    SetReturning { expr: list.collated(value.collation), columns: vec![(String::new(), value.ty)], of_records: false, as_row: None }
+    let list = TypedExpr::new(
+        FAMILY.call(SET_OF_ONE, vec![value.ty], value.ty, vec![value.expr]),
+        value.ty,
+    );
+    SetReturning {
+        expr: list.collated(value.collation),
+        columns: vec![(String::new(), value.ty)],
+        of_records: false,
+        as_row: None,
+    }
 }
 
 /// The numbers of the rows that sets beside each other have: WITH ORDINALITY.
@@ -133,7 +170,12 @@ pub fn ordinality(sets: &[SetReturning]) -> SetReturning {
     let types = sets.iter().map(|set| set.expr.ty.without_typmod()).collect();
     let lists = sets.iter().map(|set| set.expr.expr.clone()).collect();
     let expr = TypedExpr::new(FAMILY.call("numbers_of(variadic any) int8[]", types, ty, lists), ty);
-    SetReturning { expr, columns: vec![("ordinality".into(), Scalar::Int8.into())], of_records: false, as_row: None }
+    SetReturning {
+        expr,
+        columns: vec![("ordinality".into(), Scalar::Int8.into())],
+        of_records: false,
+        as_row: None,
+    }
 }
 
 /// The lists of one argument, row by row.
@@ -157,8 +199,8 @@ fn numbers_of(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Colum
     Ok(ColumnarValue::Array(Arc::new(builder.finish())))
 }
 
-/// The type of a row of a set whose function's result is `result`. Where the rows are arrays, that is `result` itself, as no type is an array
-/// of arrays.
+/// The type of a row of a set whose function's result is `result`. Where the rows are arrays, that
+/// is `result` itself, as no type is an array of arrays.
 pub(crate) fn row_type(name: &str, result: SqlType) -> SqlType {
     if matches!(name, "regexp_matches" | "one") { result } else { result.element() }
 }

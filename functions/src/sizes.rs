@@ -1,6 +1,7 @@
 //! The memory that values take, and the limits on what functions return.
 //!
-//! Plans give a function no more rows at a time than a sample suggests that it can answer. These limits hold where the sample was wrong.
+//! Plans give a function no more rows at a time than a sample suggests that it can answer. These
+//! limits hold where the sample was wrong.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -53,10 +54,14 @@ pub(crate) fn check_value(value: &Datum) -> Result<(), ValueError> {
         return Ok(());
     }
     Err(match value {
-        Datum::Array(_) => {
-            ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("array size exceeds the maximum allowed ({VALUE_BYTES_MAX})"))
-        }
-        _ => out_of_memory(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("Cannot enlarge string buffer to more than {VALUE_BYTES_MAX} bytes.")),
+        Datum::Array(_) => ValueError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!("array size exceeds the maximum allowed ({VALUE_BYTES_MAX})"),
+        ),
+        _ => out_of_memory(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!("Cannot enlarge string buffer to more than {VALUE_BYTES_MAX} bytes."),
+        ),
     })
 }
 
@@ -68,7 +73,9 @@ pub(crate) fn check_result(bytes: usize) -> Result<(), ValueError> {
     }
     Err(out_of_memory(
         SqlState::OUT_OF_MEMORY,
-        format!("The results of a function take more than the {limit} bytes that statements may use."),
+        format!(
+            "The results of a function take more than the {limit} bytes that statements may use."
+        ),
     ))
 }
 
@@ -77,11 +84,19 @@ pub(crate) fn check_column(bytes: usize) -> Result<(), ValueError> {
     if bytes <= VALUE_BYTES_MAX {
         return Ok(());
     }
-    Err(out_of_memory(SqlState::OUT_OF_MEMORY, format!("The values of one column of a batch take more than {VALUE_BYTES_MAX} bytes.")))
+    Err(out_of_memory(
+        SqlState::OUT_OF_MEMORY,
+        format!("The values of one column of a batch take more than {VALUE_BYTES_MAX} bytes."),
+    ))
 }
 
 fn out_of_memory(sqlstate: SqlState, detail: String) -> ValueError {
-    ValueError::Other { sqlstate, message: "out of memory".to_owned(), detail: Some(detail), hint: None }
+    ValueError::Other {
+        sqlstate,
+        message: "out of memory".to_owned(),
+        detail: Some(detail),
+        hint: None,
+    }
 }
 
 /// The results of a function for the rows of a batch so far.
@@ -95,7 +110,8 @@ impl ResultSize {
         self.bytes
     }
 
-    /// Counts one more result. The first one exists already and may have any size that a value can have.
+    /// Counts one more result. The first one exists already and may have any size that a value can
+    /// have.
     pub(crate) fn add(&mut self, value: Datum) -> Result<Datum, ValueError> {
         if matches!(value, Datum::Text(_) | Datum::Bytea(_) | Datum::Array(_)) {
             check_value(&value)?;

@@ -11,10 +11,12 @@ pub const DECIMAL128_DIGITS: u8 = 38;
 /// The most digits that a Decimal256 holds.
 pub const DECIMAL256_DIGITS: u8 = 76;
 
-/// In the name of a plan's column: what stands before it is the name in SQL, what stands behind makes it unique.
+/// In the name of a plan's column: what stands before it is the name in SQL, what stands behind
+/// makes it unique.
 pub const PLAN_NAME_SEPARATOR: char = '\u{1}';
 
-/// Precision and scale of a numeric that travels as an Arrow decimal: Decimal128 up to 38 digits, Decimal256 up to 76.
+/// Precision and scale of a numeric that travels as an Arrow decimal: Decimal128 up to 38 digits,
+/// Decimal256 up to 76.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DecimalForm {
     pub precision: u8,
@@ -25,14 +27,17 @@ impl DecimalForm {
     /// The form with these digits, if there is one.
     pub fn new(precision: i32, scale: i32) -> Option<Self> {
         let precision = u8::try_from(precision.max(1)).ok().filter(|p| *p <= DECIMAL256_DIGITS)?;
-        let scale = i8::try_from(scale).ok().filter(|s| *s >= 0 && s.unsigned_abs() <= precision)?;
+        let scale =
+            i8::try_from(scale).ok().filter(|s| *s >= 0 && s.unsigned_abs() <= precision)?;
         Some(Self { precision, scale })
     }
 
     /// The form that columns of this type have.
     pub fn of_type(ty: SqlType) -> Option<Self> {
         match ty.arrow() {
-            DataType::Decimal128(precision, scale) if !ty.is_array => Some(Self { precision, scale }),
+            DataType::Decimal128(precision, scale) if !ty.is_array => {
+                Some(Self { precision, scale })
+            }
             _ => None,
         }
     }
@@ -57,11 +62,12 @@ impl DecimalForm {
     }
 }
 
-/// A DataFusion expression whose Arrow type is that of `ty` ([`SqlType::arrow`]), with one exception: a numeric without a known precision
-/// and scale may be an Arrow decimal, whose digits `decimal` tells; its `ty` is then a numeric without modifier.
+/// A DataFusion expression whose Arrow type is that of `ty` ([`SqlType::arrow`]), with one
+/// exception: a numeric without a known precision and scale may be an Arrow decimal, whose digits
+/// `decimal` tells; its `ty` is then a numeric without modifier.
 ///
-/// A literal whose type is not decided has type unknown and is a Utf8 literal; a parameter whose type is not decided is a placeholder of
-/// type unknown. Casting either of them decides.
+/// A literal whose type is not decided has type unknown and is a Utf8 literal; a parameter whose
+/// type is not decided is a placeholder of type unknown. Casting either of them decides.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TypedExpr {
     pub expr: Expr,
@@ -80,13 +86,22 @@ impl TypedExpr {
 
     /// A numeric without modifier that travels as a decimal.
     pub fn decimal(expr: Expr, form: DecimalForm) -> Self {
-        Self { expr, ty: Scalar::Numeric.into(), decimal: Some(form), collation: Derivation::Default }
+        Self {
+            expr,
+            ty: Scalar::Numeric.into(),
+            decimal: Some(form),
+            collation: Derivation::Default,
+        }
     }
 
     /// The expression with a collation that was derived for it, if its type has one.
     #[must_use]
     pub fn collated(self, collation: Derivation) -> Self {
-        if collation == Derivation::Default || !is_collatable(self.ty) { self } else { Self { collation, ..self } }
+        if collation == Derivation::Default || !is_collatable(self.ty) {
+            self
+        } else {
+            Self { collation, ..self }
+        }
     }
 
     /// The Arrow type that the expression has.

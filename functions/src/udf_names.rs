@@ -1,7 +1,10 @@
-//! The unique names under which functions appear in serialised plans and stored index expressions. They are a persistent format.
+//! The unique names under which functions appear in serialised plans and stored index expressions.
+//! They are a persistent format.
 //!
-//! The unique name is the definition's key. Where that does not determine the types (polymorphic or variadic signatures, type modifiers), it is
-//! followed by `#`, the argument types, `>` and the result type, as in `cast(any) any#text>varchar:14`. A collation other than the database's comes last.
+//! The unique name is the definition's key. Where that does not determine the types (polymorphic or
+//! variadic signatures, type modifiers), it is followed by `#`, the argument types, `>` and the
+//! result type, as in `cast(any) any#text>varchar:14`. A collation other than the database's comes
+//! last.
 
 use common::collations::Collation;
 use common::enums::EnumType;
@@ -23,7 +26,11 @@ pub(crate) fn collated_name(name: &str, collation: Collation) -> String {
 }
 
 /// The name under which a definition with these types goes through plans.
-pub(crate) fn unique_name(definition: &Definition, arg_types: &[SqlType], result: SqlType) -> String {
+pub(crate) fn unique_name(
+    definition: &Definition,
+    arg_types: &[SqlType],
+    result: SqlType,
+) -> String {
     let told = |signature: ArgType, actual: SqlType| signature == ArgType::Exact(actual);
     let plain = definition.args.len() == arg_types.len()
         && definition.args.iter().zip(arg_types).all(|(s, a)| told(*s, *a))
@@ -35,7 +42,11 @@ pub(crate) fn unique_name(definition: &Definition, arg_types: &[SqlType], result
 }
 
 /// The name of a call with an array for the last arguments.
-pub(crate) fn spread_name(definition: &Definition, arg_types: &[SqlType], result: SqlType) -> String {
+pub(crate) fn spread_name(
+    definition: &Definition,
+    arg_types: &[SqlType],
+    result: SqlType,
+) -> String {
     format!("{}#{SPREAD}{}>{}", definition.key, write_types(arg_types), write_type(result))
 }
 
@@ -76,7 +87,10 @@ pub(crate) fn read_type(text: &str) -> Option<SqlType> {
 fn hex_of(definition: &impl Serialize) -> String {
     let bytes = rmp_serde::to_vec(definition).unwrap_or_default();
     bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut out, byte| {
-        out.extend([byte >> 4, byte & 15].map(|digit| char::from_digit(u32::from(digit), 16).unwrap_or('0')));
+        out.extend(
+            [byte >> 4, byte & 15]
+                .map(|digit| char::from_digit(u32::from(digit), 16).unwrap_or('0')),
+        );
         out
     })
 }

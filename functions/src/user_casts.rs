@@ -10,7 +10,8 @@ use crate::routines::Callee;
 /// How such a cast is done.
 #[derive(Clone, Debug)]
 pub enum Method {
-    /// By a function of so many arguments: the value, its modifier, and whether the cast is written.
+    /// By a function of so many arguments: the value, its modifier, and whether the cast is
+    /// written.
     Function(Callee, usize),
     /// The representations are the same.
     Relabel,
@@ -43,7 +44,11 @@ impl UserCasts {
     }
 
     pub(crate) fn find(&self, from: SqlType, to: SqlType) -> Option<&UserCast> {
-        if self.0.is_empty() { None } else { self.0.get(&(from.without_typmod(), to.without_typmod())) }
+        if self.0.is_empty() {
+            None
+        } else {
+            self.0.get(&(from.without_typmod(), to.without_typmod()))
+        }
     }
 
     /// Whether there is one that needs not be written.

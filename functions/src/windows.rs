@@ -1,5 +1,6 @@
-//! The built-in window functions: ranking functions here, `lag` and `lead` in [`shift`], and the frames that DataFusion lacks in [`frames`] and
-//! [`exclusion`]. `resolve::windows` resolves their calls.
+//! The built-in window functions: ranking functions here, `lag` and `lead` in [`shift`], and the
+//! frames that DataFusion lacks in [`frames`] and [`exclusion`]. `resolve::windows` resolves their
+//! calls.
 
 pub(crate) mod exclusion;
 mod frames;
@@ -15,7 +16,9 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int32Type};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::functions_window::nth_value;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
-use datafusion::logical_expr::{Expr, PartitionEvaluator, Signature, Volatility, WindowFrame, WindowUDF, WindowUDFImpl};
+use datafusion::logical_expr::{
+    Expr, PartitionEvaluator, Signature, Volatility, WindowFrame, WindowUDF, WindowUDFImpl,
+};
 use types::error::ValueError;
 
 use crate::aggregates::{AggregateCall, SortKey};
@@ -52,7 +55,14 @@ pub(crate) enum Ranking {
 }
 
 impl Ranking {
-    const ALL: [Self; 6] = [Self::RowNumber, Self::Rank, Self::DenseRank, Self::PercentRank, Self::CumeDist, Self::Ntile];
+    const ALL: [Self; 6] = [
+        Self::RowNumber,
+        Self::Rank,
+        Self::DenseRank,
+        Self::PercentRank,
+        Self::CumeDist,
+        Self::Ntile,
+    ];
 
     pub(crate) fn of(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|ranking| ranking.name() == name)
@@ -132,7 +142,10 @@ impl WindowUDFImpl for RankingFunction {
         Ok(arg_types.to_vec())
     }
 
-    fn partition_evaluator(&self, _: PartitionEvaluatorArgs<'_>) -> DataFusionResult<Box<dyn PartitionEvaluator>> {
+    fn partition_evaluator(
+        &self,
+        _: PartitionEvaluatorArgs<'_>,
+    ) -> DataFusionResult<Box<dyn PartitionEvaluator>> {
         Ok(Box::new(Numbering(self.ranking)))
     }
 
@@ -156,34 +169,62 @@ impl PartitionEvaluator for Numbering {
             return Ok(Arc::new(Int64Array::from_iter_values(1..=rows)));
         }
         // The buckets begin at the first row that tells how many there are.
-        let told = |buckets: &ArrayRef| (0..).zip(buckets.as_primitive::<Int32Type>()).find_map(|(row, count)| Some((row, count?.into())));
+        let told = |buckets: &ArrayRef| {
+            (0..)
+                .zip(buckets.as_primitive::<Int32Type>())
+                .find_map(|(row, count)| Some((row, count?.into())))
+        };
         let Some((first, count)): Option<(i64, i64)> = values.first().and_then(told) else {
             return Ok(Arc::new(Int32Array::new_null(num_rows)));
         };
         if count <= 0 {
-            let error = ValueError::new(SqlState::INVALID_ARGUMENT_FOR_NTILE, "argument of ntile must be greater than zero");
+            let error = ValueError::new(
+                SqlState::INVALID_ARGUMENT_FOR_NTILE,
+                "argument of ntile must be greater than zero",
+            );
             return Err(raise(error));
         }
         // The first `rows % count` buckets have one row more.
         let (small, larger) = (rows / count, rows % count);
         let bucket = |row: i64| {
             let in_larger = larger * (small + 1);
-            if row < in_larger { row / (small + 1) } else { larger + (row - in_larger) / small.max(1) }
+            if row < in_larger {
+                row / (small + 1)
+            } else {
+                larger + (row - in_larger) / small.max(1)
+            }
         };
-        let number = |row: i64| (row >= first).then(|| i32::try_from(bucket(row - first) + 1).unwrap_or(i32::MAX));
+        let number = |row: i64| {
+            (row >= first).then(|| i32::try_from(bucket(row - first) + 1).unwrap_or(i32::MAX))
+        };
         Ok(Arc::new((0..rows).map(number).collect::<Int32Array>()))
     }
 
-    fn evaluate_all_with_rank(&self, num_rows: usize, ranks: &[Range<usize>]) -> DataFusionResult<ArrayRef> {
+    fn evaluate_all_with_rank(
+        &self,
+        num_rows: usize,
+        ranks: &[Range<usize>],
+    ) -> DataFusionResult<ArrayRef> {
         let whole = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        let spread = ranks.iter().enumerate().flat_map(|(at, range)| range.clone().map(move |_| (at, range)));
+        let spread = ranks
+            .iter()
+            .enumerate()
+            .flat_map(|(at, range)| range.clone().map(move |_| (at, range)));
         Ok(match self.0 {
-            Ranking::Rank => Arc::new(Int64Array::from_iter_values(spread.map(|(_, range)| whole(range.start) + 1))),
-            Ranking::DenseRank => Arc::new(Int64Array::from_iter_values(spread.map(|(at, _)| whole(at) + 1))),
-            Ranking::PercentRank => Arc::new(Float64Array::from_iter_values(
-                spread.map(|(_, range)| if num_rows > 1 { range.start as f64 / (num_rows - 1) as f64 } else { 0.0 }),
+            Ranking::Rank => Arc::new(Int64Array::from_iter_values(
+                spread.map(|(_, range)| whole(range.start) + 1),
             )),
-            _ => Arc::new(Float64Array::from_iter_values(spread.map(|(_, range)| range.end as f64 / num_rows as f64))),
+            Ranking::DenseRank => {
+                Arc::new(Int64Array::from_iter_values(spread.map(|(at, _)| whole(at) + 1)))
+            }
+            Ranking::PercentRank => {
+                Arc::new(Float64Array::from_iter_values(spread.map(|(_, range)| {
+                    if num_rows > 1 { range.start as f64 / (num_rows - 1) as f64 } else { 0.0 }
+                })))
+            }
+            _ => Arc::new(Float64Array::from_iter_values(
+                spread.map(|(_, range)| range.end as f64 / num_rows as f64),
+            )),
         })
     }
 }

@@ -1,10 +1,13 @@
 //! Where new partitions go, and which moves even out the load. Pure: sizes in, decisions out.
 //!
-//! [`rebalance`] works in three passes, each of which moves a partition from the fullest worker to the emptiest only if that narrows the gap:
+//! [`rebalance`] works in three passes, each of which moves a partition from the fullest worker to
+//! the emptiest only if that narrows the gap:
 //!
 //! 1. The partitions of workers that leave go to the emptiest of the others.
-//! 2. Each table is evened out by itself: by the number of its partitions if they are of about one size, otherwise by their weight.
-//! 3. The workers' totals are evened out, with moves that leave every table as even as it was. This spreads tables of few partitions.
+//! 2. Each table is evened out by itself: by the number of its partitions if they are of about one
+//!    size, otherwise by their weight.
+//! 3. The workers' totals are evened out, with moves that leave every table as even as it was. This
+//!    spreads tables of few partitions.
 
 mod spread;
 
@@ -16,11 +19,13 @@ use self::spread::Spread;
 const TOLERANCE: f64 = 0.08;
 /// Partitions are of one size if their standard deviation is at most this share of their mean.
 const SIZE_DEVIATION_MAX: f64 = 0.2;
-/// Below this weight, differences in size are noise. In a worker's total each partition counts for this much more than its bytes.
+/// Below this weight, differences in size are noise. In a worker's total each partition counts for
+/// this much more than its bytes.
 const SMALL_BYTES: u64 = 32 << 10;
 
-/// Places `count` new partitions on workers that hold `loads` partitions each: for every partition the index of its worker. Runs of neighbouring
-/// partitions are dealt round, starting at the least loaded worker, so that a scan's ranges spread.
+/// Places `count` new partitions on workers that hold `loads` partitions each: for every partition
+/// the index of its worker. Runs of neighbouring partitions are dealt round, starting at the least
+/// loaded worker, so that a scan's ranges spread.
 pub fn place(count: usize, loads: &[usize]) -> Vec<usize> {
     let mut loads = loads.to_vec();
     (0..count)
@@ -55,7 +60,9 @@ pub struct Move {
 pub fn rebalance(tables: &[Vec<Unit>], workers: usize) -> Vec<Move> {
     let mut cluster = Cluster::new(tables, workers);
     cluster.evacuate();
-    (0..tables.len()).filter(|table| tables[*table].len() > 1).for_each(|table| cluster.even_table(table));
+    (0..tables.len())
+        .filter(|table| tables[*table].len() > 1)
+        .for_each(|table| cluster.even_table(table));
     cluster.even_totals();
     cluster.moves(tables)
 }
@@ -67,7 +74,8 @@ pub fn evacuate(tables: &[Vec<Unit>], workers: usize) -> Vec<Move> {
     cluster.moves(tables)
 }
 
-/// The gap between the fullest and the emptiest worker after some moves, as a share of the mean: 0 for an even cluster.
+/// The gap between the fullest and the emptiest worker after some moves, as a share of the mean: 0
+/// for an even cluster.
 pub fn imbalance(tables: &[Vec<Unit>], workers: usize, moves: &[Move]) -> f64 {
     let mut cluster = Cluster::new(tables, workers);
     moves.iter().for_each(|step| cluster.assign(step.table, step.partition, step.to));
@@ -94,7 +102,11 @@ impl Cluster {
     fn new(tables: &[Vec<Unit>], workers: usize) -> Self {
         let tables: Vec<Vec<Weighed>> = tables.iter().map(|units| weigh(units)).collect();
         let mut totals = vec![0; workers];
-        tables.iter().flatten().filter(|unit| unit.owner < workers).for_each(|unit| totals[unit.owner] += unit.in_total);
+        tables
+            .iter()
+            .flatten()
+            .filter(|unit| unit.owner < workers)
+            .for_each(|unit| totals[unit.owner] += unit.in_total);
         Self { tables, totals }
     }
 
@@ -107,10 +119,13 @@ impl Cluster {
     }
 
     fn moves(&self, before: &[Vec<Unit>]) -> Vec<Move> {
-        let all =
-            self.tables.iter().enumerate().flat_map(|(table, units)| {
-                units.iter().enumerate().map(move |(partition, unit)| Move { table, partition, to: unit.owner })
-            });
+        let all = self.tables.iter().enumerate().flat_map(|(table, units)| {
+            units.iter().enumerate().map(move |(partition, unit)| Move {
+                table,
+                partition,
+                to: unit.owner,
+            })
+        });
         all.filter(|step| before[step.table][step.partition].owner != step.to).collect()
     }
 
@@ -118,15 +133,23 @@ impl Cluster {
         let workers = self.totals.len();
         for table in 0..self.tables.len() {
             let units = &self.tables[table];
-            let mut leaving: Vec<usize> = (0..units.len()).filter(|at| units[*at].owner >= workers).collect();
+            let mut leaving: Vec<usize> =
+                (0..units.len()).filter(|at| units[*at].owner >= workers).collect();
             if leaving.is_empty() {
                 continue;
             }
             leaving.sort_by_key(|at| std::cmp::Reverse(units[*at].in_total));
             let mut shares = vec![0; workers];
-            units.iter().filter(|unit| unit.owner < workers).for_each(|unit| shares[unit.owner] += unit.in_table);
+            units
+                .iter()
+                .filter(|unit| unit.owner < workers)
+                .for_each(|unit| shares[unit.owner] += unit.in_table);
             for partition in leaving {
-                let Some(to) = (0..workers).min_by_key(|worker| (shares[*worker], self.totals[*worker])) else { return };
+                let Some(to) =
+                    (0..workers).min_by_key(|worker| (shares[*worker], self.totals[*worker]))
+                else {
+                    return;
+                };
                 shares[to] += self.tables[table][partition].in_table;
                 self.assign(table, partition, to);
             }
@@ -137,8 +160,12 @@ impl Cluster {
         let units = &self.tables[table];
         let is_counted = units.iter().all(|unit| unit.in_table == 1);
         let mean = units.iter().map(|unit| unit.in_total).sum::<u64>() / units.len().max(1) as u64;
-        // Of partitions that count the same, the most ordinary ones move, so that the bytes follow the numbers.
-        let held = units.iter().enumerate().map(|(at, unit)| (unit.owner, unit.in_table, (unit.in_total.abs_diff(mean), at)));
+        // Of partitions that count the same, the most ordinary ones move, so that the bytes follow
+        // the numbers.
+        let held = units
+            .iter()
+            .enumerate()
+            .map(|(at, unit)| (unit.owner, unit.in_table, (unit.in_total.abs_diff(mean), at)));
         let mut spread = Spread::new(self.totals.len(), held);
         let tolerance = if is_counted { 0.0 } else { TOLERANCE };
         while let Some((from, to)) = spread.extremes(tolerance, &self.totals) {
@@ -160,8 +187,9 @@ impl Cluster {
         let mut spread = Spread::new(self.totals.len(), held.into_iter());
         while let Some((from, to)) = spread.extremes(TOLERANCE, &self.totals) {
             let share = |table, worker| shares.get(&(table, worker)).copied().unwrap_or(0);
-            let keeps_even =
-                |(table, partition): (usize, usize)| share(table, from) >= share(table, to) + self.tables[table][partition].in_table;
+            let keeps_even = |(table, partition): (usize, usize)| {
+                share(table, from) >= share(table, to) + self.tables[table][partition].in_table
+            };
             // A larger one would cost much and gain little.
             let weight_max = (self.totals[from] - self.totals[to]) / 2;
             if let Some((table, partition)) = spread.shift(from, to, weight_max, keeps_even) {
@@ -176,13 +204,20 @@ impl Cluster {
 
 /// A table's load weighs as much as its bytes.
 fn weigh(units: &[Unit]) -> Vec<Weighed> {
-    let bytes = units.iter().map(|unit| unit.bytes as f64).sum::<f64>().max((SMALL_BYTES * units.len() as u64) as f64);
+    let bytes = units
+        .iter()
+        .map(|unit| unit.bytes as f64)
+        .sum::<f64>()
+        .max((SMALL_BYTES * units.len() as u64) as f64);
     let load = units.iter().map(|unit| unit.load as f64).sum::<f64>().max(1.0);
-    let weights: Vec<u64> = units.iter().map(|unit| unit.bytes + (unit.load as f64 * bytes / load) as u64).collect();
+    let weights: Vec<u64> =
+        units.iter().map(|unit| unit.bytes + (unit.load as f64 * bytes / load) as u64).collect();
     let count = weights.len().max(1) as f64;
     let mean = weights.iter().sum::<u64>() as f64 / count;
-    let deviation = (weights.iter().map(|weight| (*weight as f64 - mean).powi(2)).sum::<f64>() / count).sqrt();
-    let is_counted = deviation <= SIZE_DEVIATION_MAX * mean || weights.iter().all(|weight| *weight < SMALL_BYTES);
+    let deviation =
+        (weights.iter().map(|weight| (*weight as f64 - mean).powi(2)).sum::<f64>() / count).sqrt();
+    let is_counted = deviation <= SIZE_DEVIATION_MAX * mean
+        || weights.iter().all(|weight| *weight < SMALL_BYTES);
     let weighed = |(unit, weight): (&Unit, u64)| Weighed {
         owner: unit.owner,
         in_table: if is_counted { 1 } else { weight },

@@ -13,7 +13,8 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Bounds from lower bounds in ascending order. A first bound that is not empty gets the empty key put before it.
+    /// Bounds from lower bounds in ascending order. A first bound that is not empty gets the empty
+    /// key put before it.
     pub fn new(mut lowers: Vec<Bytes>) -> Self {
         if lowers.first().is_none_or(|first| !first.is_empty()) {
             lowers.insert(0, Bytes::new());

@@ -1,7 +1,8 @@
 //! Where a partition may be split.
 //!
-//! All rows with the same values of the partition columns stay in one partition: a unique local index is checked there, and co-located tables are
-//! joined there. So a cut is the beginning of a key up to its last partition column, or the beginning of a hash bucket.
+//! All rows with the same values of the partition columns stay in one partition: a unique local
+//! index is checked there, and co-located tables are joined there. So a cut is the beginning of a
+//! key up to its last partition column, or the beginning of a hash bucket.
 
 use bytes::Bytes;
 
@@ -9,25 +10,39 @@ use crate::hash::{HASH_PREFIX_LEN, bucket_prefix};
 use crate::key::KeySchema;
 use crate::range::KeyRange;
 
-/// The cut of `range` that is nearest to `median`, a key inside it; `None` if the range cannot be cut there. `columns` counts the partition columns.
-/// A range of several hash buckets is cut between two of them, and needs no key.
-pub fn near(schema: &KeySchema, columns: usize, range: &KeyRange, median: Option<&[u8]>) -> Option<Bytes> {
+/// The cut of `range` that is nearest to `median`, a key inside it; `None` if the range cannot be
+/// cut there. `columns` counts the partition columns. A range of several hash buckets is cut
+/// between two of them, and needs no key.
+pub fn near(
+    schema: &KeySchema,
+    columns: usize,
+    range: &KeyRange,
+    median: Option<&[u8]>,
+) -> Option<Bytes> {
     let is_inside = |cut: &Bytes| *cut > range.lo && range.contains(cut);
     let buckets = if schema.hash_columns > 0 { 1..schema.hash_buckets } else { 0..0 };
-    let between: Vec<Bytes> =
-        buckets.map(|bucket| Bytes::copy_from_slice(&bucket_prefix(bucket, schema.hash_buckets))).filter(is_inside).collect();
+    let between: Vec<Bytes> = buckets
+        .map(|bucket| Bytes::copy_from_slice(&bucket_prefix(bucket, schema.hash_buckets)))
+        .filter(is_inside)
+        .collect();
     if !between.is_empty() {
         // Hashing spreads rows evenly, unless the median is far from the middle.
         let middle = (between.len() - 1) / 2;
-        let found =
-            median.and_then(|key| key.get(..HASH_PREFIX_LEN)).map_or(middle, |prefix| between.partition_point(|cut| **cut < *prefix));
-        let at = if found.abs_diff(middle) <= 1 + between.len() / 8 { middle } else { found.min(between.len() - 1) };
+        let found = median
+            .and_then(|key| key.get(..HASH_PREFIX_LEN))
+            .map_or(middle, |prefix| between.partition_point(|cut| **cut < *prefix));
+        let at = if found.abs_diff(middle) <= 1 + between.len() / 8 {
+            middle
+        } else {
+            found.min(between.len() - 1)
+        };
         return between.get(at).cloned();
     }
     let median = median?;
     let leading = KeySchema { columns: schema.columns.get(..columns)?.to_vec(), ..schema.clone() };
     let (values, length) = leading.decode(median);
-    Some(Bytes::copy_from_slice(&median[..length])).filter(|cut| values.len() == columns && is_inside(cut))
+    Some(Bytes::copy_from_slice(&median[..length]))
+        .filter(|cut| values.len() == columns && is_inside(cut))
 }
 
 #[cfg(test)]

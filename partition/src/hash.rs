@@ -1,9 +1,11 @@
-//! The hash prefix of keys: the two leading bytes of XXH3-64 over the encoded partition columns, cut down to the first value of their bucket.
+//! The hash prefix of keys: the two leading bytes of XXH3-64 over the encoded partition columns,
+//! cut down to the first value of their bucket.
 //!
-//! A relation's hash values fall into a number of buckets that is fixed when it is made: ranges of hash values of about the same size. All keys of a bucket have
-//! the same prefix, so that they are sorted by their columns: a range of column values is one range of keys in each bucket. The buckets are a multiple of
-//! the partitions that the relation begins with, so that each partition has the same number of them; partitions can be cut at any key, also inside
-//! of a bucket.
+//! A relation's hash values fall into a number of buckets that is fixed when it is made: ranges of
+//! hash values of about the same size. All keys of a bucket have the same prefix, so that they are
+//! sorted by their columns: a range of column values is one range of keys in each bucket. The
+//! buckets are a multiple of the partitions that the relation begins with, so that each partition
+//! has the same number of them; partitions can be cut at any key, also inside of a bucket.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -24,7 +26,8 @@ pub fn buckets_for(partitions: u32) -> u32 {
     partitions * BUCKETS_MIN.div_ceil(partitions)
 }
 
-/// The same for one that is meant to grow: serial keys spread over no more partitions than there are buckets.
+/// The same for one that is meant to grow: serial keys spread over no more partitions than there
+/// are buckets.
 pub fn buckets_to_grow(partitions: u32) -> u32 {
     let partitions = partitions.clamp(1, HASH_VALUES);
     partitions * GROWING_BUCKETS_MIN.div_ceil(partitions)
@@ -50,7 +53,8 @@ pub fn hash_of(encoded: &[u8]) -> u64 {
     xxh3_64(encoded)
 }
 
-/// The prefix of a key whose encoded partition columns are `encoded`, in a relation of so many buckets.
+/// The prefix of a key whose encoded partition columns are `encoded`, in a relation of so many
+/// buckets.
 pub fn hash_prefix(encoded: &[u8], buckets: u32) -> [u8; HASH_PREFIX_LEN] {
     let hash = xxh3_64(encoded) >> (64 - 8 * HASH_PREFIX_LEN);
     // The last bucket whose first value is not above the hash.
@@ -58,7 +62,8 @@ pub fn hash_prefix(encoded: &[u8], buckets: u32) -> [u8; HASH_PREFIX_LEN] {
     bucket_prefix(u32::try_from(bucket).unwrap_or(0), buckets)
 }
 
-/// The bounds between `partitions` equal shares of the hash space: one less than there are partitions.
+/// The bounds between `partitions` equal shares of the hash space: one less than there are
+/// partitions.
 pub fn hash_split_points(partitions: u32) -> Vec<Bytes> {
     let partitions = u64::from(partitions.clamp(1, HASH_VALUES));
     (1..partitions)

@@ -1,7 +1,8 @@
 //! The texts of jsonb as bytes whose order is theirs, and back.
 //!
-//! What is stored is canonical: keys in order, one blank behind `:` and `,`, escapes only where they must be. So the reader here is short; the one that
-//! reads what people write is `types::json::parse`.
+//! What is stored is canonical: keys in order, one blank behind `:` and `,`, escapes only where
+//! they must be. So the reader here is short; the one that reads what people write is
+//! `types::json::parse`.
 //!
 //! | value | bytes |
 //! | --- | --- |
@@ -12,8 +13,9 @@
 //! | array | 4, how many elements there are (4 bytes), then each |
 //! | object | 5, how many members there are (4 bytes), then key (as a string without its 1) and value of each |
 //!
-//! At the top a scalar counts as an array of one, which comes before a real one: there stands 1, the count and 0 before a scalar, 1, the count and 1 before
-//! the elements of an array, and 2 before an object.
+//! At the top a scalar counts as an array of one, which comes before a real one: there stands 1,
+//! the count and 0 before a scalar, 1, the count and 1 before the elements of an array, and 2
+//! before an object.
 
 use common::numeric::Numeric;
 
@@ -161,7 +163,8 @@ fn end_count(out: &mut [u8], place: usize, count: u32) {
     out[place..place + 4].copy_from_slice(&count.to_be_bytes());
 }
 
-/// The text of what [`encode`] wrote, and how many bytes it took. Numbers have the digits that they need.
+/// The text of what [`encode`] wrote, and how many bytes it took. Numbers have the digits that they
+/// need.
 pub(crate) fn decode(bytes: &[u8]) -> Option<(String, usize)> {
     let mut writer = Writer { bytes, at: 1, out: String::new() };
     match bytes.first()? {

@@ -1,6 +1,7 @@
 //! Values to keys whose byte order is SQL order.
 //!
-//! A key is `[hash prefix] ++ column ++ column …`. Each column is one marker byte and, unless it is NULL, the value:
+//! A key is `[hash prefix] ++ column ++ column …`. Each column is one marker byte and, unless it is
+//! NULL, the value:
 //!
 //! | marker | meaning |
 //! | --- | --- |
@@ -130,10 +131,14 @@ fn each_value_a_bucket() -> u32 {
 impl KeySchema {
     /// Appends the key of `values`: one for each of the first columns; all of them for a row's key.
     ///
-    /// With a hash prefix there must be values for all hashed columns. The beginning of a key with a salted value needs [`Self::spread`].
+    /// With a hash prefix there must be values for all hashed columns. The beginning of a key with
+    /// a salted value needs [`Self::spread`].
     pub fn encode(&self, values: &[Datum], out: &mut Vec<u8>) -> Result<(), KeyError> {
         if values.len() > self.columns.len() {
-            return Err(KeyError::TooManyValues { columns: self.columns.len(), values: values.len() });
+            return Err(KeyError::TooManyValues {
+                columns: self.columns.len(),
+                values: values.len(),
+            });
         }
         let start = out.len();
         if self.hash_columns > 0 {
@@ -161,13 +166,15 @@ impl KeySchema {
         Ok(out)
     }
 
-    /// Reads the values of a key, as many as are whole; a partition's bound may be the beginning of a key. Answers how many bytes
-    /// they took (hash prefix included).
+    /// Reads the values of a key, as many as are whole; a partition's bound may be the beginning of
+    /// a key. Answers how many bytes they took (hash prefix included).
     pub fn decode(&self, key: &[u8]) -> (Vec<Datum>, usize) {
         let mut at = if self.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 };
         let mut values = Vec::with_capacity(self.columns.len());
         for column in &self.columns {
-            let Some((value, used)) = key.get(at..).and_then(|rest| column.decode(rest)) else { break };
+            let Some((value, used)) = key.get(at..).and_then(|rest| column.decode(rest)) else {
+                break;
+            };
             values.push(value);
             at += used;
         }
@@ -192,34 +199,50 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
     match value {
         Datum::Bool(v) => out.push(u8::from(*v)),
         Datum::Int2(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 15)).to_be_bytes()),
-        Datum::Int4(v) | Datum::Date(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 31)).to_be_bytes()),
-        Datum::Int8(v) | Datum::Time(v) | Datum::Timestamp(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 63)).to_be_bytes()),
+        Datum::Int4(v) | Datum::Date(v) => {
+            out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 31)).to_be_bytes())
+        }
+        Datum::Int8(v) | Datum::Time(v) | Datum::Timestamp(v) => {
+            out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 63)).to_be_bytes())
+        }
         Datum::Float4(v) => out.extend_from_slice(&float4_bits(*v).to_be_bytes()),
         Datum::Float8(v) => out.extend_from_slice(&floats::ordered_bits(*v).to_be_bytes()),
         Datum::Numeric(v) => {
             let form = v.sortable();
             out.extend_from_slice(&form[..Numeric::sortable_prefix_len(&form)]);
         }
-        Datum::Text(v) if ty.scalar == Scalar::Jsonb => json_key::encode(v, out).ok_or(KeyError::WrongValue(ty))?,
-        Datum::Text(v) if matches!(ty.scalar, Scalar::Json | Scalar::Jsonpath) || v.as_bytes().contains(&0) => {
+        Datum::Text(v) if ty.scalar == Scalar::Jsonb => {
+            json_key::encode(v, out).ok_or(KeyError::WrongValue(ty))?
+        }
+        Datum::Text(v)
+            if matches!(ty.scalar, Scalar::Json | Scalar::Jsonpath)
+                || v.as_bytes().contains(&0) =>
+        {
             return Err(KeyError::NotOrdered(ty));
         }
-        Datum::Text(v) if ty.scalar == Scalar::Citext => out.extend(common::collations::folded(v).bytes().chain([0])),
+        Datum::Text(v) if ty.scalar == Scalar::Citext => {
+            out.extend(common::collations::folded(v).bytes().chain([0]))
+        }
         Datum::Text(v) => {
             let text = if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v };
             out.extend_from_slice(text.as_bytes());
             out.push(0);
         }
-        Datum::Bytea(v) if let Some(kind) = ty.scalar.range_kind().filter(|kind| !kind.is_own_key()) => {
+        Datum::Bytea(v)
+            if let Some(kind) = ty.scalar.range_kind().filter(|kind| !kind.is_own_key()) =>
+        {
             let bound = |bytes: &[u8], out: &mut Vec<u8>| {
-                kind.take_value(bytes).and_then(|(value, used)| encode_value(kind.element(), &value, out).ok().map(|()| used))
+                kind.take_value(bytes).and_then(|(value, used)| {
+                    encode_value(kind.element(), &value, out).ok().map(|()| used)
+                })
             };
             ranges::recode(v, ty.scalar, out, bound).ok_or(KeyError::WrongValue(ty))?;
         }
         Datum::Bytea(v) if ty.scalar.is_row() => {
             let mut columns = composites::decode_record(v).map_err(|_| KeyError::WrongValue(ty))?;
             if let Some(definition) = ty.row_definition() {
-                // Columns that were added later are NULL, and dropped ones have no part in the order.
+                // Columns that were added later are NULL, and dropped ones have no part in the
+                // order.
                 columns.resize(definition.attributes.len(), (Scalar::Bool.into(), Datum::Null));
                 let mut attributes = definition.attributes.iter();
                 columns.retain(|_| attributes.next().is_some_and(|attribute| !attribute.dropped));
@@ -239,7 +262,9 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
             out.extend_from_slice(&[0, 0]);
         }
         Datum::Uuid(v) => out.extend_from_slice(v),
-        Datum::Interval(v) => out.extend_from_slice(&(v.total_micros().cast_unsigned() ^ (1 << 127)).to_be_bytes()),
+        Datum::Interval(v) => {
+            out.extend_from_slice(&(v.total_micros().cast_unsigned() ^ (1 << 127)).to_be_bytes())
+        }
         Datum::Oid(v) => out.extend_from_slice(&v.to_be_bytes()),
         Datum::Array(_) | Datum::Null => return Err(KeyError::WrongValue(ty)),
     }
@@ -264,7 +289,9 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
     let int8 = |bytes| fixed(bytes).map(|b| (u64::from_be_bytes(b) ^ (1 << 63)).cast_signed());
     Some(match ty.scalar {
         Scalar::Bool => (Datum::Bool(*bytes.first()? != 0), 1),
-        Scalar::Int2 => (Datum::Int2((u16::from_be_bytes(fixed(bytes)?) ^ (1 << 15)).cast_signed()), 2),
+        Scalar::Int2 => {
+            (Datum::Int2((u16::from_be_bytes(fixed(bytes)?) ^ (1 << 15)).cast_signed()), 2)
+        }
         Scalar::Int4 => (Datum::Int4(int4(bytes)?), 4),
         Scalar::Date => (Datum::Date(int4(bytes)?), 4),
         Scalar::Int8 | Scalar::Enum(_) | Scalar::Money => (Datum::Int8(int8(bytes)?), 8),
@@ -272,7 +299,14 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
         Scalar::Timestamp | Scalar::Timestamptz => (Datum::Timestamp(int8(bytes)?), 8),
         Scalar::Float4 => {
             let bits = u32::from_be_bytes(fixed(bytes)?);
-            (Datum::Float4(f32::from_bits(if bits >> 31 == 1 { bits ^ (1 << 31) } else { !bits })), 4)
+            (
+                Datum::Float4(f32::from_bits(if bits >> 31 == 1 {
+                    bits ^ (1 << 31)
+                } else {
+                    !bits
+                })),
+                4,
+            )
         }
         Scalar::Float8 => {
             let bits = u64::from_be_bytes(fixed(bytes)?);
@@ -285,7 +319,8 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
         Scalar::Range(kind) | Scalar::Multirange(kind) if !kind.is_own_key() => {
             let mut range = Vec::new();
             let used = ranges::recode(bytes, ty.scalar, &mut range, |bytes, out| {
-                decode_value(kind.element(), bytes).and_then(|(value, used)| kind.put_value(&value, out).map(|()| used))
+                decode_value(kind.element(), bytes)
+                    .and_then(|(value, used)| kind.put_value(&value, out).map(|()| used))
             })?;
             (Datum::Bytea(range.into()), used)
         }
@@ -295,8 +330,17 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
             let micros = (u128::from_be_bytes(fixed(bytes)?) ^ (1 << 127)).cast_signed();
             (Datum::Interval(interval_of(micros)), 16)
         }
-        Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => (Datum::Oid(u32::from_be_bytes(fixed(bytes)?)), 4),
-        Scalar::Char | Scalar::Name | Scalar::Text | Scalar::Bpchar | Scalar::Citext | Scalar::Varchar | Scalar::Bit | Scalar::Varbit => {
+        Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => {
+            (Datum::Oid(u32::from_be_bytes(fixed(bytes)?)), 4)
+        }
+        Scalar::Char
+        | Scalar::Name
+        | Scalar::Text
+        | Scalar::Bpchar
+        | Scalar::Citext
+        | Scalar::Varchar
+        | Scalar::Bit
+        | Scalar::Varbit => {
             let end = bytes.iter().position(|&b| b == 0)?;
             (Datum::Text(std::str::from_utf8(&bytes[..end]).ok()?.to_owned()), end + 1)
         }
@@ -305,7 +349,9 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
             let (text, used) = json_key::decode(bytes)?;
             (Datum::Text(text), used)
         }
-        Scalar::Json | Scalar::Jsonpath | Scalar::Unknown | Scalar::Void | Scalar::Array(_) => return None,
+        Scalar::Json | Scalar::Jsonpath | Scalar::Unknown | Scalar::Void | Scalar::Array(_) => {
+            return None;
+        }
     })
 }
 
@@ -319,8 +365,10 @@ fn decode_array(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
     }
     let count = usize::from(*bytes.get(at + 1)?);
     at += 2;
-    let mut numbers =
-        bytes.get(at..at + 8 * count)?.chunks_exact(4).map(|b| (u32::from_be_bytes([b[0], b[1], b[2], b[3]]) ^ (1 << 31)).cast_signed());
+    let mut numbers = bytes
+        .get(at..at + 8 * count)?
+        .chunks_exact(4)
+        .map(|b| (u32::from_be_bytes([b[0], b[1], b[2], b[3]]) ^ (1 << 31)).cast_signed());
     let mut dimensions = Vec::with_capacity(count);
     while let (Some(length), Some(lower)) = (numbers.next(), numbers.next()) {
         dimensions.push(Dimension { length, lower });
@@ -407,12 +455,16 @@ mod tests {
     }
 
     fn arbitrary() -> impl Strategy<Value = (SqlType, Datum, Datum)> {
-        fn pair<S: Strategy<Value = Datum> + Clone + 'static>(ty: Scalar, value: S) -> BoxedStrategy<(SqlType, Datum, Datum)> {
+        fn pair<S: Strategy<Value = Datum> + Clone + 'static>(
+            ty: Scalar,
+            value: S,
+        ) -> BoxedStrategy<(SqlType, Datum, Datum)> {
             let nullable = prop_oneof![4 => value, 1 => Just(Datum::Null)];
             (nullable.clone(), nullable).prop_map(move |(a, b)| (ty.into(), a, b)).boxed()
         }
-        let numeric =
-            (any::<i64>(), 0i8..12).prop_map(|(unscaled, scale)| Datum::Numeric(Numeric::from_unscaled(i128::from(unscaled), scale)));
+        let numeric = (any::<i64>(), 0i8..12).prop_map(|(unscaled, scale)| {
+            Datum::Numeric(Numeric::from_unscaled(i128::from(unscaled), scale))
+        });
         prop_oneof![
             pair(Scalar::Bool, any::<bool>().prop_map(Datum::Bool)),
             pair(Scalar::Int2, any::<i16>().prop_map(Datum::Int2)),
@@ -422,7 +474,10 @@ mod tests {
             pair(Scalar::Float4, any::<f32>().prop_map(Datum::Float4)),
             pair(Scalar::Numeric, numeric),
             pair(Scalar::Text, "[a-c\u{e9}]{0,4}".prop_map(Datum::Text)),
-            pair(Scalar::Bytea, proptest::collection::vec(0u8..3, 0..5).prop_map(|b| Datum::Bytea(b.into()))),
+            pair(
+                Scalar::Bytea,
+                proptest::collection::vec(0u8..3, 0..5).prop_map(|b| Datum::Bytea(b.into()))
+            ),
             pair(Scalar::Uuid, any::<[u8; 16]>().prop_map(Datum::Uuid)),
             pair(Scalar::Timestamptz, any::<i64>().prop_map(Datum::Timestamp)),
             pair(Scalar::Date, any::<i32>().prop_map(Datum::Date)),
@@ -465,15 +520,29 @@ mod tests {
 
     #[test]
     fn trailing_blanks_of_char_are_no_difference() {
-        let schema =
-            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Bpchar.into())], hash_columns: 1, hash_buckets: 16, salts: Vec::new() };
-        assert_eq!(schema.key(&[Datum::Text("a  ".into())]), schema.key(&[Datum::Text("a".into())]));
+        let schema = KeySchema {
+            columns: vec![KeyColumn::ascending(Scalar::Bpchar.into())],
+            hash_columns: 1,
+            hash_buckets: 16,
+            salts: Vec::new(),
+        };
+        assert_eq!(
+            schema.key(&[Datum::Text("a  ".into())]),
+            schema.key(&[Datum::Text("a".into())])
+        );
     }
 
     #[test]
     fn a_long_key_is_refused() {
-        let schema =
-            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Text.into())], hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
-        assert!(matches!(schema.key(&[Datum::Text("x".repeat(9_000))]), Err(KeyError::TooLong { .. })));
+        let schema = KeySchema {
+            columns: vec![KeyColumn::ascending(Scalar::Text.into())],
+            hash_columns: 0,
+            hash_buckets: 0,
+            salts: Vec::new(),
+        };
+        assert!(matches!(
+            schema.key(&[Datum::Text("x".repeat(9_000))]),
+            Err(KeyError::TooLong { .. })
+        ));
     }
 }

@@ -1,10 +1,13 @@
 //! From what a condition says of the key columns to the key ranges that it can meet.
 //!
-//! Each key column has at most one [`Constraint`]; columns are taken in key order. A list of values multiplies the prefixes, an interval ends
-//! the walk with a range under each prefix, and the first column without a constraint ends it with the prefixes themselves. Under a hash prefix, when not
-//! all hashed columns have values, any bucket is possible: the same range in each, unless these are too many.
+//! Each key column has at most one [`Constraint`]; columns are taken in key order. A list of values
+//! multiplies the prefixes, an interval ends the walk with a range under each prefix, and the first
+//! column without a constraint ends it with the prefixes themselves. Under a hash prefix, when not
+//! all hashed columns have values, any bucket is possible: the same range in each, unless these are
+//! too many.
 //!
-//! Worked example: key (a, b, c), `a in (1, 2) and b >= 5`: prefixes `1` and `2`, then under each the keys from `b = 5` to the last non-NULL b.
+//! Worked example: key (a, b, c), `a in (1, 2) and b >= 5`: prefixes `1` and `2`, then under each
+//! the keys from `b = 5` to the last non-NULL b.
 
 use bytes::Bytes;
 use common::datum::Datum;
@@ -36,7 +39,10 @@ pub struct Pruned {
 }
 
 /// The key ranges that rows under `constraints` (one for each key column, in key order) can have.
-pub fn key_ranges(schema: &KeySchema, constraints: &[Option<Constraint>]) -> Result<Pruned, KeyError> {
+pub fn key_ranges(
+    schema: &KeySchema,
+    constraints: &[Option<Constraint>],
+) -> Result<Pruned, KeyError> {
     let all = Pruned { ranges: vec![KeyRange::all()], columns_used: 0 };
     let listed = |at: usize| match constraints.get(at) {
         Some(Some(Constraint::OneOf(values))) => Some(values),
@@ -157,7 +163,8 @@ mod tests {
         let end = proptest::option::of((value, any::<bool>()));
         prop_oneof![
             Just(None),
-            proptest::collection::vec(small(), 0..4).prop_map(|values| Some(Constraint::OneOf(values))),
+            proptest::collection::vec(small(), 0..4)
+                .prop_map(|values| Some(Constraint::OneOf(values))),
             (end.clone(), end).prop_map(|(lo, hi)| Some(Constraint::Between { lo, hi })),
         ]
     }

@@ -58,14 +58,16 @@ pub fn successor(prefix: &[u8]) -> Option<Bytes> {
     Some(next.into())
 }
 
-/// The keys that are in a range of each list; both are as [`normalise`] leaves them, and so is the result.
+/// The keys that are in a range of each list; both are as [`normalise`] leaves them, and so is the
+/// result.
 pub fn intersection(a: &[KeyRange], b: &[KeyRange]) -> Vec<KeyRange> {
     let (mut at_a, mut at_b) = (0, 0);
     let mut both = Vec::new();
     while let (Some(first), Some(second)) = (a.get(at_a), b.get(at_b)) {
         both.push(first.intersect(second));
         // The one that ends first meets nothing further.
-        let first_ends = first.hi.as_ref().is_some_and(|end| second.hi.as_ref().is_none_or(|other| end < other));
+        let first_ends =
+            first.hi.as_ref().is_some_and(|end| second.hi.as_ref().is_none_or(|other| end < other));
         if first_ends { at_a += 1 } else { at_b += 1 }
     }
     both.retain(|range| !range.is_empty());

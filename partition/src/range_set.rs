@@ -1,4 +1,5 @@
-//! A set of keys as ranges: what a transaction has read or written, never larger than [`RANGES_MAX`] ranges.
+//! A set of keys as ranges: what a transaction has read or written, never larger than
+//! [`RANGES_MAX`] ranges.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -7,8 +8,8 @@ use bytes::Bytes;
 
 use crate::range::KeyRange;
 
-/// A set that would have more ranges becomes one, from its first key to its last: it may say of a key too many that it is in, never of one too few
-/// that it is not.
+/// A set that would have more ranges becomes one, from its first key to its last: it may say of a
+/// key too many that it is in, never of one too few that it is not.
 pub const RANGES_MAX: usize = 1_024;
 
 /// Ranges that do not touch.
@@ -53,7 +54,11 @@ impl RangeSet {
         }
         // Those that begin inside, or where it ends, become one with it.
         let upper = hi.clone().map_or(Bound::Unbounded, Bound::Included);
-        let inside: Vec<Bytes> = self.ranges.range((Bound::Included(lo.clone()), upper)).map(|(key, _)| key.clone()).collect();
+        let inside: Vec<Bytes> = self
+            .ranges
+            .range((Bound::Included(lo.clone()), upper))
+            .map(|(key, _)| key.clone())
+            .collect();
         for key in inside {
             if let Some(end) = self.ranges.remove(&key) {
                 hi = match (hi, end) {
@@ -69,23 +74,29 @@ impl RangeSet {
     }
 
     fn become_one(&mut self) {
-        let (Some((lo, _)), Some((_, hi))) = (self.ranges.pop_first(), self.ranges.pop_last()) else { return };
+        let (Some((lo, _)), Some((_, hi))) = (self.ranges.pop_first(), self.ranges.pop_last())
+        else {
+            return;
+        };
         self.ranges.clear();
         self.ranges.insert(lo, hi);
     }
 
     /// Whether the key is in it.
     pub fn overlaps_key(&self, key: &[u8]) -> bool {
-        let before = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
+        let before =
+            self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
         before.is_some_and(|(_, hi)| hi.as_ref().is_none_or(|hi| key < &**hi))
     }
 
     /// Whether a key is in both.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let (few, many) = if self.ranges.len() <= other.ranges.len() { (self, other) } else { (other, self) };
+        let (few, many) =
+            if self.ranges.len() <= other.ranges.len() { (self, other) } else { (other, self) };
         few.ranges.iter().any(|(lo, hi)| {
             let upper = hi.as_ref().map_or(Bound::Unbounded, |hi| Bound::Excluded(&**hi));
-            many.overlaps_key(lo) || many.ranges.range::<[u8], _>((Bound::Included(&**lo), upper)).next().is_some()
+            many.overlaps_key(lo)
+                || many.ranges.range::<[u8], _>((Bound::Included(&**lo), upper)).next().is_some()
         })
     }
 }
@@ -99,7 +110,10 @@ mod tests {
     fn set(ranges: &[(u8, u8)]) -> RangeSet {
         let mut set = RangeSet::default();
         for (lo, hi) in ranges {
-            set.add(Bytes::copy_from_slice(&[*lo]), (*hi < 200).then(|| Bytes::copy_from_slice(&[*hi])));
+            set.add(
+                Bytes::copy_from_slice(&[*lo]),
+                (*hi < 200).then(|| Bytes::copy_from_slice(&[*hi])),
+            );
         }
         set
     }

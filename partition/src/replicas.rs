@@ -1,7 +1,8 @@
 //! Which nodes hold the copies of a group.
 //!
-//! A group has the largest odd number of copies that the setting and the nodes allow, each on another node, spread over the zones as evenly as
-//! possible. A copy stays where it is unless one of these rules needs it elsewhere; in particular it stays on a node that is only down.
+//! A group has the largest odd number of copies that the setting and the nodes allow, each on
+//! another node, spread over the zones as evenly as possible. A copy stays where it is unless one
+//! of these rules needs it elsewhere; in particular it stays on a node that is only down.
 
 use common::ids::WorkerId;
 
@@ -20,11 +21,14 @@ pub fn copies(setting: usize, nodes: usize) -> usize {
     (setting.min(nodes).max(1) - 1) | 1
 }
 
-/// The nodes that should hold a group that `current` hold now, the longest holder first. A current holder that is not among `nodes` is leaving.
-/// The answer is `current` as long as too few nodes are up for a change.
+/// The nodes that should hold a group that `current` hold now, the longest holder first. A current
+/// holder that is not among `nodes` is leaving. The answer is `current` as long as too few nodes
+/// are up for a change.
 pub fn place(current: &[WorkerId], nodes: &[Node<'_>], setting: usize) -> Vec<WorkerId> {
-    let mut chosen: Vec<Node<'_>> = current.iter().filter_map(|id| nodes.iter().find(|node| node.id == *id)).copied().collect();
-    let mut spare: Vec<Node<'_>> = nodes.iter().filter(|node| node.is_up && !current.contains(&node.id)).copied().collect();
+    let mut chosen: Vec<Node<'_>> =
+        current.iter().filter_map(|id| nodes.iter().find(|node| node.id == *id)).copied().collect();
+    let mut spare: Vec<Node<'_>> =
+        nodes.iter().filter(|node| node.is_up && !current.contains(&node.id)).copied().collect();
     let available = chosen.len() + spare.len();
     let count = copies(setting, available);
     if available == 0 || (count < copies(setting, nodes.len()) && count <= current.len()) {
@@ -53,12 +57,15 @@ fn in_zone(chosen: &[Node<'_>], zone: &str) -> usize {
 
 /// The place of the spare node that adds most.
 fn best(spare: &[Node<'_>], chosen: &[Node<'_>]) -> Option<usize> {
-    (0..spare.len()).min_by_key(|at| (in_zone(chosen, spare[*at].zone), spare[*at].load, spare[*at].id))
+    (0..spare.len())
+        .min_by_key(|at| (in_zone(chosen, spare[*at].zone), spare[*at].load, spare[*at].id))
 }
 
 /// The place of the chosen node that adds least.
 fn worst(chosen: &[Node<'_>]) -> usize {
-    (0..chosen.len()).max_by_key(|at| (!chosen[*at].is_up, in_zone(chosen, chosen[*at].zone), *at)).unwrap_or_default()
+    (0..chosen.len())
+        .max_by_key(|at| (!chosen[*at].is_up, in_zone(chosen, chosen[*at].zone), *at))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -70,11 +77,17 @@ mod tests {
     use super::*;
 
     fn nodes<'a>(described: &[(&'a str, bool)]) -> Vec<Node<'a>> {
-        (1..).zip(described).map(|(id, (zone, is_up))| Node { id: WorkerId(id), zone, is_up: *is_up, load: 0 }).collect()
+        (1..)
+            .zip(described)
+            .map(|(id, (zone, is_up))| Node { id: WorkerId(id), zone, is_up: *is_up, load: 0 })
+            .collect()
     }
 
     fn placed(current: &[u32], nodes: &[Node<'_>], setting: usize) -> Vec<u32> {
-        place(&current.iter().copied().map(WorkerId).collect::<Vec<_>>(), nodes, setting).iter().map(|id| id.0).collect()
+        place(&current.iter().copied().map(WorkerId).collect::<Vec<_>>(), nodes, setting)
+            .iter()
+            .map(|id| id.0)
+            .collect()
     }
 
     #[test]

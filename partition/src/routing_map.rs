@@ -1,4 +1,5 @@
-//! What a partition-aware client keeps of a table: how its keys are made, and which node serves each range of them.
+//! What a partition-aware client keeps of a table: how its keys are made, and which node serves
+//! each range of them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ pub struct RoutingMap {
     pub columns: usize,
     /// The lower bound of each partition, in key order.
     pub lowers: Vec<Bytes>,
-    /// For each partition, where its leader's node serves clients, if it has a leader and that does.
+    /// For each partition, where its leader's node serves clients, if it has a leader and that
+    /// does.
     pub addresses: Vec<Option<String>>,
 }

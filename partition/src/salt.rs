@@ -1,7 +1,7 @@
 //! Salting: the keys of one hot value of the hashed columns are spread over several buckets.
 //!
-//! The rest of the key chooses among the salt's prefixes. So a whole key still has one place, and is unique there; a beginning of a key stands for one
-//! range in each of the buckets.
+//! The rest of the key chooses among the salt's prefixes. So a whole key still has one place, and
+//! is unique there; a beginning of a key stands for one range in each of the buckets.
 
 use std::collections::BTreeMap;
 
@@ -49,15 +49,24 @@ impl KeySchema {
             return beginnings;
         }
         let copies = |beginning: Vec<u8>| match self.salt_of(&beginning) {
-            Some(salt) => salt.prefixes.iter().map(|prefix| [prefix, &beginning[HASH_PREFIX_LEN..]].concat()).collect(),
+            Some(salt) => salt
+                .prefixes
+                .iter()
+                .map(|prefix| [prefix, &beginning[HASH_PREFIX_LEN..]].concat())
+                .collect(),
             None => vec![beginning],
         };
         beginnings.into_iter().flat_map(copies).collect()
     }
 
     /// For each partition that could take keys of an encoded value, one prefix that leads there.
-    pub fn salt_choices(&self, value: &[u8], bounds: &Bounds) -> BTreeMap<usize, [u8; HASH_PREFIX_LEN]> {
-        let prefixes = (0..self.hash_buckets).map(|bucket| bucket_prefix(bucket, self.hash_buckets));
+    pub fn salt_choices(
+        &self,
+        value: &[u8],
+        bounds: &Bounds,
+    ) -> BTreeMap<usize, [u8; HASH_PREFIX_LEN]> {
+        let prefixes =
+            (0..self.hash_buckets).map(|bucket| bucket_prefix(bucket, self.hash_buckets));
         prefixes.map(|prefix| (bounds.route(&[&prefix, value].concat()), prefix)).collect()
     }
 }
@@ -74,9 +83,15 @@ mod tests {
 
     fn salted(value: i32, count: u32) -> KeySchema {
         let columns = vec![KeyColumn::ascending(Scalar::Int4.into()); 3];
-        let mut schema = KeySchema { columns, hash_columns: 1, hash_buckets: 16, salts: Vec::new() };
-        let value = Bytes::from(schema.key(&[Datum::Int4(value)]).unwrap()).slice(HASH_PREFIX_LEN..);
-        schema.salts.push(Salt { value, prefixes: (0..count).map(|bucket| bucket_prefix(bucket, 16)).collect(), is_automatic: false });
+        let mut schema =
+            KeySchema { columns, hash_columns: 1, hash_buckets: 16, salts: Vec::new() };
+        let value =
+            Bytes::from(schema.key(&[Datum::Int4(value)]).unwrap()).slice(HASH_PREFIX_LEN..);
+        schema.salts.push(Salt {
+            value,
+            prefixes: (0..count).map(|bucket| bucket_prefix(bucket, 16)).collect(),
+            is_automatic: false,
+        });
         schema
     }
 

@@ -24,7 +24,8 @@ const PROBED_SPANS_MAX: usize = 64;
 #[derive(Clone)]
 pub struct StatementContext {
     pub catalog: Arc<CatalogState>,
-    /// The catalog without the transaction's own schema changes, if it has any and keeps a snapshot: the indexes that it has built are newer than that.
+    /// The catalog without the transaction's own schema changes, if it has any and keeps a
+    /// snapshot: the indexes that it has built are newer than that.
     pub committed: Option<Arc<CatalogState>>,
     pub directory: Arc<dyn WorkerDirectory>,
     pub read: Reading,
@@ -48,7 +49,8 @@ pub struct JoinSettings {
     pub merges: bool,
     /// Whether they may run in another order than they were written.
     pub reorders: bool,
-    /// From so many rows on, a table is worth statistics, and an input is worth an exchange between workers. With 0, workers of one process exchange too.
+    /// From so many rows on, a table is worth statistics, and an input is worth an exchange between
+    /// workers. With 0, workers of one process exchange too.
     pub large_rows: u64,
 }
 
@@ -66,7 +68,8 @@ impl StatementContext {
     }
 }
 
-/// What it takes to read rows for a statement: the fields of [`StatementContext`] of the same names, which cost nothing to gather.
+/// What it takes to read rows for a statement: the fields of [`StatementContext`] of the same
+/// names, which cost nothing to gather.
 #[derive(Clone, Copy)]
 pub struct Reader<'a> {
     pub catalog: &'a CatalogState,
@@ -78,11 +81,16 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// An index has no entries for row versions that were replaced before it was built; building one raises the table's epochs.
+    /// An index has no entries for row versions that were replaced before it was built; building
+    /// one raises the table's epochs.
     pub fn is_older_than(&self, index: &Index, table: &Table) -> bool {
         let raised_at = || self.catalog.partition_map(table.storage).map(|map| map.raised_at);
-        let is_own = |committed: &CatalogState| committed.table(table.oid).is_some() && committed.table_of_storage(index.storage).is_none();
-        matches!(self.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at()) || self.committed.is_some_and(is_own)
+        let is_own = |committed: &CatalogState| {
+            committed.table(table.oid).is_some()
+                && committed.table_of_storage(index.storage).is_none()
+        };
+        matches!(self.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at())
+            || self.committed.is_some_and(is_own)
     }
 
     /// Whether the snapshot's rows are in a key space that the table has had before.
@@ -91,9 +99,13 @@ impl Reader<'_> {
         self.catalog.partition_map(table.storage).is_some_and(|map| map.origin_at(at).is_some())
     }
 
-    /// Whether the partitions of an index in these groups may answer the statement: an asynchronous index must have caught up.
-    /// A group may come with the only entries that are read there.
-    pub async fn is_fresh(&self, index: &Index, groups: Vec<(GroupId, Option<Vec<Span>>)>) -> Result<bool, Report> {
+    /// Whether the partitions of an index in these groups may answer the statement: an asynchronous
+    /// index must have caught up. A group may come with the only entries that are read there.
+    pub async fn is_fresh(
+        &self,
+        index: &Index,
+        groups: Vec<(GroupId, Option<Vec<Span>>)>,
+    ) -> Result<bool, Report> {
         if !index.is_asynchronous() {
             return Ok(true);
         }
@@ -109,7 +121,8 @@ impl Reader<'_> {
             IndexFreshness::Strong => snapshot,
             IndexFreshness::Session(last) => last.min(snapshot),
             IndexFreshness::Within(micros) => {
-                let then = catalog::oracle::physical_micros(snapshot) - i64::try_from(micros).unwrap_or(i64::MAX);
+                let then = catalog::oracle::physical_micros(snapshot)
+                    - i64::try_from(micros).unwrap_or(i64::MAX);
                 catalog::oracle::at_micros(then.max(0))
             }
         };
@@ -117,7 +130,17 @@ impl Reader<'_> {
         let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
         let asked = groups.into_iter().map(|(group, keys)| async move {
             let keys = keys.filter(|keys| keys.len() <= PROBED_SPANS_MAX);
-            self.directory.leader(group)?.index_fresh(self.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS, keys).await
+            self.directory
+                .leader(group)?
+                .index_fresh(
+                    self.catalog.version(),
+                    index.oid,
+                    index.storage,
+                    at,
+                    INDEX_WAIT_MS,
+                    keys,
+                )
+                .await
         });
         Ok(!futures::future::try_join_all(asked).await?.contains(&false))
     }

@@ -1,7 +1,8 @@
 //! A compiled expression whose inputs come with each evaluation, as columns or as constants.
 //!
-//! DataFusion's own form takes only columns of a batch, and has the session's settings built in. For a few rows, building that batch or a copy of the
-//! expression costs more than computing it. This form calls the same kernels. It covers calls, casts, comparisons, AND and OR.
+//! DataFusion's own form takes only columns of a batch, and has the session's settings built in.
+//! For a few rows, building that batch or a copy of the expression costs more than computing it.
+//! This form calls the same kernels. It covers calls, casts, comparisons, AND and OR.
 
 use std::sync::Arc;
 
@@ -12,7 +13,9 @@ use datafusion::common::ScalarValue;
 use datafusion::common::config::ConfigOptions;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::{ColumnarValue, Operator, ScalarFunctionArgs, ScalarUDF, Volatility};
+use datafusion::logical_expr::{
+    ColumnarValue, Operator, ScalarFunctionArgs, ScalarUDF, Volatility,
+};
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::datum::apply_cmp;
@@ -65,9 +68,16 @@ impl Direct {
 }
 
 impl Node {
-    fn of(expr: &dyn PhysicalExpr, schema: &Schema, config: &Arc<ConfigOptions>, depth: usize) -> Option<Self> {
+    fn of(
+        expr: &dyn PhysicalExpr,
+        schema: &Schema,
+        config: &Arc<ConfigOptions>,
+        depth: usize,
+    ) -> Option<Self> {
         use Operator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
-        let below = |operand: &Arc<dyn PhysicalExpr>| Self::of(operand.as_ref(), schema, config, depth.checked_sub(1)?);
+        let below = |operand: &Arc<dyn PhysicalExpr>| {
+            Self::of(operand.as_ref(), schema, config, depth.checked_sub(1)?)
+        };
         if let Some(column) = expr.downcast_ref::<Column>() {
             return Some(Self::Input(column.index()));
         }
@@ -75,20 +85,36 @@ impl Node {
             return Some(Self::Constant(literal.value().clone()));
         }
         if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-            return Some(Self::Cast(Box::new(below(cast.expr())?), cast.cast_type().clone(), Box::new(cast.cast_options().clone())));
+            return Some(Self::Cast(
+                Box::new(below(cast.expr())?),
+                cast.cast_type().clone(),
+                Box::new(cast.cast_options().clone()),
+            ));
         }
         if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
-            let are_truths =
-                || [binary.left(), binary.right()].iter().all(|operand| matches!(operand.data_type(schema), Ok(DataType::Boolean)));
-            let op = Some(*binary.op())
-                .filter(|op| matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq) || (matches!(op, And | Or) && are_truths()))?;
-            return Some(Self::Binary(op, Box::new([below(binary.left())?, below(binary.right())?])));
+            let are_truths = || {
+                [binary.left(), binary.right()]
+                    .iter()
+                    .all(|operand| matches!(operand.data_type(schema), Ok(DataType::Boolean)))
+            };
+            let op = Some(*binary.op()).filter(|op| {
+                matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq)
+                    || (matches!(op, And | Or) && are_truths())
+            })?;
+            return Some(Self::Binary(
+                op,
+                Box::new([below(binary.left())?, below(binary.right())?]),
+            ));
         }
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         Some(Self::Call(Box::new(Call {
             function: call.fun().clone(),
             args: call.args().iter().map(below).collect::<Option<_>>()?,
-            arg_fields: call.args().iter().map(|arg| arg.return_field(schema).ok()).collect::<Option<_>>()?,
+            arg_fields: call
+                .args()
+                .iter()
+                .map(|arg| arg.return_field(schema).ok())
+                .collect::<Option<_>>()?,
             result: call.return_field(schema).ok()?,
             config: Arc::clone(config),
         })))
@@ -108,23 +134,35 @@ impl Node {
             Self::Binary(op @ (Operator::And | Operator::Or), operands) => {
                 let first = operands[0].evaluate(inputs)?.into_array(inputs.rows)?;
                 let left = truths(&first)?;
-                if left.null_count() == 0 && left.true_count() == if *op == Operator::Or { left.len() } else { 0 } {
+                if left.null_count() == 0
+                    && left.true_count() == if *op == Operator::Or { left.len() } else { 0 }
+                {
                     return Ok(ColumnarValue::Array(first));
                 }
                 let second = operands[1].evaluate(inputs)?.into_array(inputs.rows)?;
-                let both = if *op == Operator::Or { or_kleene(left, truths(&second)?) } else { and_kleene(left, truths(&second)?) };
+                let both = if *op == Operator::Or {
+                    or_kleene(left, truths(&second)?)
+                } else {
+                    and_kleene(left, truths(&second)?)
+                };
                 Ok(ColumnarValue::Array(Arc::new(both?)))
             }
-            Self::Binary(op, operands) => apply_cmp(*op, &operands[0].evaluate(inputs)?, &operands[1].evaluate(inputs)?),
+            Self::Binary(op, operands) => {
+                apply_cmp(*op, &operands[0].evaluate(inputs)?, &operands[1].evaluate(inputs)?)
+            }
         }
     }
 }
 
 impl Call {
     fn evaluate(&self, inputs: &mut Inputs<'_>) -> Result<ColumnarValue> {
-        let args: Vec<ColumnarValue> = self.args.iter().map(|arg| arg.evaluate(inputs)).collect::<Result<_>>()?;
-        let is_of_constants = !args.is_empty() && args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
-        let session = inputs.session.filter(|_| self.function.signature().volatility != Volatility::Immutable);
+        let args: Vec<ColumnarValue> =
+            self.args.iter().map(|arg| arg.evaluate(inputs)).collect::<Result<_>>()?;
+        let is_of_constants =
+            !args.is_empty() && args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
+        let session = inputs
+            .session
+            .filter(|_| self.function.signature().volatility != Volatility::Immutable);
         let value = self.function.invoke_with_args(ScalarFunctionArgs {
             args,
             arg_fields: self.arg_fields.clone(),
@@ -134,8 +172,13 @@ impl Call {
         })?;
         match value {
             ColumnarValue::Array(array) if array.len() != inputs.rows => match array.len() {
-                1 if is_of_constants => ScalarValue::try_from_array(&array, 0).map(ColumnarValue::Scalar),
-                _ => Err(DataFusionError::Internal(format!("{} gives other rows than it got", self.function.name()))),
+                1 if is_of_constants => {
+                    ScalarValue::try_from_array(&array, 0).map(ColumnarValue::Scalar)
+                }
+                _ => Err(DataFusionError::Internal(format!(
+                    "{} gives other rows than it got",
+                    self.function.name()
+                ))),
             },
             value => Ok(value),
         }
@@ -143,5 +186,7 @@ impl Call {
 }
 
 fn truths(array: &ArrayRef) -> Result<&BooleanArray> {
-    array.as_boolean_opt().ok_or_else(|| DataFusionError::Internal("an operand of AND or OR is no truth value".into()))
+    array.as_boolean_opt().ok_or_else(|| {
+        DataFusionError::Internal("an operand of AND or OR is no truth value".into())
+    })
 }

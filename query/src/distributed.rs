@@ -1,8 +1,12 @@
-//! Distributed execution. A scatter sends one fragment of the plan to each worker that owns data; the rest runs on the coordinator, over the gathered batches.
+//! Distributed execution. A scatter sends one fragment of the plan to each worker that owns data;
+//! the rest runs on the coordinator, over the gathered batches.
 //!
-//! - [`scatter`]: the operator. [`layout`]: how its streams follow a table's partitions, which decides whether two tables are co-located.
-//! - [`pushdown`]: the rules that move operators into fragments. `checkpoints`: the rule that makes a plan and its fragments interruptible.
-//! - `joins`: where a join runs. `exchange`: a fragment's input from other fragments. `shares`: how a worker divides a fragment's rows among such readers.
+//! - [`scatter`]: the operator. [`layout`]: how its streams follow a table's partitions, which
+//!   decides whether two tables are co-located.
+//! - [`pushdown`]: the rules that move operators into fragments. `checkpoints`: the rule that makes
+//!   a plan and its fragments interruptible.
+//! - `joins`: where a join runs. `exchange`: a fragment's input from other fragments. `shares`: how
+//!   a worker divides a fragment's rows among such readers.
 //! - [`codec`]: serialises fragments. [`fragment`]: runs one on a worker.
 
 pub(crate) mod checkpoints;

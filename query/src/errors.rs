@@ -1,4 +1,5 @@
-//! DataFusion's errors as reports. An error of ours travels inside DataFusion as a boxed [`Report`] and comes out unchanged.
+//! DataFusion's errors as reports. An error of ours travels inside DataFusion as a boxed [`Report`]
+//! and comes out unchanged.
 
 use std::io;
 
@@ -17,28 +18,42 @@ pub fn report(error: &DataFusionError) -> Report {
         DataFusionError::ArrowError(inner, _) => arrow(inner),
         DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => report(inner),
         DataFusionError::Shared(inner) => report(inner),
-        DataFusionError::Collection(errors) => errors.first().map_or_else(|| Report::internal("an empty list of errors"), report),
-        DataFusionError::ResourcesExhausted(message) => Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-            .with_detail(first_line(message))
-            .with_hint("Start the server with a larger --memory-mb."),
+        DataFusionError::Collection(errors) => {
+            errors.first().map_or_else(|| Report::internal("an empty list of errors"), report)
+        }
+        DataFusionError::ResourcesExhausted(message) => {
+            Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
+                .with_detail(first_line(message))
+                .with_hint("Start the server with a larger --memory-mb.")
+        }
         DataFusionError::IoError(inner) => io_report(SPILL_FAILED, inner),
         DataFusionError::NotImplemented(message) => {
-            Report::new(SqlState::FEATURE_NOT_SUPPORTED, "this form of query is not supported").with_detail(first_line(message))
+            Report::new(SqlState::FEATURE_NOT_SUPPORTED, "this form of query is not supported")
+                .with_detail(first_line(message))
         }
         DataFusionError::Execution(message) if message.contains("more than one row") => {
-            Report::new(SqlState::CARDINALITY_VIOLATION, "more than one row returned by a subquery used as an expression")
+            Report::new(
+                SqlState::CARDINALITY_VIOLATION,
+                "more than one row returned by a subquery used as an expression",
+            )
         }
-        DataFusionError::Plan(message) if message.contains("scalar subquery") || message.contains("Scalar subquery") => {
-            Report::new(SqlState::FEATURE_NOT_SUPPORTED, "this form of correlated subquery is not supported")
-                .with_detail(first_line(message))
+        DataFusionError::Plan(message)
+            if message.contains("scalar subquery") || message.contains("Scalar subquery") =>
+        {
+            Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "this form of correlated subquery is not supported",
+            )
+            .with_detail(first_line(message))
         }
         // Counts that a parameter gives: constants are checked before.
         DataFusionError::Plan(message) if message.starts_with("LIMIT must be >= 0") => {
             Report::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT must not be negative")
         }
-        DataFusionError::Plan(message) if message.starts_with("OFFSET must be >=0") => {
-            Report::new(SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET must not be negative")
-        }
+        DataFusionError::Plan(message) if message.starts_with("OFFSET must be >=0") => Report::new(
+            SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+            "OFFSET must not be negative",
+        ),
         other => Report::internal(first_line(&other.strip_backtrace())),
     }
 }
@@ -51,11 +66,19 @@ pub fn raise(report: Report) -> DataFusionError {
 /// The report of a failed operation on a file.
 pub(crate) fn io_report(what: &str, error: &io::Error) -> Report {
     // DataFusion wraps the error of a spill file in its own, and that in an `io::Error` again.
-    if let Some(DataFusionError::IoError(inner)) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+    if let Some(DataFusionError::IoError(inner)) =
+        error.get_ref().and_then(|inner| inner.downcast_ref())
+    {
         return io_report(what, inner);
     }
-    let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge);
-    Report::new(if is_full { SqlState::DISK_FULL } else { SqlState::IO_ERROR }, format!("{what}: {error}"))
+    let is_full = matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge
+    );
+    Report::new(
+        if is_full { SqlState::DISK_FULL } else { SqlState::IO_ERROR },
+        format!("{what}: {error}"),
+    )
 }
 
 fn external(error: &(dyn std::error::Error + 'static)) -> Report {
@@ -77,9 +100,13 @@ fn external(error: &(dyn std::error::Error + 'static)) -> Report {
 fn arrow(error: &ArrowError) -> Report {
     match error {
         ArrowError::DivideByZero => Report::new(SqlState::DIVISION_BY_ZERO, "division by zero"),
-        ArrowError::ArithmeticOverflow(_) => Report::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range"),
+        ArrowError::ArithmeticOverflow(_) => {
+            Report::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range")
+        }
         ArrowError::OffsetOverflowError(_) => Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-            .with_detail("The values of one column that an operator holds at a time take more than 2 GB."),
+            .with_detail(
+                "The values of one column that an operator holds at a time take more than 2 GB.",
+            ),
         ArrowError::IoError(_, inner) => io_report(SPILL_FAILED, inner),
         ArrowError::ExternalError(inner) => external(inner.as_ref()),
         other => Report::internal(other.to_string()),

@@ -97,10 +97,20 @@ fn lines_with(plan: &Arc<dyn ExecutionPlan>, mut counts: Counts<'_>) -> Vec<Stri
     lines
 }
 
-/// Writes an operator and what is below it. `routes` are those of the scans to come, the next one last.
-fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, counts: &mut Counts<'_>, routes: &mut Vec<Arc<Route>>, lines: &mut Vec<String>) {
-    let only_picks = |projection: &ProjectionExec| projection.expr().iter().all(|output| output.expr.is::<Column>());
-    let is_hidden = depth > 0 && LimitedExec::operator_of(plan).downcast_ref().is_some_and(only_picks)
+/// Writes an operator and what is below it. `routes` are those of the scans to come, the next one
+/// last.
+fn write(
+    plan: &Arc<dyn ExecutionPlan>,
+    depth: usize,
+    counts: &mut Counts<'_>,
+    routes: &mut Vec<Arc<Route>>,
+    lines: &mut Vec<String>,
+) {
+    let only_picks = |projection: &ProjectionExec| {
+        projection.expr().iter().all(|output| output.expr.is::<Column>())
+    };
+    let is_hidden = depth > 0
+        && LimitedExec::operator_of(plan).downcast_ref().is_some_and(only_picks)
         || plan.downcast_ref::<CooperativeExec>().is_some()
         || plan.is::<CheckpointExec>()
         || plan.downcast_ref::<BufferExec>().is_some()
@@ -113,10 +123,17 @@ fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, counts: &mut Counts<'_>, r
         None => operator(LimitedExec::operator_of(plan)),
     };
     let metrics = match (plan.metrics(), &mut *counts) {
-        (_, Counts::Estimated(estimator)) => estimator.rows(plan).map(|rows| format!(" (rows={:.0})", rows.max(1.0))).unwrap_or_default(),
+        (_, Counts::Estimated(estimator)) => estimator
+            .rows(plan)
+            .map(|rows| format!(" (rows={:.0})", rows.max(1.0)))
+            .unwrap_or_default(),
         (Some(metrics), Counts::Measured) => {
-            let rows = metrics.output_rows().map(|rows| format!(" rows={rows}")).unwrap_or_default();
-            let time = metrics.elapsed_compute().map(|nanos| format!(" compute={:.3} ms", to_ms(nanos))).unwrap_or_default();
+            let rows =
+                metrics.output_rows().map(|rows| format!(" rows={rows}")).unwrap_or_default();
+            let time = metrics
+                .elapsed_compute()
+                .map(|nanos| format!(" compute={:.3} ms", to_ms(nanos)))
+                .unwrap_or_default();
             if rows.is_empty() && time.is_empty() { rows } else { format!(" (actual{rows}{time})") }
         }
         _ => String::new(),
@@ -127,7 +144,11 @@ fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, counts: &mut Counts<'_>, r
         let mut routes: Vec<Arc<Route>> = scatter.routes().iter().rev().cloned().collect();
         write(scatter.measured_fragment(), depth + 1, counts, &mut routes, lines);
     }
-    for child in plan.children().into_iter().chain(plan.downcast_ref().and_then(ExchangeExec::source).map(ScatterExec::fragment)) {
+    for child in plan
+        .children()
+        .into_iter()
+        .chain(plan.downcast_ref().and_then(ExchangeExec::source).map(ScatterExec::fragment))
+    {
         write(child, depth + 1, counts, routes, lines);
     }
     if let Some(apply) = plan.downcast_ref::<ApplyExec>() {
@@ -139,12 +160,22 @@ fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, counts: &mut Counts<'_>, r
 fn write_dependent(plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) {
     let shown = match plan {
         LogicalPlan::TableScan(scan) => {
-            let filters = scan.filters.iter().map(|f| logical(&f.to_string())).collect::<Vec<_>>().join(", ");
-            let condition = if filters.is_empty() { String::new() } else { format!(", partitions by {filters}") };
+            let filters =
+                scan.filters.iter().map(|f| logical(&f.to_string())).collect::<Vec<_>>().join(", ");
+            let condition = if filters.is_empty() {
+                String::new()
+            } else {
+                format!(", partitions by {filters}")
+            };
             format!("Scan: {}{condition}", crate::access::table::name_of(scan))
         }
         LogicalPlan::Projection(projection) => {
-            let exprs = projection.expr.iter().map(|e| logical(&e.clone().unalias().to_string())).collect::<Vec<_>>().join(", ");
+            let exprs = projection
+                .expr
+                .iter()
+                .map(|e| logical(&e.clone().unalias().to_string()))
+                .collect::<Vec<_>>()
+                .join(", ");
             format!("Project: {exprs}")
         }
         other => logical(&other.display().to_string()),
@@ -158,7 +189,9 @@ fn write_dependent(plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) {
 fn scan_text(scan: &ScanExec, route: Option<&Route>) -> String {
     let spec = scan.spec();
     let mut shown = match route {
-        Some(Route { read, total, what, why, .. }) => format!("Scan: {what}, {read} of {total} partitions ({why})"),
+        Some(Route { read, total, what, why, .. }) => {
+            format!("Scan: {what}, {read} of {total} partitions ({why})")
+        }
         None => format!("Scan: table {}", spec.table),
     };
     if let Some(order) = scan.order() {
@@ -175,7 +208,9 @@ fn operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
         let streams = plan.properties().partitioning.partition_count();
         let workers = scatter.routes().iter().map(|r| r.groups).max().unwrap_or(0);
-        let plural = |count: usize, word: &str| if count == 1 { format!("1 {word}") } else { format!("{count} {word}s") };
+        let plural = |count: usize, word: &str| {
+            if count == 1 { format!("1 {word}") } else { format!("{count} {word}s") }
+        };
         return format!("Scatter: {} on {}", plural(streams, "stream"), plural(workers, "worker"));
     }
     if let Some(filter) = plan.downcast_ref::<FilterExec>() {
@@ -200,7 +235,8 @@ fn operator(plan: &Arc<dyn ExecutionPlan>) -> String {
         return "Gather: in order".to_owned();
     }
     if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() {
-        let skip = if limit.skip() > 0 { format!(", after {}", limit.skip()) } else { String::new() };
+        let skip =
+            if limit.skip() > 0 { format!(", after {}", limit.skip()) } else { String::new() };
         return format!("Limit{}{skip}", first(limit.fetch()));
     }
     if let Some(limit) = plan.downcast_ref::<LocalLimitExec>() {
@@ -214,40 +250,68 @@ fn operator(plan: &Arc<dyn ExecutionPlan>) -> String {
 
 fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     if let Some(exchange) = plan.downcast_ref::<ExchangeExec>() {
-        return if exchange.keys().is_empty() { "Broadcast".to_owned() } else { format!("Shuffle: by hash of {}", texts(exchange.keys())) };
+        return if exchange.keys().is_empty() {
+            "Broadcast".to_owned()
+        } else {
+            format!("Shuffle: by hash of {}", texts(exchange.keys()))
+        };
     }
     if let Some(source) = plan.downcast_ref::<DataSourceExec>() {
-        return system_rows::relation_of(source).map_or_else(|| "Rows in memory".to_owned(), |name| format!("Seq Scan on {name}"));
+        return system_rows::relation_of(source)
+            .map_or_else(|| "Rows in memory".to_owned(), |name| format!("Seq Scan on {name}"));
     }
     if let Some(calls) = plan.downcast_ref::<CallsExec>() {
         return format!("Project, row by row: {}", outputs(calls.outputs()));
     }
     if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-        let on = join.on().iter().map(|(l, r)| format!("{} = {}", text(l), text(r))).collect::<Vec<_>>().join(" AND ");
-        let filter = written_condition(join.filter()).map(|f| format!(" AND {}", text(f))).unwrap_or_default();
+        let on = join
+            .on()
+            .iter()
+            .map(|(l, r)| format!("{} = {}", text(l), text(r)))
+            .collect::<Vec<_>>()
+            .join(" AND ");
+        let filter = written_condition(join.filter())
+            .map(|f| format!(" AND {}", text(f)))
+            .unwrap_or_default();
         return format!("HashJoin ({}): {on}{filter}", join.join_type().to_string().to_lowercase());
     }
     if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
-        let on = join.on().iter().map(|(l, r)| format!("{} = {}", text(l), text(r))).collect::<Vec<_>>().join(" AND ");
-        let filter = written_condition(join.filter().as_ref()).map(|f| format!(" AND {}", text(f))).unwrap_or_default();
-        return format!("MergeJoin ({}): {on}{filter}", join.join_type().to_string().to_lowercase());
+        let on = join
+            .on()
+            .iter()
+            .map(|(l, r)| format!("{} = {}", text(l), text(r)))
+            .collect::<Vec<_>>()
+            .join(" AND ");
+        let filter = written_condition(join.filter().as_ref())
+            .map(|f| format!(" AND {}", text(f)))
+            .unwrap_or_default();
+        return format!(
+            "MergeJoin ({}): {on}{filter}",
+            join.join_type().to_string().to_lowercase()
+        );
     }
     if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
-        let filter = written_condition(join.filter()).map(|f| format!(": {}", text(f))).unwrap_or_default();
+        let filter =
+            written_condition(join.filter()).map(|f| format!(": {}", text(f))).unwrap_or_default();
         return format!("NestedLoopJoin ({}){filter}", join.join_type().to_string().to_lowercase());
     }
     if let Some(repartition) = plan.downcast_ref::<RepartitionExec>() {
         return match repartition.partitioning() {
-            Partitioning::Hash(keys, count) => format!("Repartition: by hash of {} into {count}", texts(keys)),
+            Partitioning::Hash(keys, count) => {
+                format!("Repartition: by hash of {} into {count}", texts(keys))
+            }
             other => format!("Repartition: into {}", other.partition_count()),
         };
     }
-    let windows = plan
-        .downcast_ref::<WindowAggExec>()
-        .map(WindowAggExec::window_expr)
-        .or_else(|| plan.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr));
+    let windows =
+        plan.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr).or_else(|| {
+            plan.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr)
+        });
     if let Some(windows) = windows {
-        return format!("Window: {}", windows.iter().map(|w| name(w.name())).collect::<Vec<_>>().join(", "));
+        return format!(
+            "Window: {}",
+            windows.iter().map(|w| name(w.name())).collect::<Vec<_>>().join(", ")
+        );
     }
     if let Some(apply) = plan.downcast_ref::<ApplyExec>() {
         let kind = match apply.kind() {
@@ -256,7 +320,10 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
             ApplyKind::Inner => "inner",
             ApplyKind::Left => "left",
         };
-        return format!("Apply ({kind}): for each {}", apply.outer_names().map(|n| name(&n)).collect::<Vec<_>>().join(", "));
+        return format!(
+            "Apply ({kind}): for each {}",
+            apply.outer_names().map(|n| name(&n)).collect::<Vec<_>>().join(", ")
+        );
     }
     if plan.downcast_ref::<PlaceholderRowExec>().is_some() {
         return "Result: one row".to_owned();
@@ -264,7 +331,11 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     let shown = displayable(plan.as_ref()).one_line().to_string();
     let (operator, rest) = shown.trim_end().split_once(':').unwrap_or((shown.trim_end(), ""));
     let operator = operator.strip_suffix("Exec").unwrap_or(operator);
-    if rest.is_empty() { operator.to_owned() } else { format!("{operator}:{}", rest.split(' ').map(name).collect::<Vec<_>>().join(" ")) }
+    if rest.is_empty() {
+        operator.to_owned()
+    } else {
+        format!("{operator}:{}", rest.split(' ').map(name).collect::<Vec<_>>().join(" "))
+    }
 }
 
 fn aggregate_text(node: &AggregateExec) -> String {

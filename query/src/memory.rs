@@ -1,8 +1,10 @@
-//! The memory budget of statements: one for the process, shared by the plans of its coordinator and the fragments of its workers.
+//! The memory budget of statements: one for the process, shared by the plans of its coordinator and
+//! the fragments of its workers.
 //!
-//! Whatever grows with the data holds a reservation in one pool (`pool`). DataFusion's operators reserve by themselves; other code uses a
-//! [`Reservation`]. What is refused either spills ([`Spool`], [`SpillFile`], and DataFusion's sorts and aggregates) or fails with 53200.
-//! Batches on their way between operators are not reserved: they are kept small instead (`batch_limits`).
+//! Whatever grows with the data holds a reservation in one pool (`pool`). DataFusion's operators
+//! reserve by themselves; other code uses a [`Reservation`]. What is refused either spills
+//! ([`Spool`], [`SpillFile`], and DataFusion's sorts and aggregates) or fails with 53200. Batches
+//! on their way between operators are not reserved: they are kept small instead (`batch_limits`).
 
 pub mod batch_sizes;
 mod pool;
@@ -54,17 +56,27 @@ struct Budget {
 impl Budget {
     fn new(bytes: usize, spill: DiskManagerMode) -> Result<Self> {
         let pool = Arc::new(StatementPool::new(bytes));
-        let runtime = |disk| RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(&pool) as _).with_disk_manager_builder(disk).build_arc();
-        let disk = DiskManagerBuilder::default().with_max_spill_merge_fan_in(MERGED_RUNS_MAX).with_max_temp_directory_size(SPILL_BYTES_MAX);
+        let runtime = |disk| {
+            RuntimeEnvBuilder::new()
+                .with_memory_pool(Arc::clone(&pool) as _)
+                .with_disk_manager_builder(disk)
+                .build_arc()
+        };
+        let disk = DiskManagerBuilder::default()
+            .with_max_spill_merge_fan_in(MERGED_RUNS_MAX)
+            .with_max_temp_directory_size(SPILL_BYTES_MAX);
         Ok(Self {
             runtime: runtime(disk.with_mode(spill))?,
-            runtime_without_spilling: runtime(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))?,
+            runtime_without_spilling: runtime(
+                DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled),
+            )?,
             batch_bytes: (bytes / BATCHES_PER_BUDGET).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX),
         })
     }
 }
 
-/// Sets the memory that the statements of this process may use together, and the directory that they spill into. Called once, at start.
+/// Sets the memory that the statements of this process may use together, and the directory that
+/// they spill into. Called once, at start.
 ///
 /// The directory is removed with all that is in it, and created again for the owner alone.
 pub fn configure(statements_bytes: usize, spill_directory: &Path) -> Result<(), Report> {
@@ -72,8 +84,13 @@ pub fn configure(statements_bytes: usize, spill_directory: &Path) -> Result<(), 
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
         _ => std::fs::DirBuilder::new().recursive(true).mode(0o700).create(spill_directory),
     };
-    cleared.map_err(|error| io_report(&format!("could not create directory \"{}\"", spill_directory.display()), &error))?;
-    let budget = Budget::new(statements_bytes, DiskManagerMode::Directories(vec![spill_directory.to_owned()]));
+    cleared.map_err(|error| {
+        io_report(&format!("could not create directory \"{}\"", spill_directory.display()), &error)
+    })?;
+    let budget = Budget::new(
+        statements_bytes,
+        DiskManagerMode::Directories(vec![spill_directory.to_owned()]),
+    );
     BUDGET.store(Arc::new(budget.map_err(|e| report(&e))?));
     functions::sizes::set_result_bytes_max(statements_bytes);
     Ok(())
@@ -99,17 +116,29 @@ pub(crate) fn runtime_without_spilling() -> Arc<RuntimeEnv> {
 
 /// DataFusion's settings for plans that run under the budget.
 pub(crate) fn session_config() -> SessionConfig {
-    // The pool keeps room for merging; a fixed amount for each sort would refuse many small sorts at a time.
+    // The pool keeps room for merging; a fixed amount for each sort would refuse many small sorts
+    // at a time.
     SessionConfig::new().with_sort_spill_reservation_bytes(0)
 }
 
-/// A task with these settings. `TaskContext::default` would build a runtime and settings of its own first.
+/// A task with these settings. `TaskContext::default` would build a runtime and settings of its own
+/// first.
 pub(crate) fn task(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> TaskContext {
     use std::collections::HashMap;
-    TaskContext::new(None, String::new(), config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime)
+    TaskContext::new(
+        None,
+        String::new(),
+        config,
+        HashMap::new(),
+        HashMap::new(),
+        HashMap::new(),
+        HashMap::new(),
+        runtime,
+    )
 }
 
-/// A part of the budget, which is given back when this is dropped. Its requests are no interruption points: the caller may be changing shared state.
+/// A part of the budget, which is given back when this is dropped. Its requests are no interruption
+/// points: the caller may be changing shared state.
 #[derive(Debug)]
 pub struct Reservation(MemoryReservation);
 
@@ -121,7 +150,11 @@ impl Reservation {
 
     /// For data that goes to a file when it is refused, which happens before the budget is used up.
     pub fn spillable(purpose: &'static str) -> Self {
-        Self(MemoryConsumer::new(purpose).with_can_spill(true).register(&BUDGET.load().runtime.memory_pool))
+        Self(
+            MemoryConsumer::new(purpose)
+                .with_can_spill(true)
+                .register(&BUDGET.load().runtime.memory_pool),
+        )
     }
 
     /// Takes more, or fails with 53200.

@@ -1,14 +1,19 @@
 //! Optimizer rules. The operators are DataFusion's, but the semantics must be PostgreSQL's.
 //!
 //! - `rules` builds the rule lists; a new rule is added there.
-//! - Where a rule of DataFusion would change a result, one of ours replaces it: `simplify` (NULL, volatile operands), `filter_placement`, `join_keys`,
-//!   `projection_placement`. `sort_order` keeps the sorts that DataFusion would drop.
-//! - Properties of columns that DataFusion would infer wrongly are hidden from it: `functional_dependencies`, `equivalences`.
-//! - `decorrelation` and `correlated_names` turn correlated subqueries into joins. Any other becomes a dependent join (`apply`), which runs only for the
-//!   outer rows that need it (`apply_placement`).
+//! - Where a rule of DataFusion would change a result, one of ours replaces it: `simplify` (NULL,
+//!   volatile operands), `filter_placement`, `join_keys`, `projection_placement`. `sort_order`
+//!   keeps the sorts that DataFusion would drop.
+//! - Properties of columns that DataFusion would infer wrongly are hidden from it:
+//!   `functional_dependencies`, `equivalences`.
+//! - `decorrelation` and `correlated_names` turn correlated subqueries into joins. Any other
+//!   becomes a dependent join (`apply`), which runs only for the outer rows that need it
+//!   (`apply_placement`).
 //! - `build_sides` chooses which input of a join is held in memory.
-//! - Evaluating a batch at a time would compute operands for rows that AND, OR and CASE exclude. [`short_circuit`] guards those that may fail or have side
-//!   effects. Calls that wait (advisory locks, `pg_sleep`) are computed before the expression that contains them; `waiting_calls` keeps such rows from them.
+//! - Evaluating a batch at a time would compute operands for rows that AND, OR and CASE exclude.
+//!   [`short_circuit`] guards those that may fail or have side effects. Calls that wait (advisory
+//!   locks, `pg_sleep`) are computed before the expression that contains them; `waiting_calls`
+//!   keeps such rows from them.
 //!
 //! The differential tests check these rules with randomly nested queries.
 

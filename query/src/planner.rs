@@ -55,14 +55,19 @@ impl Planner {
     /// A planner whose statements share the budget of the process ([`memory::configure`]).
     pub fn new() -> Result<Self, Report> {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let mut config = memory::session_config().with_target_partitions(cores.max(2)).with_information_schema(false);
+        let mut config = memory::session_config()
+            .with_target_partitions(cores.max(2))
+            .with_information_schema(false);
         let options = config.options_mut();
-        // A scan's streams are as many as its workers have cores; dealing them round again would only part the operators from the data.
+        // A scan's streams are as many as its workers have cores; dealing them round again would
+        // only part the operators from the data.
         options.optimizer.enable_round_robin_repartition = false;
         options.optimizer.skip_failed_rules = false;
-        // Of windows over windows, it would count the rows that one of them looks ahead, and not those of both.
+        // Of windows over windows, it would count the rows that one of them looks ahead, and not
+        // those of both.
         options.optimizer.enable_window_limits = false;
-        // Simplifying a condition may show that a value is never NULL after the operators above took it for one that can be.
+        // Simplifying a condition may show that a value is never NULL after the operators above
+        // took it for one that can be.
         options.execution.skip_physical_aggregate_schema_check = true;
         // In place of a sort that is not needed, at most this much is read ahead.
         options.execution.sort_pushdown_buffer_capacity = READ_AHEAD_BYTES;
@@ -76,7 +81,12 @@ impl Planner {
             .with_physical_optimizer_rules(yielding::checked_physical(rules::physical()?))
             .with_physical_optimizer_rule(Arc::new(LimitBatches))
             .build();
-        Ok(Self { state, analyzer: rules::analyzer(), simplifier, statistics: Statistics::default() })
+        Ok(Self {
+            state,
+            analyzer: rules::analyzer(),
+            simplifier,
+            statistics: Statistics::default(),
+        })
     }
 
     fn state_for(&self, context: &Arc<StatementContext>) -> SessionState {
@@ -100,15 +110,25 @@ impl Planner {
         config
     }
 
-    /// The plan with all logical rules applied. It may keep placeholders. A plan that [`is_cacheable`] says yes to serves other statements too.
-    pub fn optimise(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<LogicalPlan, Report> {
+    /// The plan with all logical rules applied. It may keep placeholders. A plan that
+    /// [`is_cacheable`] says yes to serves other statements too.
+    pub fn optimise(
+        &self,
+        plan: &LogicalPlan,
+        context: &Arc<StatementContext>,
+    ) -> Result<LogicalPlan, Report> {
         let state = self.state_for(context);
         let optimised = decorrelation::prepare(plan.clone())
-            .and_then(|plan| self.analyzer.execute_and_check(plan, state.config_options(), |_, _| {}))
+            .and_then(|plan| {
+                self.analyzer.execute_and_check(plan, state.config_options(), |_, _| {})
+            })
             .and_then(|plan| state.optimizer().optimize(plan, &state, |_, _| {}))
             .map_err(|e| report(&e))?;
-        // What a stable function answers is no constant to PostgreSQL, and a parameter may yet rule a branch out.
-        let is_settled = || is_cacheable(plan) && !plan_has_part(plan, |part| matches!(part, Expr::Placeholder(_)));
+        // What a stable function answers is no constant to PostgreSQL, and a parameter may yet rule
+        // a branch out.
+        let is_settled = || {
+            is_cacheable(plan) && !plan_has_part(plan, |part| matches!(part, Expr::Placeholder(_)))
+        };
         match check_constants(&optimised, state.execution_props()) {
             Err(error) if is_settled() => Err(report(&error)),
             _ => Ok(optimised),
@@ -125,35 +145,59 @@ impl Planner {
         values: &[Datum],
         context: &Arc<StatementContext>,
     ) -> Result<LogicalPlan, Report> {
-        let scalars: Result<Vec<ScalarValue>, Report> =
-            types.iter().zip(values).map(|(ty, value)| resolve::scalar_value(value, *ty).map_err(|e| e.report())).collect();
-        let (scalars, state, simplifier) = (ParamValues::from(scalars?), self.state_for(context), Arc::clone(&self.simplifier));
+        let scalars: Result<Vec<ScalarValue>, Report> = types
+            .iter()
+            .zip(values)
+            .map(|(ty, value)| resolve::scalar_value(value, *ty).map_err(|e| e.report()))
+            .collect();
+        let (scalars, state, simplifier) =
+            (ParamValues::from(scalars?), self.state_for(context), Arc::clone(&self.simplifier));
         let bind = move || simplifier.optimize(plan.with_param_values(scalars)?, &state, |_, _| {});
         // DataFusion copies each value several times.
-        let bound = if values.iter().any(large_values::is_large) { interrupt::detached(bind) } else { bind() };
+        let bound = if values.iter().any(large_values::is_large) {
+            interrupt::detached(bind)
+        } else {
+            bind()
+        };
         bound.map_err(|e| report(&e))
     }
 
     /// The operators.
-    pub async fn physical(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<Arc<dyn ExecutionPlan>, Report> {
+    pub async fn physical(
+        &self,
+        plan: &LogicalPlan,
+        context: &Arc<StatementContext>,
+    ) -> Result<Arc<dyn ExecutionPlan>, Report> {
         let tables = if has_keyed_join(plan) { tables(plan) } else { BTreeSet::new() };
-        let (facts, mut state) = (self.statistics.facts(context, tables, false).await, self.state_for(context));
+        let (facts, mut state) =
+            (self.statistics.facts(context, tables, false).await, self.state_for(context));
         state.config_mut().options_mut().extensions.insert(facts);
         state.query_planner().create_physical_plan(plan, &state).await.map_err(|e| report(&e))
     }
 
     /// The operators as EXPLAIN shows them, with their estimated rows.
-    pub async fn explain(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<Vec<String>, Report> {
+    pub async fn explain(
+        &self,
+        plan: &LogicalPlan,
+        context: &Arc<StatementContext>,
+    ) -> Result<Vec<String>, Report> {
         let facts = self.statistics.facts(context, tables(plan), true).await;
         Ok(explain::estimated_lines(&self.physical(plan, context).await?, &facts))
     }
 
     /// Starts the operators; batches come as they are asked for.
-    pub fn execute(&self, plan: Arc<dyn ExecutionPlan>, context: &Arc<StatementContext>) -> Result<BatchStream, Report> {
+    pub fn execute(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        context: &Arc<StatementContext>,
+    ) -> Result<BatchStream, Report> {
         let task = memory::task(self.config_for(context), memory::runtime());
         yielding::start(Polled::InPlace, || {
             let streams = streams(&plan, &Arc::new(task)).map_err(|e| report(&e))?;
-            Ok(futures::stream::iter(streams).flatten().map(|batch| batch.map_err(|e| report(&e))).boxed())
+            Ok(futures::stream::iter(streams)
+                .flatten()
+                .map(|batch| batch.map_err(|e| report(&e)))
+                .boxed())
         })
     }
 }
@@ -181,12 +225,17 @@ fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
     tables
 }
 
-/// Whether an optimised plan means the same at another time: optimising computes functions such as now().
+/// Whether an optimised plan means the same at another time: optimising computes functions such as
+/// now().
 pub fn is_cacheable(plan: &LogicalPlan) -> bool {
-    !plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable))
+    !plan_has_part(
+        plan,
+        |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable),
+    )
 }
 
-/// The rules that run, in order. When an upgrade of DataFusion changes a list, check that each new rule keeps PostgreSQL's semantics before adding it here.
+/// The rules that run, in order. When an upgrade of DataFusion changes a list, check that each new
+/// rule keeps PostgreSQL's semantics before adding it here.
 #[cfg(test)]
 mod tests {
     use super::Planner;
@@ -202,7 +251,8 @@ mod tests {
     #[test]
     fn logical_rules() {
         let planner = Planner::new().unwrap();
-        let names: Vec<&str> = planner.state.optimizer().rules.iter().map(|rule| rule.name()).collect();
+        let names: Vec<&str> =
+            planner.state.optimizer().rules.iter().map(|rule| rule.name()).collect();
         let expected = [
             "rewrite_set_comparison",
             "optimize_unions",
@@ -247,7 +297,8 @@ mod tests {
     #[test]
     fn physical_rules() {
         let planner = Planner::new().unwrap();
-        let names: Vec<&str> = planner.state.physical_optimizers().iter().map(|rule| rule.name()).collect();
+        let names: Vec<&str> =
+            planner.state.physical_optimizers().iter().map(|rule| rule.name()).collect();
         let expected = [
             "own_recursion",
             "keep_call_order",

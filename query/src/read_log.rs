@@ -1,7 +1,7 @@
 //! What a serializable transaction has read, for its commit: see `worker::txn::validation`.
 //!
-//! Reads are noted as the ranges of keys that are looked at, where they are sent to their owners. A range is noted before the answer is known, so a
-//! condition that finds nothing leaves a trace too.
+//! Reads are noted as the ranges of keys that are looked at, where they are sent to their owners. A
+//! range is noted before the answer is known, so a condition that finds nothing leaves a trace too.
 
 use std::collections::BTreeMap;
 
@@ -27,17 +27,36 @@ pub struct ReadLog(Mutex<BTreeMap<(GroupId, PartitionId, RelationId), Part>>);
 
 impl ReadLog {
     /// Notes that a row was looked for.
-    pub fn add_key(&self, group: GroupId, partition: PartitionRef, relation: RelationId, key: &[u8]) {
+    pub fn add_key(
+        &self,
+        group: GroupId,
+        partition: PartitionRef,
+        relation: RelationId,
+        key: &[u8],
+    ) {
         self.add_range(group, partition, relation, KeyRange::point(key));
     }
 
     /// Notes that a range of rows was looked at.
-    pub fn add_range(&self, group: GroupId, partition: PartitionRef, relation: RelationId, range: KeyRange) {
+    pub fn add_range(
+        &self,
+        group: GroupId,
+        partition: PartitionRef,
+        relation: RelationId,
+        range: KeyRange,
+    ) {
         self.add(group, partition, relation, None, range.lo, range.hi);
     }
 
     /// Notes that a range of a local index was looked at, and the rows that it stands for.
-    pub fn add_entries(&self, group: GroupId, partition: PartitionRef, index: RelationId, table: RelationId, range: KeyRange) {
+    pub fn add_entries(
+        &self,
+        group: GroupId,
+        partition: PartitionRef,
+        index: RelationId,
+        table: RelationId,
+        range: KeyRange,
+    ) {
         self.add(group, partition, index, Some(table), range.lo, range.hi);
     }
 
@@ -69,7 +88,12 @@ impl ReadLog {
         let mut out: BTreeMap<GroupId, Vec<PartitionReads>> = BTreeMap::new();
         for ((group, _, relation), part) in self.0.lock().iter() {
             let ranges = part.ranges.iter().map(|(lo, hi)| (lo.clone(), hi.cloned())).collect();
-            let reads = PartitionReads { partition: part.partition, relation: *relation, rows_of: part.rows_of, ranges };
+            let reads = PartitionReads {
+                partition: part.partition,
+                relation: *relation,
+                rows_of: part.rows_of,
+                ranges,
+            };
             out.entry(*group).or_default().push(reads);
         }
         out

@@ -1,8 +1,10 @@
-//! Expressions over one row, for the paths that build no plan: keys, filters and new values of point statements, CHECK, DEFAULT, ON CONFLICT, RETURNING.
+//! Expressions over one row, for the paths that build no plan: keys, filters and new values of
+//! point statements, CHECK, DEFAULT, ON CONFLICT, RETURNING.
 //!
-//! An expression is compiled once for each prepared statement. A column, a parameter and a constant cost a copy of the value; anything else
-//! is [`Direct`], or else a DataFusion physical expression over a batch of one row that has just the columns it reads. Parameters are columns of that
-//! batch as well, so that nothing is compiled again when they change.
+//! An expression is compiled once for each prepared statement. A column, a parameter and a constant
+//! cost a copy of the value; anything else is [`Direct`], or else a DataFusion physical expression
+//! over a batch of one row that has just the columns it reads. Parameters are columns of that batch
+//! as well, so that nothing is compiled again when they change.
 
 use std::sync::Arc;
 
@@ -49,7 +51,8 @@ pub struct RowExpression {
 }
 
 impl RowExpression {
-    /// As [`Self::compile`], for use within one statement: the expression may ask the catalog and read the clock.
+    /// As [`Self::compile`], for use within one statement: the expression may ask the catalog and
+    /// read the clock.
     pub fn compile_here(
         expr: &Expr,
         rows: &[(&str, &[SqlType])],
@@ -61,8 +64,8 @@ impl RowExpression {
         Self::compiled(expr, rows, parameters, ty, || execution_props(settings, Some(lookup)))
     }
 
-    /// Compiles `expr`, whose columns are `<qualifier>.<i>` for the `rows` given, and whose placeholders have the `parameters`' types. `ty` is the
-    /// expression's SQL type.
+    /// Compiles `expr`, whose columns are `<qualifier>.<i>` for the `rows` given, and whose
+    /// placeholders have the `parameters`' types. `ty` is the expression's SQL type.
     pub fn compile(
         expr: &Expr,
         rows: &[(&str, &[SqlType])],
@@ -112,18 +115,24 @@ impl RowExpression {
         let mut inputs = Vec::with_capacity(names.len());
         let mut fields = Vec::with_capacity(names.len());
         for column in &names {
-            let source = resolve(column).ok_or_else(|| Report::internal(format!("unresolved column {column} in a row expression")))?;
+            let source = resolve(column).ok_or_else(|| {
+                Report::internal(format!("unresolved column {column} in a row expression"))
+            })?;
             let field = Field::new(&column.name, type_of(source).arrow(), true);
             inputs.push((source, type_of(source)));
             fields.push((column.relation.clone(), Arc::new(field)));
         }
-        let schema = DFSchema::new_with_metadata(fields, std::collections::HashMap::new()).map_err(|e| crate::errors::report(&e))?;
+        let schema = DFSchema::new_with_metadata(fields, std::collections::HashMap::new())
+            .map_err(|e| crate::errors::report(&e))?;
         let props = props();
         let physical =
-            create_physical_expr(&expr, &schema, &props, &PhysicalPlanningContext::default()).map_err(|e| crate::errors::report(&e))?;
+            create_physical_expr(&expr, &schema, &props, &PhysicalPlanningContext::default())
+                .map_err(|e| crate::errors::report(&e))?;
         let compiled = match Direct::of(physical.as_ref(), schema.inner(), &props) {
             Some(expr) => Compiled::Direct { inputs, expr },
-            None => Compiled::Computed { schema: Arc::clone(schema.inner()), inputs, expr: physical },
+            None => {
+                Compiled::Computed { schema: Arc::clone(schema.inner()), inputs, expr: physical }
+            }
         };
         let expression = Self { compiled, ty };
         let is_constant = names.is_empty() && !is_volatile(&expr)?;
@@ -143,7 +152,10 @@ impl RowExpression {
     pub fn as_column(&self) -> Option<usize> {
         match &self.compiled {
             Compiled::Value(Source::Row(0, at)) => Some(*at),
-            Compiled::Value(_) | Compiled::Constant(_) | Compiled::Direct { .. } | Compiled::Computed { .. } => None,
+            Compiled::Value(_)
+            | Compiled::Constant(_)
+            | Compiled::Direct { .. }
+            | Compiled::Computed { .. } => None,
         }
     }
 
@@ -157,8 +169,14 @@ impl RowExpression {
         self.evaluate_in(None, rows, parameters)
     }
 
-    /// The same with the clock, settings and catalog of a statement, for one that [`Self::takes_session`].
-    pub fn evaluate_in(&self, session: Option<&Arc<ConfigOptions>>, rows: &[&[Datum]], parameters: &[Datum]) -> Result<Datum, Report> {
+    /// The same with the clock, settings and catalog of a statement, for one that
+    /// [`Self::takes_session`].
+    pub fn evaluate_in(
+        &self,
+        session: Option<&Arc<ConfigOptions>>,
+        rows: &[&[Datum]],
+        parameters: &[Datum],
+    ) -> Result<Datum, Report> {
         let value = |source: Source| match source {
             Source::Row(row, at) => &rows[row][at],
             Source::Parameter(at) => &parameters[at],
@@ -169,11 +187,18 @@ impl RowExpression {
             Compiled::Direct { inputs, expr } => {
                 let mut input = |at: usize| {
                     let (value, ty) = (value(inputs[at].0), inputs[at].1);
-                    let column = || column_of(value, ty).map(ColumnarValue::Array).map_err(|e| crate::errors::raise(e.report()));
-                    fixed_scalar(value, ty).map_or_else(column, |scalar| Ok(ColumnarValue::Scalar(scalar)))
+                    let column = || {
+                        column_of(value, ty)
+                            .map(ColumnarValue::Array)
+                            .map_err(|e| crate::errors::raise(e.report()))
+                    };
+                    fixed_scalar(value, ty)
+                        .map_or_else(column, |scalar| Ok(ColumnarValue::Scalar(scalar)))
                 };
                 let result = expr.evaluate(&mut Inputs { rows: 1, session, value: &mut input });
-                return result.and_then(|result| into_datum(result, self.ty)).map_err(|e| crate::errors::report(&e));
+                return result
+                    .and_then(|result| into_datum(result, self.ty))
+                    .map_err(|e| crate::errors::report(&e));
             }
             Compiled::Computed { schema, inputs, expr } => (schema, inputs, expr),
         };
@@ -199,7 +224,9 @@ fn parameters_as_columns(expr: Expr) -> Result<Expr, Report> {
         let Expr::Placeholder(placeholder) = &e else { return Ok(Transformed::no(e)) };
         let number: Option<usize> = placeholder.id.strip_prefix('$').and_then(|n| n.parse().ok());
         match number.and_then(|n| n.checked_sub(1)) {
-            Some(at) => Ok(Transformed::yes(Expr::Column(Column::new(Some(PARAMETERS), at.to_string())))),
+            Some(at) => {
+                Ok(Transformed::yes(Expr::Column(Column::new(Some(PARAMETERS), at.to_string()))))
+            }
             None => Ok(Transformed::no(e)),
         }
     });
@@ -208,7 +235,8 @@ fn parameters_as_columns(expr: Expr) -> Result<Expr, Report> {
 
 /// Whether an expression depends on more than its columns and parameters.
 pub fn is_volatile(expr: &Expr) -> Result<bool, Report> {
-    // A stable function depends on the statement's settings, which an expression that outlives the statement must not keep.
+    // A stable function depends on the statement's settings, which an expression that outlives the
+    // statement must not keep.
     let mut found = false;
     expr.apply(|e| {
         if let Expr::ScalarFunction(call) = e
@@ -223,10 +251,15 @@ pub fn is_volatile(expr: &Expr) -> Result<bool, Report> {
     Ok(found)
 }
 
-/// What functions find when they are compiled: the settings, and the catalog for an expression that does not outlive its statement.
-pub fn execution_props(settings: &SessionSettings, lookup: Option<Arc<dyn CatalogLookup>>) -> ExecutionProps {
+/// What functions find when they are compiled: the settings, and the catalog for an expression that
+/// does not outlive its statement.
+pub fn execution_props(
+    settings: &SessionSettings,
+    lookup: Option<Arc<dyn CatalogLookup>>,
+) -> ExecutionProps {
     let mut options = ConfigOptions::new();
-    // Compiled expressions live in the statement cache, and must not keep the types of an old catalog alive. No kernel reads them.
+    // Compiled expressions live in the statement cache, and must not keep the types of an old
+    // catalog alive. No kernel reads them.
     options.extensions.insert(SessionSettings { types: Arc::default(), ..settings.clone() });
     if let Some(lookup) = lookup {
         options.extensions.insert(CatalogExtension(lookup));

@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ScanPiece {
     pub partition: PartitionRef,
-    /// Encoded keys without the relation id (of the index, when an index is read: without the partition prefix of a local index).
+    /// Encoded keys without the relation id (of the index, when an index is read: without the
+    /// partition prefix of a local index).
     pub lo: Bytes,
     pub hi: Option<Bytes>,
 }
@@ -29,9 +30,11 @@ pub struct ScanPiece {
 pub enum AccessPath {
     /// The table's own key order.
     Table,
-    /// A local index of the table: entries of the partition give row keys, the rows are read beside them.
+    /// A local index of the table: entries of the partition give row keys, the rows are read beside
+    /// them.
     LocalIndex { index: Oid, storage: RelationId },
-    /// The worker's copy of a reference table, which that group owns. Each stream reads all of it. `is_known` is as in a read at the owner.
+    /// The worker's copy of a reference table, which that group owns. Each stream reads all of it.
+    /// `is_known` is as in a read at the owner.
     Copy { owner: GroupId, is_known: bool },
 }
 
@@ -68,7 +71,8 @@ pub struct ScanSpec {
     /// The output columns.
     pub columns: Vec<ScanColumn>,
     pub reverse: bool,
-    /// In which order the pieces of each stream, all of them sorted so, are merged; without columns they are read one after the other.
+    /// In which order the pieces of each stream, all of them sorted so, are merged; without columns
+    /// they are read one after the other.
     pub merge: Vec<MergeColumn>,
     /// At most this many rows for each stream.
     pub limit: Option<usize>,
@@ -79,12 +83,14 @@ impl ScanSpec {
     pub fn merge_order(&self, schema: &SchemaRef) -> Option<LexOrdering> {
         LexOrdering::new(self.merge.iter().filter_map(|column| {
             let field = schema.fields().get(column.place)?;
-            let options = SortOptions { descending: column.descending, nulls_first: column.nulls_first };
+            let options =
+                SortOptions { descending: column.descending, nulls_first: column.nulls_first };
             Some(PhysicalSortExpr::new(Arc::new(Column::new(field.name(), column.place)), options))
         }))
     }
 
-    /// The schema of the output columns under these names; `None` when there are too few names or types.
+    /// The schema of the output columns under these names; `None` when there are too few names or
+    /// types.
     pub fn schema(&self, names: &[String]) -> Option<SchemaRef> {
         let mut fields = Vec::with_capacity(self.columns.len());
         for (column, name) in self.columns.iter().zip(names) {
@@ -99,7 +105,8 @@ impl ScanSpec {
     }
 }
 
-/// Who reads: the worker, over its storage. Found in the `TaskContext`'s session config as an extension (`Arc<dyn ScanSource>` in a wrapper).
+/// Who reads: the worker, over its storage. Found in the `TaskContext`'s session config as an
+/// extension (`Arc<dyn ScanSource>` in a wrapper).
 pub trait ScanSource: Send + Sync + std::fmt::Debug {
     /// Opens stream `stream` of `spec` at `context`, giving batches of `schema`.
     fn open(

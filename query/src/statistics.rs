@@ -1,6 +1,8 @@
-//! What the batch executor knows of tables when it plans a join: their sizes, and a sample of each one's rows.
+//! What the batch executor knows of tables when it plans a join: their sizes, and a sample of each
+//! one's rows.
 //!
-//! There are no histograms. Conditions are computed over the sample itself, so any immutable condition has an estimate, and correlated ones too.
+//! There are no histograms. Conditions are computed over the sample itself, so any immutable
+//! condition has an estimate, and correlated ones too.
 //!
 //! - `samples`: fetches and keeps the samples. `estimates`: from them to the rows of each operator.
 
@@ -52,7 +54,12 @@ impl Statistics {
     }
 
     /// Tables are sampled if one is large, or if `is_explained`.
-    pub(crate) async fn facts(&self, context: &StatementContext, tables: BTreeSet<Oid>, is_explained: bool) -> Facts {
+    pub(crate) async fn facts(
+        &self,
+        context: &StatementContext,
+        tables: BTreeSet<Oid>,
+        is_explained: bool,
+    ) -> Facts {
         let (reader, joins, catalog) = (&context.reader(), context.joins, &context.catalog);
         let size = |table: Arc<Table>| async move {
             if is_explained {
@@ -61,22 +68,41 @@ impl Statistics {
             Some((self.sizes.rows(reader, table.storage).await?, table))
         };
         let sized: Vec<_> =
-            join_all(tables.into_iter().filter_map(|oid| catalog.table(oid)).map(size)).await.into_iter().flatten().collect();
+            join_all(tables.into_iter().filter_map(|oid| catalog.table(oid)).map(size))
+                .await
+                .into_iter()
+                .flatten()
+                .collect();
         let is_large = sized.iter().any(|(rows, _)| *rows >= joins.large_rows);
         let sample = |(rows, table): (u64, Arc<Table>)| async move {
             // An estimate would tell of rows that a policy hides.
-            let is_wanted = (is_large || is_explained) && !catalog.row_security(table.oid).is_enabled;
-            (table.storage, (rows, if is_wanted { self.samples.of(reader, table.storage, rows).await } else { Arc::default() }))
+            let is_wanted =
+                (is_large || is_explained) && !catalog.row_security(table.oid).is_enabled;
+            (
+                table.storage,
+                (
+                    rows,
+                    if is_wanted {
+                        self.samples.of(reader, table.storage, rows).await
+                    } else {
+                        Arc::default()
+                    },
+                ),
+            )
         };
         let tables = Arc::new(join_all(sized.into_iter().map(sample)).await.into_iter().collect());
         let exchanges = is_large
-            && catalog.hosts().all(|host| host.is_removed || host.protocol >= Share::FIRST_PROTOCOL)
-            && (joins.large_rows == 0 || catalog.live_groups().any(|group| !context.directory.is_local(group.id)));
+            && catalog
+                .hosts()
+                .all(|host| host.is_removed || host.protocol >= Share::FIRST_PROTOCOL)
+            && (joins.large_rows == 0
+                || catalog.live_groups().any(|group| !context.directory.is_local(group.id)));
         Facts {
             tables,
             joins,
             is_large,
-            exchanges: exchanges.then(|| context.read.own.iter().flat_map(|own| own.known_at.clone()).collect()),
+            exchanges: exchanges
+                .then(|| context.read.own.iter().flat_map(|own| own.known_at.clone()).collect()),
         }
     }
 }
@@ -84,7 +110,10 @@ impl Statistics {
 impl Facts {
     /// Those of the plan that is being made.
     pub(crate) fn of(options: &ConfigOptions) -> Result<&Self> {
-        options.extensions.get().ok_or_else(|| DataFusionError::Internal("a plan is made without statistics".into()))
+        options
+            .extensions
+            .get()
+            .ok_or_else(|| DataFusionError::Internal("a plan is made without statistics".into()))
     }
 }
 

@@ -1,7 +1,8 @@
-//! Expressions that the catalog keeps for those who cannot bind SQL: what indexes compute of a row, and which rows they have.
+//! Expressions that the catalog keeps for those who cannot bind SQL: what indexes compute of a row,
+//! and which rows they have.
 //!
-//! An expression is bound once, when its index is made, over columns `t.<place in the stored row>`. The catalog keeps it as DataFusion's logical
-//! expression in protobuf, beside its text.
+//! An expression is bound once, when its index is made, over columns `t.<place in the stored row>`.
+//! The catalog keeps it as DataFusion's logical expression in protobuf, beside its text.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -31,12 +32,17 @@ use crate::row_expression::RowExpression;
 /// The qualifier of the row's columns.
 pub const ROW: &str = "t";
 
-/// An expression over a stored row as bytes; of one with user-defined functions, the columns alone ([`RowComputation::calls_routines`]).
+/// An expression over a stored row as bytes; of one with user-defined functions, the columns alone
+/// ([`RowComputation::calls_routines`]).
 pub fn encode(expr: &Expr) -> Result<Bytes, Report> {
     if functions::routines::has_call(expr) {
         let mut columns: Vec<_> = expr.column_refs().into_iter().cloned().collect();
         columns.sort();
-        return encode(&columns.into_iter().fold(lit(true), |all, column| all.and(Expr::Column(column).is_null())));
+        return encode(
+            &columns
+                .into_iter()
+                .fold(lit(true), |all, column| all.and(Expr::Column(column).is_null())),
+        );
     }
     let mut unknown = None;
     expr.apply(|part| {
@@ -52,15 +58,19 @@ pub fn encode(expr: &Expr) -> Result<Bytes, Report> {
         return Err(Report::unsupported(format!("an index that computes {name}")));
     }
     let stored = functions::with_native_operators(expr.clone()).map_err(|e| report(&e))?;
-    let node = to_proto::serialize_expr(&stored, &ExpressionCodec).map_err(|e| Report::unsupported(format!("an index on {expr}: {e}")))?;
+    let node = to_proto::serialize_expr(&stored, &ExpressionCodec)
+        .map_err(|e| Report::unsupported(format!("an index on {expr}: {e}")))?;
     Ok(node.encode_to_vec().into())
 }
 
 /// Reads what [`encode`] wrote.
 pub fn decode(code: &[u8]) -> Result<Expr, Report> {
-    let malformed = |e: &dyn fmt::Display| Report::internal(format!("an index's expression cannot be read: {e}"));
+    let malformed = |e: &dyn fmt::Display| {
+        Report::internal(format!("an index's expression cannot be read: {e}"))
+    };
     let node = LogicalExprNode::decode(code).map_err(|e| malformed(&e))?;
-    let stored = from_proto::parse_expr(&node, &TaskContext::default(), &ExpressionCodec).map_err(|e| malformed(&e))?;
+    let stored = from_proto::parse_expr(&node, &TaskContext::default(), &ExpressionCodec)
+        .map_err(|e| malformed(&e))?;
     functions::with_own_operators(stored).map_err(|e| malformed(&e))
 }
 
@@ -74,7 +84,12 @@ pub fn places(expr: &Expr) -> BTreeSet<usize> {
 struct ExpressionCodec;
 
 impl LogicalExtensionCodec for ExpressionCodec {
-    fn try_decode(&self, _: &[u8], _: &[LogicalPlan], _: &TaskContext) -> DataFusionResult<Extension> {
+    fn try_decode(
+        &self,
+        _: &[u8],
+        _: &[LogicalPlan],
+        _: &TaskContext,
+    ) -> DataFusionResult<Extension> {
         Err(not_an_expression())
     }
 
@@ -92,12 +107,18 @@ impl LogicalExtensionCodec for ExpressionCodec {
         Err(not_an_expression())
     }
 
-    fn try_encode_table_provider(&self, _: &TableReference, _: Arc<dyn TableProvider>, _: &mut Vec<u8>) -> DataFusionResult<()> {
+    fn try_encode_table_provider(
+        &self,
+        _: &TableReference,
+        _: Arc<dyn TableProvider>,
+        _: &mut Vec<u8>,
+    ) -> DataFusionResult<()> {
         Err(not_an_expression())
     }
 
     fn try_decode_udf(&self, name: &str, _: &[u8]) -> DataFusionResult<Arc<ScalarUDF>> {
-        registry::scalar_udf(name).ok_or_else(|| DataFusionError::Internal(format!("unknown function {name}")))
+        registry::scalar_udf(name)
+            .ok_or_else(|| DataFusionError::Internal(format!("unknown function {name}")))
     }
 }
 
@@ -124,16 +145,29 @@ pub struct IndexedValues {
 impl IndexedValues {
     /// Prepares it.
     pub fn new(table: &Table, index: &Index) -> Result<Self, Report> {
-        Self::bound_by(table, index, |_| Err(Report::unsupported("an index that calls user-defined functions in this place")))
+        Self::bound_by(table, index, |_| {
+            Err(Report::unsupported("an index that calls user-defined functions in this place"))
+        })
     }
 
     /// The same for those who can bind the expressions that call user-defined functions.
-    pub fn bound_by(table: &Table, index: &Index, bind: impl Fn(&RowComputation) -> Result<RowExpression, Report>) -> Result<Self, Report> {
+    pub fn bound_by(
+        table: &Table,
+        index: &Index,
+        bind: impl Fn(&RowComputation) -> Result<RowExpression, Report>,
+    ) -> Result<Self, Report> {
         let types = table.row_types();
         let computed = |computation: &RowComputation, ty: SqlType| -> Result<Source, Report> {
             let expr = decode(&computation.code)?;
-            let expression = if computation.calls_routines { bind(computation)? } else { compiled(&expr, ty, &types)? };
-            Ok(Source::Computed { expression: Arc::new(expression), reads: places(&expr).into_iter().collect() })
+            let expression = if computation.calls_routines {
+                bind(computation)?
+            } else {
+                compiled(&expr, ty, &types)?
+            };
+            Ok(Source::Computed {
+                expression: Arc::new(expression),
+                reads: places(&expr).into_iter().collect(),
+            })
         };
         let sources = index.columns.iter().map(|column| match &column.expression {
             None => Ok(Source::Stored(usize::try_from(column.attnum - 1).unwrap_or(0))),
@@ -141,7 +175,11 @@ impl IndexedValues {
         });
         Ok(Self {
             sources: sources.collect::<Result<_, Report>>()?,
-            predicate: index.predicate.as_ref().map(|predicate| computed(predicate, Scalar::Bool.into())).transpose()?,
+            predicate: index
+                .predicate
+                .as_ref()
+                .map(|predicate| computed(predicate, Scalar::Bool.into()))
+                .transpose()?,
             is_unique: index.unique,
             nulls_distinct: !index.nulls_not_distinct,
         })
@@ -176,7 +214,9 @@ impl IndexedValues {
 
 impl fmt::Debug for IndexedValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("IndexedValues").field("places", &self.places().collect::<Vec<_>>()).finish_non_exhaustive()
+        f.debug_struct("IndexedValues")
+            .field("places", &self.places().collect::<Vec<_>>())
+            .finish_non_exhaustive()
     }
 }
 

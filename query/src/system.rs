@@ -1,4 +1,5 @@
-//! System relations as both executors read them: rows in memory, which the coordinator computes, with indexes that are made at first use.
+//! System relations as both executors read them: rows in memory, which the coordinator computes,
+//! with indexes that are made at first use.
 
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
@@ -32,7 +33,11 @@ pub trait SystemSource: Debug + Send + Sync {
     fn guess(&self, column: Option<usize>) -> f64;
 
     /// At least the rows that satisfy all of `sought`.
-    async fn rows(&self, statement: &StatementContext, sought: &[Sought<'_>]) -> Result<Arc<SystemRows>>;
+    async fn rows(
+        &self,
+        statement: &StatementContext,
+        sought: &[Sought<'_>],
+    ) -> Result<Arc<SystemRows>>;
 }
 
 /// A system relation in a plan.
@@ -61,10 +66,15 @@ impl TableProvider for SystemTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let statement = state.config().get_extension::<StatementContext>();
-        let statement = statement.ok_or_else(|| DataFusionError::Internal("a system view is planned outside of a statement".into()))?;
+        let statement = statement.ok_or_else(|| {
+            DataFusionError::Internal("a system view is planned outside of a statement".into())
+        })?;
         let rows = self.source.rows(&statement, &[]).await?;
         let batch = rows.batch.slice(0, rows.batch.num_rows().min(limit.unwrap_or(usize::MAX)));
-        crate::exec::system_rows::scan(self.name, &projection.map_or_else(|| Ok(batch.clone()), |wanted| batch.project(wanted))?)
+        crate::exec::system_rows::scan(
+            self.name,
+            &projection.map_or_else(|| Ok(batch.clone()), |wanted| batch.project(wanted))?,
+        )
     }
 }
 
@@ -89,18 +99,31 @@ impl SystemRows {
 
     /// Its memory, once all indexes are made.
     pub fn bytes_max(&self) -> usize {
-        let searchable = self.batch.columns().iter().filter(|column| Self::is_searchable(column.data_type())).count();
-        self.batch.get_array_memory_size() + searchable * self.batch.num_rows() * size_of::<(u32, u32)>()
+        let searchable = self
+            .batch
+            .columns()
+            .iter()
+            .filter(|column| Self::is_searchable(column.data_type()))
+            .count();
+        self.batch.get_array_memory_size()
+            + searchable * self.batch.num_rows() * size_of::<(u32, u32)>()
     }
 
     /// In order, the rows that have a value in a searchable column, and rarely some others.
-    pub fn find(&self, column: usize, value: &Datum) -> impl ExactSizeIterator<Item = u32> + use<'_> {
+    pub fn find(
+        &self,
+        column: usize,
+        value: &Datum,
+    ) -> impl ExactSizeIterator<Item = u32> + use<'_> {
         let index = self.indexes[column].get_or_init(|| index(self.batch.column(column)));
         let hash = match value {
             Datum::Text(text) => Some(hash(text)),
             other => oid_of(other),
         };
-        let found = hash.map(|hash| index.partition_point(|entry| entry.0 < hash)..index.partition_point(|entry| entry.0 <= hash));
+        let found = hash.map(|hash| {
+            index.partition_point(|entry| entry.0 < hash)
+                ..index.partition_point(|entry| entry.0 <= hash)
+        });
         index[found.unwrap_or_default()].iter().map(|(_, row)| *row)
     }
 }
@@ -121,7 +144,8 @@ fn hash(text: &str) -> u32 {
 fn index(column: &dyn Array) -> Vec<(u32, u32)> {
     let oids = column.as_primitive_opt::<UInt32Type>().into_iter().flatten();
     let texts = column.as_string_opt::<i32>().into_iter().flatten().map(|text| text.map(hash));
-    let mut index: Vec<(u32, u32)> = oids.chain(texts).zip(0..).filter_map(|(hash, row)| Some((hash?, row))).collect();
+    let mut index: Vec<(u32, u32)> =
+        oids.chain(texts).zip(0..).filter_map(|(hash, row)| Some((hash?, row))).collect();
     index.sort_unstable();
     index
 }

@@ -1,6 +1,7 @@
 //! About how many rows tables have, as a coordinator last heard from their workers.
 //!
-//! Nobody waits for a number that is merely old, and only briefly for a first one: a worker counts a partition when it is first asked.
+//! Nobody waits for a number that is merely old, and only briefly for a first one: a worker counts
+//! a partition when it is first asked.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -42,7 +43,8 @@ impl TableSizes {
         self.0.lock().remove(&storage);
     }
 
-    /// The rows of a key space; `None` while they are being counted, or if a worker does not answer.
+    /// The rows of a key space; `None` while they are being counted, or if a worker does not
+    /// answer.
     pub async fn rows(self: &Arc<Self>, reader: &Reader<'_>, storage: RelationId) -> Option<u64> {
         let now = Instant::now();
         let before = {
@@ -61,7 +63,10 @@ impl TableSizes {
         for partition in &reader.catalog.partition_map(storage)?.partitions {
             groups.entry(partition.group).or_default().push((storage, partition.id));
         }
-        let asking = common::tasks::spawn("table_size", Arc::clone(self).ask(Arc::clone(reader.directory), storage, groups));
+        let asking = common::tasks::spawn(
+            "table_size",
+            Arc::clone(self).ask(Arc::clone(reader.directory), storage, groups),
+        );
         if before.is_none() {
             // The task goes on.
             let _late = tokio::time::timeout(FIRST_WAIT, asking).await;
@@ -76,7 +81,9 @@ impl TableSizes {
         groups: BTreeMap<GroupId, Vec<(RelationId, PartitionId)>>,
     ) {
         let directory = &directory;
-        let calls = groups.into_iter().map(|(group, partitions)| async move { directory.leader(group)?.sizes(partitions).await });
+        let calls = groups.into_iter().map(|(group, partitions)| async move {
+            directory.leader(group)?.sizes(partitions).await
+        });
         if let Ok(Ok(sizes)) = tokio::time::timeout(AGE_MAX, try_join_all(calls)).await
             && let Some(known) = self.0.lock().get_mut(&storage)
         {

@@ -1,6 +1,8 @@
-//! The clock of elections and leases: the monotonic one, except that a simulation gives each node a rate of its own.
+//! The clock of elections and leases: the monotonic one, except that a simulation gives each node a
+//! rate of its own.
 //!
-//! An [`Instant`] is always a point in true time, so that timers can be set to it. Durations are counted by the node's clock.
+//! An [`Instant`] is always a point in true time, so that timers can be set to it. Durations are
+//! counted by the node's clock.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::sync::LazyLock;
@@ -8,8 +10,8 @@ use std::time::Duration;
 
 use common::simulation::clock_rate;
 
-/// Periodic timers of all replicas of a process fire together, this far apart. An idle process then wakes once for all its groups, and their
-/// heartbeats share packets.
+/// Periodic timers of all replicas of a process fire together, this far apart. An idle process then
+/// wakes once for all its groups, and their heartbeats share packets.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
 
 static FIRST_TICK: LazyLock<tokio::time::Instant> = LazyLock::new(tokio::time::Instant::now);

@@ -1,7 +1,9 @@
-//! The log that all replicas of a process share. It is an engine, for its checksums, its witness and its handling of a full disk: Raft's entries
-//! are opaque records in that engine's log, and everything else is its metadata.
+//! The log that all replicas of a process share. It is an engine, for its checksums, its witness
+//! and its handling of a full disk: Raft's entries are opaque records in that engine's log, and
+//! everything else is its metadata.
 //!
-//! One task writes all that is queued with one sync. The queue is bounded by Raft, which has a limited number of appends in flight for each replica.
+//! One task writes all that is queued with one sync. The queue is bounded by Raft, which has a
+//! limited number of appends in flight for each replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +56,10 @@ impl Journal {
         let engine = blocking(move || Engine::open(options)).await?;
         let (queue, writes) = mpsc::unbounded_channel();
         let health = Arc::<Health>::default();
-        common::tasks::spawn("journal", write_all(Arc::clone(&engine), writes, Arc::clone(&health)));
+        common::tasks::spawn(
+            "journal",
+            write_all(Arc::clone(&engine), writes, Arc::clone(&health)),
+        );
         Ok(Arc::new(Self { engine, queue, health, holds: Mutex::default() }))
     }
 
@@ -75,7 +80,11 @@ impl Journal {
 
     /// The values of all keys that begin with `prefix`.
     pub(crate) fn values<T: DeserializeOwned>(&self, prefix: &str) -> Result<Vec<T>, Report> {
-        self.engine.metadata_with_prefix(SHARD, prefix.as_bytes()).iter().map(|(_, value)| unpack(value)).collect()
+        self.engine
+            .metadata_with_prefix(SHARD, prefix.as_bytes())
+            .iter()
+            .map(|(_, value)| unpack(value))
+            .collect()
     }
 
     /// Writes a frame behind all that are queued, and waits until it is durable.
@@ -101,7 +110,8 @@ impl Journal {
         }
     }
 
-    /// Holds the log for a reader from its present end, unless the reader holds more. Returns that end.
+    /// Holds the log for a reader from its present end, unless the reader holds more. Returns that
+    /// end.
     pub(crate) fn hold_end(&self, reader: &str) -> LogPosition {
         let mut holds = self.holds.lock();
         let end = self.engine.log_end();
@@ -113,7 +123,9 @@ impl Journal {
     pub(crate) async fn release(&self) -> Result<(), Report> {
         let end = self.engine.log_end();
         let from = self.holds.lock().values().copied().fold(end, LogPosition::min);
-        if from.0.saturating_sub(self.engine.log_start().0) < UNNEEDED_SEGMENTS * self.engine.segment_bytes() {
+        if from.0.saturating_sub(self.engine.log_start().0)
+            < UNNEEDED_SEGMENTS * self.engine.segment_bytes()
+        {
             return Ok(());
         }
         self.engine.hold_log(from);
@@ -142,16 +154,26 @@ pub(crate) fn put(key: &str, value: Option<Bytes>) -> (ShardId, Record) {
     (SHARD, Record::Metadata { key: Bytes::copy_from_slice(key.as_bytes()), value })
 }
 
-async fn write_all(engine: Arc<Engine>, mut queue: mpsc::UnboundedReceiver<(Frame, Done)>, health: Arc<Health>) {
+async fn write_all(
+    engine: Arc<Engine>,
+    mut queue: mpsc::UnboundedReceiver<(Frame, Done)>,
+    health: Arc<Health>,
+) {
     while let Some(first) = queue.recv().await {
-        let (mut frames, mut waiting, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, Some(first));
+        let (mut frames, mut waiting, mut bytes, mut next) =
+            (Vec::new(), Vec::new(), 0, Some(first));
         while let Some((frame, done)) = next {
             bytes += storage::body_bound(&frame);
             frames.extend((!frame.is_empty()).then_some(frame));
             waiting.push(done);
-            next = if waiting.len() < WRITES_MAX && bytes < WRITE_BYTES_MAX { queue.try_recv().ok() } else { None };
+            next = if waiting.len() < WRITES_MAX && bytes < WRITE_BYTES_MAX {
+                queue.try_recv().ok()
+            } else {
+                None
+            };
         }
-        let written = if frames.is_empty() { Ok(()) } else { append(&engine, frames.into(), &health).await };
+        let written =
+            if frames.is_empty() { Ok(()) } else { append(&engine, frames.into(), &health).await };
         if let Err(error) = &written {
             _ = health.failure.set(error.clone());
         }

@@ -1,7 +1,8 @@
 //! One replica's part of the journal.
 //!
-//! Each entry, and each truncation, is an opaque record ([`Logged`]). The vote and the id of the last purged entry are metadata, under
-//! `vote/KEY` and `purged/KEY`. Memory holds the id and the place of every entry, and the newest entries themselves.
+//! Each entry, and each truncation, is an opaque record ([`Logged`]). The vote and the id of the
+//! last purged entry are metadata, under `vote/KEY` and `purged/KEY`. Memory holds the id and the
+//! place of every entry, and the newest entries themselves.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
@@ -55,7 +56,8 @@ pub(crate) struct Entries {
 }
 
 fn size(entry: &Entry) -> usize {
-    ENTRY_OVERHEAD + if let EntryPayload::Normal(payload) = &entry.payload { payload.0.len() } else { 0 }
+    ENTRY_OVERHEAD
+        + if let EntryPayload::Normal(payload) = &entry.payload { payload.0.len() } else { 0 }
 }
 
 impl Entries {
@@ -78,7 +80,8 @@ impl Entries {
     fn purge(&mut self, up_to: u64) {
         while let Some(slot) = self.slots.pop_front_if(|slot| slot.id.index <= up_to) {
             self.bytes -= slot.bytes;
-            self.cache_bytes -= self.cache.pop_front_if(|entry| entry.log_id == slot.id).map_or(0, |_| slot.bytes);
+            self.cache_bytes -=
+                self.cache.pop_front_if(|entry| entry.log_id == slot.id).map_or(0, |_| slot.bytes);
         }
     }
 
@@ -121,8 +124,12 @@ pub(crate) async fn replay(journal: &Journal) -> Result<BTreeMap<ReplicaKey, Ent
     Ok(all)
 }
 
-/// Some records from a position on, each with the position of its frame; and the position after them.
-async fn read_records(journal: &Journal, mut position: LogPosition) -> Result<(Vec<(LogPosition, Logged)>, LogPosition), Report> {
+/// Some records from a position on, each with the position of its frame; and the position after
+/// them.
+async fn read_records(
+    journal: &Journal,
+    mut position: LogPosition,
+) -> Result<(Vec<(LogPosition, Logged)>, LogPosition), Report> {
     let (engine, mut records) = (Arc::clone(journal.engine()), Vec::new());
     for (next, frame) in blocking(move || engine.read_log(position, READ_BYTES)).await? {
         for (_, record) in frame {
@@ -152,28 +159,47 @@ pub(crate) struct LogStore {
 
 impl LogStore {
     /// The log of a replica, with what [`replay`] has found of it.
-    pub(crate) fn new(journal: Arc<Journal>, key: ReplicaKey, mut entries: Entries) -> Result<Self, Report> {
-        let (vote, purged): (_, Option<LogId>) = (journal.get(&format!("vote/{key}"))?, journal.get(&format!("purged/{key}"))?);
+    pub(crate) fn new(
+        journal: Arc<Journal>,
+        key: ReplicaKey,
+        mut entries: Entries,
+    ) -> Result<Self, Report> {
+        let (vote, purged): (_, Option<LogId>) =
+            (journal.get(&format!("vote/{key}"))?, journal.get(&format!("purged/{key}"))?);
         purged.inspect(|purged| entries.purge(purged.index));
         if entries.slots.front().is_some_and(|first| first.id.index != purged.next_index()) {
-            return Err(Report::new(SqlState::DATA_CORRUPTED, format!("the Raft log of replica {key} lacks its first entries")));
+            return Err(Report::new(
+                SqlState::DATA_CORRUPTED,
+                format!("the Raft log of replica {key} lacks its first entries"),
+            ));
         }
-        let log = Self { key, journal, state: Arc::new(Mutex::new(State { vote, purged, entries })) };
+        let log =
+            Self { key, journal, state: Arc::new(Mutex::new(State { vote, purged, entries })) };
         log.hold(&log.state.lock());
         Ok(log)
     }
 
-    /// The records that remove all traces of a replica's log. A replica with the same key begins empty.
+    /// The records that remove all traces of a replica's log. A replica with the same key begins
+    /// empty.
     pub(crate) fn removal(key: ReplicaKey) -> Frame {
-        vec![opaque(&Logged::Truncate(key, 0)), put(&format!("vote/{key}"), None), put(&format!("purged/{key}"), None)]
+        vec![
+            opaque(&Logged::Truncate(key, 0)),
+            put(&format!("vote/{key}"), None),
+            put(&format!("purged/{key}"), None),
+        ]
     }
 
-    /// Makes the log continue from an entry that the engine has. The engine is ahead of the log after its founding, or after a crash that took
-    /// entries which others had committed; whatever the log has in their place is from an earlier leader.
+    /// Makes the log continue from an entry that the engine has. The engine is ahead of the log
+    /// after its founding, or after a crash that took entries which others had committed; whatever
+    /// the log has in their place is from an earlier leader.
     pub(crate) async fn continue_from(&mut self, applied: LogId) -> io::Result<()> {
         let (vote, is_known) = {
             let state = self.state.lock();
-            (state.vote, state.purged >= Some(applied) || state.entries.slot(applied.index).is_some_and(|slot| slot.id == applied))
+            (
+                state.vote,
+                state.purged >= Some(applied)
+                    || state.entries.slot(applied.index).is_some_and(|slot| slot.id == applied),
+            )
         };
         if vote.is_none_or(|vote| vote.leader_id < applied.leader_id) {
             self.save_vote(&Vote::new(applied.leader_id.term, applied.leader_id.node_id)).await?;
@@ -190,7 +216,8 @@ impl LogStore {
         state.entries.slots.back().map(|slot| slot.id).or(state.purged)
     }
 
-    /// The index up to which entries must be purged so that the rest have `bytes` at most, and none lies before `position`.
+    /// The index up to which entries must be purged so that the rest have `bytes` at most, and none
+    /// lies before `position`.
     pub(crate) fn excess(&self, bytes: usize, position: LogPosition) -> Option<u64> {
         let entries = &self.state.lock().entries;
         let mut left = entries.bytes;
@@ -203,7 +230,8 @@ impl LogStore {
     }
 
     fn hold(&self, state: &State) {
-        self.journal.hold(&self.key.to_string(), state.entries.slots.front().map(|first| first.position));
+        self.journal
+            .hold(&self.key.to_string(), state.entries.slots.front().map(|first| first.position));
     }
 
     /// The first entries of a range: at least one, if the log has the range's first.
@@ -215,10 +243,26 @@ impl LogStore {
                 bytes += slot.bytes;
                 bytes - slot.bytes < READ_BYTES
             };
-            let wanted: Vec<LogId> = range.clone().map_while(|index| entries.slot(index)).take_while(fits).map(|slot| slot.id).collect();
+            let wanted: Vec<LogId> = range
+                .clone()
+                .map_while(|index| entries.slot(index))
+                .take_while(fits)
+                .map(|slot| slot.id)
+                .collect();
             match entries.slot(range.start).filter(|_| entries.cached(range.start).is_none()) {
-                Some(first) => (first.position, wanted.into_iter().take_while(|id| entries.cached(id.index).is_none()).collect::<Vec<_>>()),
-                None => return Ok(wanted.iter().filter_map(|id| entries.cached(id.index).cloned()).collect()),
+                Some(first) => (
+                    first.position,
+                    wanted
+                        .into_iter()
+                        .take_while(|id| entries.cached(id.index).is_none())
+                        .collect::<Vec<_>>(),
+                ),
+                None => {
+                    return Ok(wanted
+                        .iter()
+                        .filter_map(|id| entries.cached(id.index).cloned())
+                        .collect());
+                }
             }
         };
         let mut found = Vec::new();
@@ -226,7 +270,11 @@ impl LogStore {
             let (records, next) = read_records(&self.journal, position).await?;
             for (_, record) in records {
                 match record {
-                    Logged::Entry(key, entry) if key == self.key && wanted.get(found.len()) == Some(&entry.log_id) => found.push(entry),
+                    Logged::Entry(key, entry)
+                        if key == self.key && wanted.get(found.len()) == Some(&entry.log_id) =>
+                    {
+                        found.push(entry)
+                    }
                     Logged::Entry(..) | Logged::Truncate(..) => {}
                 }
             }
@@ -252,22 +300,38 @@ impl LogStore {
     }
 
     /// The entries of a range, read a part at a time.
-    pub(crate) fn stream(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
+    pub(crate) fn stream(
+        &self,
+        range: Range<u64>,
+    ) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
         let parts = futures::stream::try_unfold((self.clone(), range), |(log, range)| async move {
-            let entries = if range.is_empty() { Vec::new() } else { log.read(range.clone()).await.map_err(io::Error::other)? };
+            let entries = if range.is_empty() {
+                Vec::new()
+            } else {
+                log.read(range.clone()).await.map_err(io::Error::other)?
+            };
             let rest = range.start + entries.len() as u64..range.end;
-            Ok::<_, io::Error>((!entries.is_empty()).then(|| (futures::stream::iter(entries).map(Ok), (log, rest))))
+            Ok::<_, io::Error>(
+                (!entries.is_empty())
+                    .then(|| (futures::stream::iter(entries).map(Ok), (log, rest))),
+            )
         });
         parts.try_flatten().boxed()
     }
 }
 
 fn opaque(record: &Logged) -> (ShardId, Record) {
-    (ShardId(0), Record::Opaque(rmp_serde::to_vec(record).expect("plain data always serialises").into()))
+    (
+        ShardId(0),
+        Record::Opaque(rmp_serde::to_vec(record).expect("plain data always serialises").into()),
+    )
 }
 
 impl RaftLogReader<Types> for LogStore {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(&mut self, range: R) -> io::Result<Vec<Entry>> {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: R,
+    ) -> io::Result<Vec<Entry>> {
         self.stream(self.within(&range)).try_collect().await
     }
 
@@ -301,7 +365,10 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.state.lock().vote = Some(*vote);
-        self.journal.write(vec![put(&format!("vote/{}", self.key), Some(pack(vote)))]).await.map_err(io::Error::other)
+        self.journal
+            .write(vec![put(&format!("vote/{}", self.key), Some(pack(vote)))])
+            .await
+            .map_err(io::Error::other)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
@@ -311,8 +378,11 @@ impl RaftLogStorage<Types> for LogStore {
     {
         let (mut frame, mut last) = (Frame::new(), None);
         let mut state = self.state.lock();
-        let position =
-            if state.entries.slots.is_empty() { self.journal.hold_end(&self.key.to_string()) } else { self.journal.engine().log_end() };
+        let position = if state.entries.slots.is_empty() {
+            self.journal.hold_end(&self.key.to_string())
+        } else {
+            self.journal.engine().log_end()
+        };
         for entry in entries {
             frame.push(opaque(&Logged::Entry(self.key, entry.clone())));
             last = Some(entry.log_id);
@@ -330,7 +400,10 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.state.lock().entries.truncate(last.next_index());
-        self.journal.write(vec![opaque(&Logged::Truncate(self.key, last.next_index()))]).await.map_err(io::Error::other)
+        self.journal
+            .write(vec![opaque(&Logged::Truncate(self.key, last.next_index()))])
+            .await
+            .map_err(io::Error::other)
     }
 
     async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
@@ -346,7 +419,10 @@ impl RaftLogStorage<Types> for LogStore {
                 log.hold(&state);
             }
         };
-        self.journal.enqueue(vec![put(&format!("purged/{}", self.key), Some(pack(&up_to)))], Box::new(done));
+        self.journal.enqueue(
+            vec![put(&format!("purged/{}", self.key), Some(pack(&up_to)))],
+            Box::new(done),
+        );
         Ok(())
     }
 }

@@ -6,7 +6,8 @@
 //! | `raft/members` | the last membership |
 //! | `raft/group` | the group, so that an engine in another replica's place is refused |
 //!
-//! To Raft a snapshot is only the promise that the engine is durable up to an entry. Its data is read when a replica needs it ([`crate::snapshots`]).
+//! To Raft a snapshot is only the promise that the engine is durable up to an entry. Its data is
+//! read when a replica needs it ([`crate::snapshots`]).
 
 use openraft::type_config::alias;
 use std::collections::BTreeMap;
@@ -61,10 +62,17 @@ pub(crate) struct Machine {
 }
 
 /// What an engine says of the log, by a function that reads its metadata.
-pub(crate) fn position<B: AsRef<[u8]>>(metadata: impl Fn(&[u8]) -> Option<B>) -> Result<SnapshotMeta, Report> {
+pub(crate) fn position<B: AsRef<[u8]>>(
+    metadata: impl Fn(&[u8]) -> Option<B>,
+) -> Result<SnapshotMeta, Report> {
     Ok(SnapshotMeta {
-        last_log_id: metadata(APPLIED.as_bytes()).map(|bytes| unpack(bytes.as_ref())).transpose()?,
-        last_membership: metadata(MEMBERS.as_bytes()).map(|bytes| unpack(bytes.as_ref())).transpose()?.unwrap_or_default(),
+        last_log_id: metadata(APPLIED.as_bytes())
+            .map(|bytes| unpack(bytes.as_ref()))
+            .transpose()?,
+        last_membership: metadata(MEMBERS.as_bytes())
+            .map(|bytes| unpack(bytes.as_ref()))
+            .transpose()?
+            .unwrap_or_default(),
     })
 }
 
@@ -82,7 +90,16 @@ impl Machine {
         memory_bytes: usize,
     ) -> Result<Arc<Self>, Report> {
         let (engine, applied, durable, problem, is_sending) = Default::default();
-        let machine = Self { store, stored: Mutex::new(stored), memory_bytes, engine, applied, durable, problem, is_sending };
+        let machine = Self {
+            store,
+            stored: Mutex::new(stored),
+            memory_bytes,
+            engine,
+            applied,
+            durable,
+            problem,
+            is_sending,
+        };
         let engine = match open {
             Some(engine) => Some(engine),
             None => machine.open_engine(stored).await?,
@@ -98,10 +115,19 @@ impl Machine {
         if !self.store.exists(&path) {
             return Err(StorageError::Missing { path }.report());
         }
-        let engine = self.store.open_engine(stored.key.group, path.clone(), stored.shards, self.memory_bytes).await?;
-        let group: Option<GroupId> = engine.metadata(ShardId(0), GROUP.as_bytes()).map(|bytes| unpack(&bytes)).transpose()?;
+        let engine = self
+            .store
+            .open_engine(stored.key.group, path.clone(), stored.shards, self.memory_bytes)
+            .await?;
+        let group: Option<GroupId> = engine
+            .metadata(ShardId(0), GROUP.as_bytes())
+            .map(|bytes| unpack(&bytes))
+            .transpose()?;
         match group.filter(|group| *group != stored.key.group) {
-            Some(group) => Err(StorageError::Foreign { path, what: format!("it holds group {group}") }.report()),
+            Some(group) => {
+                Err(StorageError::Foreign { path, what: format!("it holds group {group}") }
+                    .report())
+            }
             None => Ok(Some(engine)),
         }
     }
@@ -128,16 +154,34 @@ impl Machine {
     }
 
     pub(crate) fn require_engine(&self) -> Result<Arc<Engine>, Report> {
-        self.engine.load_full().ok_or_else(|| Report::internal(format!("replica {} has no data", self.key())))
+        self.engine
+            .load_full()
+            .ok_or_else(|| Report::internal(format!("replica {} has no data", self.key())))
     }
 
-    /// Makes this replica the only member of its group, as if an entry of that term after `index` had said so.
-    pub(crate) async fn seed(&self, peer: Peer, term: u64, index: u64, mut frame: Frame) -> Result<(), Report> {
+    /// Makes this replica the only member of its group, as if an entry of that term after `index`
+    /// had said so.
+    pub(crate) async fn seed(
+        &self,
+        peer: Peer,
+        term: u64,
+        index: u64,
+        mut frame: Frame,
+    ) -> Result<(), Report> {
         let (key, engine) = (self.key(), self.require_engine()?);
-        let id = LogId::new(alias::CommittedLeaderIdOf::<Types> { term, node_id: key.id.0 }, index + 1);
-        let members = openraft::Membership::new(vec![[key.id.0].into()], BTreeMap::from([(key.id.0, peer)]));
-        let members = Membership::new(Some(id), members.map_err(|error| Report::internal(error.to_string()))?);
-        frame.extend([put(GROUP, Some(pack(&key.group))), put(MEMBERS, Some(pack(&members))), put(APPLIED, Some(pack(&id)))]);
+        let id =
+            LogId::new(alias::CommittedLeaderIdOf::<Types> { term, node_id: key.id.0 }, index + 1);
+        let members =
+            openraft::Membership::new(vec![[key.id.0].into()], BTreeMap::from([(key.id.0, peer)]));
+        let members = Membership::new(
+            Some(id),
+            members.map_err(|error| Report::internal(error.to_string()))?,
+        );
+        frame.extend([
+            put(GROUP, Some(pack(&key.group))),
+            put(MEMBERS, Some(pack(&members))),
+            put(APPLIED, Some(pack(&id))),
+        ]);
         let written = Arc::clone(&engine);
         blocking(move || written.append(&[frame])).await?;
         self.adopt(engine).map(drop)
@@ -147,13 +191,23 @@ impl Machine {
         let (mut frame, members) = match payload {
             EntryPayload::Blank => (Frame::new(), None),
             EntryPayload::Normal(body) => {
-                let damaged = || Report::new(SqlState::DATA_CORRUPTED, format!("entry {log_id} of replica {} is no frame", self.key()));
+                let damaged = || {
+                    Report::new(
+                        SqlState::DATA_CORRUPTED,
+                        format!("entry {log_id} of replica {} is no frame", self.key()),
+                    )
+                };
                 (storage::decode_body(&body.0).ok_or_else(damaged)?, None)
             }
-            EntryPayload::Membership(members) => (Frame::new(), Some(Membership::new(Some(log_id), members))),
+            EntryPayload::Membership(members) => {
+                (Frame::new(), Some(Membership::new(Some(log_id), members)))
+            }
         };
         frame.extend(members.iter().map(|members| put(MEMBERS, Some(pack(members)))));
-        frame.push(put(APPLIED, Some(rmp_serde::to_vec(&log_id).expect("plain data always serialises").into())));
+        frame.push(put(
+            APPLIED,
+            Some(rmp_serde::to_vec(&log_id).expect("plain data always serialises").into()),
+        ));
         self.append(self.require_engine()?, Arc::new([frame])).await?;
         let mut applied = self.applied.lock();
         applied.last_log_id = Some(log_id);
@@ -188,7 +242,10 @@ impl Machine {
     async fn install(&self, generation: u64) -> Result<(), Report> {
         let before = *self.stored.lock();
         let stored = Stored { generation: Some(generation), ..before };
-        let engine = self.open_engine(stored).await?.ok_or_else(|| Report::internal("a generation without a directory"))?;
+        let engine = self
+            .open_engine(stored)
+            .await?
+            .ok_or_else(|| Report::internal("a generation without a directory"))?;
         self.store.put(stored).await?;
         *self.stored.lock() = stored;
         if let Some((old, path)) = self.adopt(engine)?.zip(before.path(self.store.root())) {
@@ -215,7 +272,10 @@ impl RaftStateMachine<Types> for Handle {
         Ok((self.0.applied(), self.0.membership()))
     }
 
-    async fn apply<S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send>(&mut self, mut entries: S) -> io::Result<()> {
+    async fn apply<S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send>(
+        &mut self,
+        mut entries: S,
+    ) -> io::Result<()> {
         while let Some((entry, responder)) = entries.try_next().await? {
             self.0.apply_entry(entry).await.map_err(io::Error::other)?;
             responder.into_iter().for_each(|responder| responder.send(()));
@@ -224,12 +284,18 @@ impl RaftStateMachine<Types> for Handle {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { machine: Arc::clone(&self.0), engine: self.0.engine.load_full(), meta: self.0.applied.lock().clone() }
+        Builder {
+            machine: Arc::clone(&self.0),
+            engine: self.0.engine.load_full(),
+            meta: self.0.applied.lock().clone(),
+        }
     }
 
     async fn install_snapshot(&mut self, _: &SnapshotMeta, data: Data) -> io::Result<()> {
         match data {
-            Data::Received(generation) => self.0.install(generation).await.map_err(io::Error::other),
+            Data::Received(generation) => {
+                self.0.install(generation).await.map_err(io::Error::other)
+            }
             Data::Live => Ok(()),
         }
     }

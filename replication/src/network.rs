@@ -12,7 +12,8 @@ use common::sqlstate::SqlState;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -66,16 +67,33 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    pub(crate) async fn send<T: DeserializeOwned>(&self, to: u64, peer: &Peer, message: &Message, wait: Duration) -> Result<T, Report> {
+    pub(crate) async fn send<T: DeserializeOwned>(
+        &self,
+        to: u64,
+        peer: &Peer,
+        message: &Message,
+        wait: Duration,
+    ) -> Result<T, Report> {
         let moved = self.moved.lock().get(&peer.worker).cloned();
-        let host = self.transport.host(moved.as_ref().or(self.addresses.lock().get(&peer.worker)).unwrap_or(&peer.address))?;
+        let host = self.transport.host(
+            moved.as_ref().or(self.addresses.lock().get(&peer.worker)).unwrap_or(&peer.address),
+        )?;
         let body = pack(message);
         let wait = wait + Duration::from_secs((body.len() / BYTES_PER_SECOND_MIN) as u64);
-        let answer = tokio::time::timeout(wait, host.deliver(ReplicaMessage { group: self.group, to: ReplicaId(to), body })).await;
+        let answer = tokio::time::timeout(
+            wait,
+            host.deliver(ReplicaMessage { group: self.group, to: ReplicaId(to), body }),
+        )
+        .await;
         if moved.is_some() && !matches!(answer, Ok(Ok(_))) {
             self.moved.lock().remove(&peer.worker);
         }
-        unpack(&answer.map_err(|_| Report::new(SqlState::CONNECTION_FAILURE, format!("worker {} does not answer", peer.worker)))??)
+        unpack(&answer.map_err(|_| {
+            Report::new(
+                SqlState::CONNECTION_FAILURE,
+                format!("worker {} does not answer", peer.worker),
+            )
+        })??)
     }
 }
 
@@ -103,12 +121,18 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Link {
-    pub(crate) async fn send<T: DeserializeOwned>(&self, message: Message, wait: Duration) -> Result<T, Report> {
+    pub(crate) async fn send<T: DeserializeOwned>(
+        &self,
+        message: Message,
+        wait: Duration,
+    ) -> Result<T, Report> {
         self.network.links.send(self.to, &self.peer, &message, wait).await
     }
 
     async fn call<T: DeserializeOwned>(&self, message: Message) -> Result<T, RPCError<Types>> {
-        self.send(message, ANSWER_WAIT).await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+        self.send(message, ANSWER_WAIT)
+            .await
+            .map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 }
 
@@ -123,11 +147,19 @@ impl RaftNetworkV2<Types> for Link {
         self.call(Message::Append(request)).await
     }
 
-    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         self.call(Message::Vote(request)).await
     }
 
-    async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         self.call(Message::PreVote(request)).await
     }
 

@@ -1,7 +1,9 @@
-//! What a leader tells its followers several times a second, outside of the log, so that an idle group writes nothing.
+//! What a leader tells its followers several times a second, outside of the log, so that an idle
+//! group writes nothing.
 //!
-//! It holds for a follower once that has applied the log as far as the leader had when it spoke. The *closed timestamp* then lets it serve reads by
-//! itself: every commit at or below it is in the log, decided, and every later leader commits above it.
+//! It holds for a follower once that has applied the log as far as the leader had when it spoke.
+//! The *closed timestamp* then lets it serve reads by itself: every commit at or below it is in the
+//! log, decided, and every later leader commits above it.
 
 use std::collections::HashMap;
 
@@ -24,23 +26,32 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// What the engine of a leader says, which has applied the entry `index` after `closed` was settled.
+    /// What the engine of a leader says, which has applied the entry `index` after `closed` was
+    /// settled.
     pub(crate) fn of(engine: &Engine, index: u64, closed: Timestamp, with_decisions: bool) -> Self {
         let decided_up_to = with_decisions.then(|| engine.decided_up_to());
-        Self { index, closed, oldest_snapshot: engine.oldest_snapshot(), log_held: engine.log_held(), decided_up_to }
+        Self {
+            index,
+            closed,
+            oldest_snapshot: engine.oldest_snapshot(),
+            log_held: engine.log_held(),
+            decided_up_to,
+        }
     }
 }
 
 /// The announcements at one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Announced {
-    /// One that the replica has not reached yet, and when it came. A later one does not replace it, or a lagging replica would never reach any.
+    /// One that the replica has not reached yet, and when it came. A later one does not replace it,
+    /// or a lagging replica would never reach any.
     pending: Option<(Progress, Instant)>,
     closed: Option<(Timestamp, Instant)>,
 }
 
 impl Announced {
-    /// Takes an announcement. `engine` is given unless the replica leads: a leader sets its own horizons.
+    /// Takes an announcement. `engine` is given unless the replica leads: a leader sets its own
+    /// horizons.
     pub(crate) fn add(&mut self, progress: Progress, applied: u64, engine: Option<&Engine>) {
         self.advance(applied, engine);
         self.pending.get_or_insert((progress, Instant::now()));
@@ -49,7 +60,11 @@ impl Announced {
 
     /// Notes how far the replica has applied the log.
     pub(crate) fn advance(&mut self, applied: u64, engine: Option<&Engine>) {
-        let Some((progress, came)) = self.pending.take_if(|(progress, _)| progress.index <= applied) else { return };
+        let Some((progress, came)) =
+            self.pending.take_if(|(progress, _)| progress.index <= applied)
+        else {
+            return;
+        };
         if self.closed.is_some_and(|(closed, _)| closed >= progress.closed) {
             return;
         }
@@ -59,13 +74,20 @@ impl Announced {
             if engine.log_held() != progress.log_held {
                 engine.hold_log(progress.log_held);
             }
-            progress.decided_up_to.into_iter().for_each(|decided| engine.set_decided_up_to(decided));
+            progress
+                .decided_up_to
+                .into_iter()
+                .for_each(|decided| engine.set_decided_up_to(decided));
         }
     }
 
     /// The snapshots that the replica can serve.
     pub(crate) fn closed(&self, engine: &Engine) -> Option<Closed> {
         let age_ms = |came: Instant| u64::try_from(came.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.closed.map(|(newest, came)| Closed { oldest: engine.oldest_snapshot(), newest, age_ms: age_ms(came) })
+        self.closed.map(|(newest, came)| Closed {
+            oldest: engine.oldest_snapshot(),
+            newest,
+            age_ms: age_ms(came),
+        })
     }
 }

@@ -16,7 +16,8 @@ use crate::clock::{Instant, tick_after, true_time};
 
 /// Between a leader's heartbeats, at least: they go with every second [tick](crate::clock::TICK).
 const HEARTBEAT_MS: u64 = 75;
-/// A follower refuses votes for the larger of these after its leader's last message, and campaigns a random time between them after that.
+/// A follower refuses votes for the larger of these after its leader's last message, and campaigns
+/// a random time between them after that.
 const ELECTION_MIN_MS: u64 = 100;
 const ELECTION_MAX_MS: u64 = 320;
 /// How long a follower refuses votes.
@@ -84,7 +85,8 @@ pub(crate) fn config() -> Config {
         enable_leader_restore: Some(false),
         // Until the replica has been running for `VOTE_SILENCE`.
         enable_elect: false,
-        // A leader that is heard but hears nobody must fall silent, or its followers never elect another.
+        // A leader that is heard but hears nobody must fall silent, or its followers never elect
+        // another.
         quorum_loss_probe_interval: Some(3 * ELECTION_MAX_MS),
         // A handover must end the lease first, so Raft starts none by itself.
         removed_leader_step_down: StepDownPolicy::Never,
@@ -104,14 +106,19 @@ pub(crate) fn pack(value: &impl Serialize) -> Bytes {
 }
 
 pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Report> {
-    rmp_serde::from_slice(bytes).map_err(|error| Report::new(SqlState::DATA_CORRUPTED, format!("replication data cannot be read: {error}")))
+    rmp_serde::from_slice(bytes).map_err(|error| {
+        Report::new(SqlState::DATA_CORRUPTED, format!("replication data cannot be read: {error}"))
+    })
 }
 
 /// Does work that blocks, away from the runtime's threads.
 pub(crate) async fn blocking<T: Send + 'static, E: common::error::SqlError + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, Report> {
-    common::tasks::blocking(work).await.map_err(|error| Report::internal(error.to_string()))?.map_err(|error| error.report())
+    common::tasks::blocking(work)
+        .await
+        .map_err(|error| Report::internal(error.to_string()))?
+        .map_err(|error| error.report())
 }
 
 /// Tokio, with tasks started by [`common::tasks`].
@@ -147,11 +154,17 @@ impl AsyncRuntime for Runtime {
         tick_after(deadline.0)
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        duration: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         tokio::time::timeout(true_time(duration), future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
+        deadline: Self::Instant,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         tokio::time::timeout_at(deadline.0, future)
     }
 

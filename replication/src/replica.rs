@@ -34,10 +34,12 @@ use crate::store::{ReplicaKey, Store, Stored};
 
 /// Between syncs of the engine, after each of which the log is trimmed.
 const TRIM: Duration = Duration::from_secs(1);
-/// A replica keeps entries of so many engine segments for a follower that lags, and that many times more while it sends a snapshot.
+/// A replica keeps entries of so many engine segments for a follower that lags, and that many times
+/// more while it sends a snapshot.
 const KEPT_SEGMENTS: u64 = 4;
 const SENDING_FACTOR: u64 = 16;
-/// A follower keeps entries for this many rounds of trimming: it may be elected, and another may lag a little.
+/// A follower keeps entries for this many rounds of trimming: it may be elected, and another may
+/// lag a little.
 const FOLLOWER_ROUNDS: usize = 10;
 /// One in so many announcements carries the decisions.
 const DECISIONS_EVERY: u64 = 20;
@@ -72,7 +74,8 @@ pub struct Replica {
     announced: Mutex<Announced>,
     announcements: AtomicU64,
     commits: Mutex<Commits>,
-    /// Held by the task of a [`Leadership`], so that no proposal of one term comes after the first entry of the next.
+    /// Held by the task of a [`Leadership`], so that no proposal of one term comes after the first
+    /// entry of the next.
     proposing: Arc<tokio::sync::Mutex<()>>,
     stop: CancellationToken,
 }
@@ -84,17 +87,28 @@ impl std::fmt::Debug for Replica {
 }
 
 impl Replica {
-    /// Opens a replica that the store has. An engine that belongs to no group yet founds one, with this replica as its only member.
+    /// Opens a replica that the store has. An engine that belongs to no group yet founds one, with
+    /// this replica as its only member.
     ///
-    /// The future is boxed so that this crate compiles it, with all of `openraft`, and not each caller.
+    /// The future is boxed so that this crate compiles it, with all of `openraft`, and not each
+    /// caller.
     #[inline(never)]
-    pub fn open(store: &Arc<Store>, transport: Arc<dyn Transport>, options: Options) -> BoxFuture<'_, Result<Arc<Self>, Report>> {
+    pub fn open(
+        store: &Arc<Store>,
+        transport: Arc<dyn Transport>,
+        options: Options,
+    ) -> BoxFuture<'_, Result<Arc<Self>, Report>> {
         Box::pin(Self::start(store, transport, options))
     }
 
-    async fn start(store: &Arc<Store>, transport: Arc<dyn Transport>, options: Options) -> Result<Arc<Self>, Report> {
+    async fn start(
+        store: &Arc<Store>,
+        transport: Arc<dyn Transport>,
+        options: Options,
+    ) -> Result<Arc<Self>, Report> {
         let Options { stored, engine, peer, memory_bytes } = options;
-        let (key, machine) = (stored.key, Machine::open(Arc::clone(store), stored, engine, memory_bytes).await?);
+        let (key, machine) =
+            (stored.key, Machine::open(Arc::clone(store), stored, engine, memory_bytes).await?);
         if stored.generation.is_some() && machine.applied().is_none() {
             machine.seed(peer.clone(), 1, 0, Vec::new()).await?;
         }
@@ -102,12 +116,30 @@ impl Replica {
         if let Some(applied) = machine.applied() {
             log.continue_from(applied).await.map_err(failure)?;
         }
-        let has_followed = log.read_vote().await.map_err(failure)?.is_some_and(|vote| vote.leader_id.node_id != key.id.0);
-        let links = Arc::new(Links { group: key.group, transport, addresses: Mutex::default(), moved: Mutex::default() });
+        let has_followed = log
+            .read_vote()
+            .await
+            .map_err(failure)?
+            .is_some_and(|vote| vote.leader_id.node_id != key.id.0);
+        let links = Arc::new(Links {
+            group: key.group,
+            transport,
+            addresses: Mutex::default(),
+            moved: Mutex::default(),
+        });
         let network = Network { links: Arc::clone(&links), machine: Arc::clone(&machine) };
         let config = Arc::new(raft::config().validate().map_err(failure)?);
-        let raft = Box::pin(Raft::new(key.id.0, config, network, log.clone(), Handle(Arc::clone(&machine)))).await.map_err(failure)?;
-        let (is_leaving, incoming, announced, announcements, commits, proposing, stop) = Default::default();
+        let raft = Box::pin(Raft::new(
+            key.id.0,
+            config,
+            network,
+            log.clone(),
+            Handle(Arc::clone(&machine)),
+        ))
+        .await
+        .map_err(failure)?;
+        let (is_leaving, incoming, announced, announcements, commits, proposing, stop) =
+            Default::default();
         let opened = Instant::now();
         let replica = Arc::new(Self {
             key,
@@ -129,7 +161,10 @@ impl Replica {
         let running = Arc::clone(&replica);
         common::tasks::spawn("replica", async move {
             if let Some(Err(error)) = running.stop.run_until_cancelled(running.tend()).await {
-                running.machine.store.journal().fail(Report::new(error.sqlstate, format!("replica {key} has failed: {error}")));
+                running.machine.store.journal().fail(Report::new(
+                    error.sqlstate,
+                    format!("replica {key} has failed: {error}"),
+                ));
             }
         });
         Ok(replica)
@@ -160,16 +195,26 @@ impl Replica {
         *self.links.addresses.lock() = addresses;
     }
 
-    /// Waits until this replica leads and has applied all that was committed before. One term at a time.
+    /// Waits until this replica leads and has applied all that was committed before. One term at a
+    /// time.
     pub async fn lead(&self) -> Arc<Leadership> {
         let mut changes = self.raft.server_metrics();
         loop {
-            let vote = Some(changes.borrow_watched().clone()).filter(|now| now.state == ServerState::Leader).map(|now| now.vote);
+            let vote = Some(changes.borrow_watched().clone())
+                .filter(|now| now.state == ServerState::Leader)
+                .map(|now| now.vote);
             if vote.is_some() {
                 self.outwait_lease().await;
             }
             match vote {
-                Some(vote) => match Leadership::begin(self.raft.clone(), vote, &self.proposing, self.stop.child_token()).await {
+                Some(vote) => match Leadership::begin(
+                    self.raft.clone(),
+                    vote,
+                    &self.proposing,
+                    self.stop.child_token(),
+                )
+                .await
+                {
                     Ok(leadership) => return leadership,
                     Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
                 },
@@ -179,8 +224,8 @@ impl Replica {
         }
     }
 
-    /// A group's only voter elects itself at once, also while it follows a leader that a change of the membership has left out. That leader's
-    /// lease must end before this one serves.
+    /// A group's only voter elects itself at once, also while it follows a leader that a change of
+    /// the membership has left out. That leader's lease must end before this one serves.
     async fn outwait_lease(&self) {
         let is_alone = self.metrics(|now| now.membership_config.voter_ids().eq([self.key.id.0]));
         let followed = self.followed.lock().filter(|_| is_alone);
@@ -200,15 +245,21 @@ impl Replica {
         self.raft.runtime_config().elect(false);
     }
 
-    /// Tells all members a closed timestamp that this replica has confirmed as their leader, and its horizons.
+    /// Tells all members a closed timestamp that this replica has confirmed as their leader, and
+    /// its horizons.
     pub async fn announce(&self, closed: Timestamp) {
         let Some((engine, applied)) = self.engine().zip(self.machine.applied()) else { return };
-        let with_decisions = self.announcements.fetch_add(1, Ordering::Relaxed).is_multiple_of(DECISIONS_EVERY);
+        let with_decisions =
+            self.announcements.fetch_add(1, Ordering::Relaxed).is_multiple_of(DECISIONS_EVERY);
         let progress = Progress::of(&engine, applied.index, closed, with_decisions);
         self.announced.lock().add(progress.clone(), applied.index, None);
-        let (message, members) = (Message::Progress(progress), self.metrics(|now| Arc::clone(&now.membership_config)));
+        let (message, members) =
+            (Message::Progress(progress), self.metrics(|now| Arc::clone(&now.membership_config)));
         let others = members.nodes().filter(|(id, _)| **id != self.key.id.0);
-        futures::future::join_all(others.map(|(id, peer)| self.links.send::<()>(*id, peer, &message, ANNOUNCE_WAIT))).await;
+        futures::future::join_all(
+            others.map(|(id, peer)| self.links.send::<()>(*id, peer, &message, ANNOUNCE_WAIT)),
+        )
+        .await;
     }
 
     /// The snapshots that it can serve without a leader.
@@ -228,23 +279,36 @@ impl Replica {
                 pack(&self.raft.append_entries(request).await.map_err(stopped)?)
             }
             // Before its restart it may have promised a leader to grant no vote.
-            Message::Vote(request) | Message::PreVote(request) if self.is_silent() && !request.leadership_transfer => {
+            Message::Vote(request) | Message::PreVote(request)
+                if self.is_silent() && !request.leadership_transfer =>
+            {
                 return Err(RpcError::NotLeader(self.key.group).into());
             }
             Message::Vote(request) => pack(&self.raft.vote(request).await.map_err(stopped)?),
             Message::PreVote(request) => pack(&self.raft.pre_vote(request).await.map_err(stopped)?),
-            Message::Transfer(request) => pack(&self.raft.handle_transfer_leader(request).await.map_err(stopped)?),
+            Message::Transfer(request) => {
+                pack(&self.raft.handle_transfer_leader(request).await.map_err(stopped)?)
+            }
             Message::Progress(progress) => {
-                if let Some((engine, applied)) = self.engine().zip(self.machine.applied()).filter(|_| !self.raft.is_leader()) {
+                if let Some((engine, applied)) =
+                    self.engine().zip(self.machine.applied()).filter(|_| !self.raft.is_leader())
+                {
                     self.announced.lock().add(progress, applied.index, Some(&engine));
                 }
                 pack(&())
             }
-            Message::MayLead => pack(&(!self.is_leaving.load(Ordering::SeqCst) && !self.is_silent() && self.problem().is_none())),
+            Message::MayLead => pack(
+                &(!self.is_leaving.load(Ordering::SeqCst)
+                    && !self.is_silent()
+                    && self.problem().is_none()),
+            ),
             Message::Moved(id, peer) => pack(&self.note_moved(id, peer).await),
-            // In a task: the files must not change hands while work on them goes on for a caller that has gone.
+            // In a task: the files must not change hands while work on them goes on for a caller
+            // that has gone.
             message @ (Message::Chunk { .. } | Message::Install { .. }) => {
-                common::tasks::spawn("snapshot", Arc::clone(self).receive(message)).await.map_err(failure)??
+                common::tasks::spawn("snapshot", Arc::clone(self).receive(message))
+                    .await
+                    .map_err(failure)??
             }
         })
     }
@@ -254,19 +318,31 @@ impl Replica {
         match message {
             _ if self.stop.is_cancelled() => Err(RpcError::Stopping.into()),
             Message::Chunk { transfer, number, bytes } => {
-                *incoming = Some(Incoming::add(incoming.take(), &self.machine, transfer, number, bytes).await?);
+                *incoming = Some(
+                    Incoming::add(incoming.take(), &self.machine, transfer, number, bytes).await?,
+                );
                 Ok(pack(&()))
             }
-            Message::Install { transfer, vote, meta } => self.install(Incoming::finish(incoming.take(), transfer).await?, vote, meta).await,
+            Message::Install { transfer, vote, meta } => {
+                self.install(Incoming::finish(incoming.take(), transfer).await?, vote, meta).await
+            }
             _ => Err(Report::internal("no part of a snapshot")),
         }
     }
 
-    async fn install(&self, received: Stored, vote: Vote, meta: SnapshotMeta) -> Result<Bytes, Report> {
-        let snapshot = Snapshot { meta, snapshot: Data::Received(received.generation.unwrap_or_default()) };
+    async fn install(
+        &self,
+        received: Stored,
+        vote: Vote,
+        meta: SnapshotMeta,
+    ) -> Result<Bytes, Report> {
+        let snapshot =
+            Snapshot { meta, snapshot: Data::Received(received.generation.unwrap_or_default()) };
         *self.followed.lock() = Some(Instant::now());
         let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        if let Some(unused) = received.path(self.machine.store.root()).filter(|_| self.stored() != received) {
+        if let Some(unused) =
+            received.path(self.machine.store.root()).filter(|_| self.stored() != received)
+        {
             self.machine.store.discard(unused).await;
         }
         Ok(pack(&answer))
@@ -282,7 +358,8 @@ impl Replica {
 
     /// Lets it campaign, and then trims its log every second. Returns why Raft has stopped.
     async fn tend(&self) -> Result<(), Report> {
-        let is_alone = self.machine.membership().voter_ids().eq([self.key.id.0]) && self.log.last_id() == self.machine.applied();
+        let is_alone = self.machine.membership().voter_ids().eq([self.key.id.0])
+            && self.log.last_id() == self.machine.applied();
         if is_alone {
             self.raft.trigger().elect(false).await.map_err(failure)?;
         } else {
@@ -294,23 +371,34 @@ impl Replica {
             tokio::time::sleep(TRIM).await;
             self.metrics(|now| now.running_state.clone()).map_err(failure)?;
             durable.push_back(self.metrics(|now| now.snapshot.index()));
-            let long_ago = if durable.len() > FOLLOWER_ROUNDS { durable.pop_front().flatten() } else { None };
+            let long_ago =
+                if durable.len() > FOLLOWER_ROUNDS { durable.pop_front().flatten() } else { None };
             self.trim(long_ago).await?;
             self.announce_address().await;
         }
     }
 
-    /// Purges the entries that the engine has durably and that no member needs, or that are too many to keep for one.
+    /// Purges the entries that the engine has durably and that no member needs, or that are too
+    /// many to keep for one.
     async fn trim(&self, long_ago: Option<u64>) -> Result<(), Report> {
         let now = self.metrics(Metrics::clone);
         let Some(engine) = self.engine() else { return Ok(()) };
-        let matched = now.replication.as_ref().map(|members| members.values().map(LogIdOptionExt::index).min().flatten());
-        let factor = if self.machine.is_sending.load(Ordering::Relaxed) { SENDING_FACTOR } else { 1 };
+        let matched = now
+            .replication
+            .as_ref()
+            .map(|members| members.values().map(LogIdOptionExt::index).min().flatten());
+        let factor =
+            if self.machine.is_sending.load(Ordering::Relaxed) { SENDING_FACTOR } else { 1 };
         let kept = engine.segment_bytes() * KEPT_SEGMENTS * factor;
         // A few old entries of an idle group must not keep the journal's segments either.
-        let oldest = LogPosition(self.machine.store.journal().engine().log_end().0.saturating_sub(4 * kept));
-        let up_to = matched.unwrap_or(long_ago).max(self.log.excess(usize::try_from(kept).unwrap_or(usize::MAX), oldest));
-        if let Some(up_to) = up_to.min(now.snapshot.index()).filter(|up_to| Some(*up_to) > now.purged.index()) {
+        let oldest =
+            LogPosition(self.machine.store.journal().engine().log_end().0.saturating_sub(4 * kept));
+        let up_to = matched
+            .unwrap_or(long_ago)
+            .max(self.log.excess(usize::try_from(kept).unwrap_or(usize::MAX), oldest));
+        if let Some(up_to) =
+            up_to.min(now.snapshot.index()).filter(|up_to| Some(*up_to) > now.purged.index())
+        {
             self.raft.trigger().purge_log(up_to).await.map_err(failure)?;
         }
         if now.snapshot < now.last_applied {
@@ -319,7 +407,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Stops it. With `checkpoint` its engine is closed so that the next opening has nothing to recover.
+    /// Stops it. With `checkpoint` its engine is closed so that the next opening has nothing to
+    /// recover.
     pub async fn close(&self, checkpoint: bool) {
         self.stop.cancel();
         if let Err(error) = self.raft.shutdown().await {

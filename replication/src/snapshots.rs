@@ -1,7 +1,9 @@
-//! Sends a snapshot of the engine to a replica that the log cannot bring up to date, and receives one.
+//! Sends a snapshot of the engine to a replica that the log cannot bring up to date, and receives
+//! one.
 //!
-//! The snapshot is taken when it is sent, so it may be newer than Raft has asked for; the entries that the receiver then gets twice are ignored.
-//! A process sends one snapshot at a time, at [`BYTES_PER_SECOND`] at most.
+//! The snapshot is taken when it is sent, so it may be newer than Raft has asked for; the entries
+//! that the receiver then gets twice are ignored. A process sends one snapshot at a time, at
+//! [`BYTES_PER_SECOND`] at most.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +23,8 @@ use crate::store::Stored;
 
 /// What repair may take of disks and network.
 const BYTES_PER_SECOND: f64 = (64 << 20) as f64;
-/// How long the receiver may take to answer whether it is there, to write a chunk, and to open the engine.
+/// How long the receiver may take to answer whether it is there, to write a chunk, and to open the
+/// engine.
 const PROBE_WAIT: Duration = Duration::from_secs(1);
 const WRITE_WAIT: Duration = Duration::from_secs(30);
 /// After a failure on either disk, which the next attempt is likely to meet again.
@@ -63,11 +66,13 @@ async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Re
     let (transfer, began, mut sent) = (RunId::random().0 as u64, Instant::now(), 0);
     for number in 0.. {
         let chunk;
-        (export, chunk) = blocking(move || export.next_chunk().map(|chunk| (export, chunk))).await?;
+        (export, chunk) =
+            blocking(move || export.next_chunk().map(|chunk| (export, chunk))).await?;
         let Some(bytes) = chunk else { break };
         sent += bytes.len();
         link.send::<()>(Message::Chunk { transfer, number, bytes }, WRITE_WAIT).await?;
-        tokio::time::sleep_until(began + Duration::from_secs_f64(sent as f64 / BYTES_PER_SECOND)).await;
+        tokio::time::sleep_until(began + Duration::from_secs_f64(sent as f64 / BYTES_PER_SECOND))
+            .await;
     }
     link.send(Message::Install { transfer, vote, meta }, WRITE_WAIT).await
 }
@@ -84,23 +89,37 @@ pub(crate) struct Incoming {
 
 impl Incoming {
     /// Takes a chunk. The first one of a transfer ends any other transfer.
-    pub(crate) async fn add(known: Option<Self>, machine: &Machine, transfer: u64, number: u64, bytes: Bytes) -> Result<Self, Report> {
+    pub(crate) async fn add(
+        known: Option<Self>,
+        machine: &Machine,
+        transfer: u64,
+        number: u64,
+        bytes: Bytes,
+    ) -> Result<Self, Report> {
         if number == 0 {
             drop(known);
             let current = *machine.stored.lock();
-            let stored = Stored { generation: Some(current.generation.unwrap_or(0) + 1), ..current };
-            let (disk, path) = (Arc::clone(machine.store.disk()), stored.path(machine.store.root()).unwrap_or_default());
+            let stored =
+                Stored { generation: Some(current.generation.unwrap_or(0) + 1), ..current };
+            let (disk, path) = (
+                Arc::clone(machine.store.disk()),
+                stored.path(machine.store.root()).unwrap_or_default(),
+            );
             let import = blocking(move || Import::begin(disk, &path, &bytes)).await?;
             return Ok(Self { transfer, next: 1, stored, import });
         }
-        let mut incoming = known.filter(|known| known.transfer == transfer && known.next == number).ok_or_else(interrupted)?;
+        let mut incoming = known
+            .filter(|known| known.transfer == transfer && known.next == number)
+            .ok_or_else(interrupted)?;
         incoming.next += 1;
         blocking(move || incoming.import.add(&bytes).map(|()| incoming)).await
     }
 
     /// Ends the transfer. Returns the replica as it is once the snapshot is installed.
     pub(crate) async fn finish(known: Option<Self>, transfer: u64) -> Result<Stored, Report> {
-        let incoming = known.filter(|known| known.transfer == transfer && known.import.is_complete()).ok_or_else(interrupted)?;
+        let incoming = known
+            .filter(|known| known.transfer == transfer && known.import.is_complete())
+            .ok_or_else(interrupted)?;
         let stored = incoming.stored;
         _ = common::tasks::blocking(move || drop(incoming)).await;
         Ok(stored)

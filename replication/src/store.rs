@@ -6,7 +6,8 @@
 //! | `worker` | the engine of the group that this worker has founded, until a snapshot replaces it |
 //! | `replicas/GROUP-ID-GENERATION` | the engine of any other replica; each snapshot that is installed begins the next generation |
 //!
-//! A directory under `replicas` that the journal does not name is left over from a crash, and is removed at the start.
+//! A directory under `replicas` that the journal does not name is left over from a crash, and is
+//! removed at the start.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -67,13 +68,27 @@ impl Store {
     /// Opens or creates the journal in the data directory `template.dir`.
     pub async fn open(template: EngineOptions) -> Result<Arc<Self>, Report> {
         let segment_bytes = template.segment_bytes / JOURNAL_SEGMENT_PART;
-        let options = EngineOptions { dir: template.dir.join(JOURNAL), shards: 1, segment_bytes, ..template.clone() };
+        let options = EngineOptions {
+            dir: template.dir.join(JOURNAL),
+            shards: 1,
+            segment_bytes,
+            ..template.clone()
+        };
         let journal = Journal::open(options.within(SMALL_MEMORY_BYTES)).await?;
         let mut entries = log_store::replay(&journal).await?;
-        let store = Self { template, journal, replayed: Mutex::default(), sending: tokio::sync::Mutex::default() };
+        let store = Self {
+            template,
+            journal,
+            replayed: Mutex::default(),
+            sending: tokio::sync::Mutex::default(),
+        };
         let stored = store.replicas()?;
         for Stored { key, .. } in &stored {
-            let log = LogStore::new(Arc::clone(&store.journal), *key, entries.remove(key).unwrap_or_default())?;
+            let log = LogStore::new(
+                Arc::clone(&store.journal),
+                *key,
+                entries.remove(key).unwrap_or_default(),
+            )?;
             store.replayed.lock().insert(*key, log);
         }
         let (root, disk) = (store.root(), store.disk());
@@ -126,8 +141,15 @@ impl Store {
     }
 
     /// Opens the engine in a directory, with a memory budget. The catalog's needs little.
-    pub async fn open_engine(&self, group: GroupId, dir: PathBuf, shards: u32, memory_bytes: usize) -> Result<Arc<Engine>, Report> {
-        let memory_bytes = if group == GroupId::CATALOG { SMALL_MEMORY_BYTES } else { memory_bytes };
+    pub async fn open_engine(
+        &self,
+        group: GroupId,
+        dir: PathBuf,
+        shards: u32,
+        memory_bytes: usize,
+    ) -> Result<Arc<Engine>, Report> {
+        let memory_bytes =
+            if group == GroupId::CATALOG { SMALL_MEMORY_BYTES } else { memory_bytes };
         let options = EngineOptions { dir, shards, ..self.template.clone() }.within(memory_bytes);
         let engine = blocking(move || Engine::open(options)).await?;
         if group == GroupId::CATALOG {
@@ -144,7 +166,13 @@ impl Store {
     /// Removes a directory that nothing needs.
     pub async fn discard(&self, path: PathBuf) {
         let disk = Arc::clone(self.disk());
-        let remove = move || disk.remove_dir(&path).map_err(|source| StorageError::Io { action: "remove", path, source });
+        let remove = move || {
+            disk.remove_dir(&path).map_err(|source| StorageError::Io {
+                action: "remove",
+                path,
+                source,
+            })
+        };
         if let Err(error) = blocking(remove).await {
             tracing::warn!(%error, "a directory that is not needed could not be removed");
         }
@@ -165,6 +193,7 @@ impl Store {
     /// A replica's log. Each is asked for once.
     pub(crate) fn log(&self, key: ReplicaKey) -> Result<LogStore, Report> {
         let replayed = self.replayed.lock().remove(&key);
-        replayed.map_or_else(|| LogStore::new(Arc::clone(&self.journal), key, Entries::default()), Ok)
+        replayed
+            .map_or_else(|| LogStore::new(Arc::clone(&self.journal), key, Entries::default()), Ok)
     }
 }

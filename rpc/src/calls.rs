@@ -1,11 +1,17 @@
-//! The methods of [`WorkerApi`] and [`CatalogApi`] that have one answer, as values that can be routed, repeated and serialised.
+//! The methods of [`WorkerApi`] and [`CatalogApi`] that have one answer, as values that can be
+//! routed, repeated and serialised.
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{
+    CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
+use crate::catalog_api::{
+    CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
+    UpdateStream,
+};
 use crate::error::RpcError;
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::host_api::Members;
@@ -13,9 +19,10 @@ use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWai
 use crate::reads::{ReadRequest, ReadResponse, Span};
 use crate::upkeep_api::{UpkeepReply, UpkeepRequest};
 use crate::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext,
-    StorageTask, UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
+    IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
+    PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext, StorageTask,
+    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 
 /// Carries out calls that are given as values.
@@ -29,7 +36,8 @@ pub trait Caller<C, R>: Send + Sync {
 #[derive(Debug)]
 pub struct ByValue<T>(pub T);
 
-/// Defines an enum of calls and one of replies for the methods of a trait, and the way from each form to the other.
+/// Defines an enum of calls and one of replies for the methods of a trait, and the way from each
+/// form to the other.
 macro_rules! calls {
     (
         $api:ident, $call:ident, $reply:ident, $streams:path;
@@ -159,10 +167,13 @@ impl WorkerCall {
         }
     }
 
-    /// For a call that takes row or table locks: its transaction, unless it is a statement without one.
+    /// For a call that takes row or table locks: its transaction, unless it is a statement without
+    /// one.
     pub fn locker(&self) -> Option<Option<TransactionId>> {
         match self {
-            Self::Lock { request } | Self::LockToWrite { request } => Some(Some(request.transaction)),
+            Self::Lock { request } | Self::LockToWrite { request } => {
+                Some(Some(request.transaction))
+            }
             Self::LockTable { request } => Some(Some(request.transaction)),
             Self::Write { request } => Some(Some(request.transaction)),
             Self::Undo { request } => Some(Some(request.transaction)),

@@ -1,4 +1,5 @@
-//! What the catalog does for everybody. Catalog states and changes cross as bytes: `catalog` owns their form.
+//! What the catalog does for everybody. Catalog states and changes cross as bytes: `catalog` owns
+//! their form.
 
 use crate::host_api::Members;
 use std::pin::Pin;
@@ -19,7 +20,8 @@ pub struct RegisterRequest {
     pub id: Option<WorkerId>,
     /// Its directory.
     pub node: NodeId,
-    /// The cluster that the directory belongs to; `None` the first time, and for a directory of format 1.
+    /// The cluster that the directory belongs to; `None` the first time, and for a directory of
+    /// format 1.
     pub cluster: Option<ClusterId>,
     /// The newest catalog state that it has noted on its disk.
     pub seen: Option<CatalogPosition>,
@@ -36,7 +38,8 @@ pub struct RegisterRequest {
     pub catalog_role: CatalogRole,
     /// The workers given to `partita recover --lost`.
     pub lost: Vec<WorkerId>,
-    /// The groups of other workers of a directory of `partita start`, which this worker has taken over.
+    /// The groups of other workers of a directory of `partita start`, which this worker has taken
+    /// over.
     pub adopted: Vec<GroupId>,
     /// The highest commit timestamp in its log: the oracle starts above it.
     pub last_timestamp: Timestamp,
@@ -81,11 +84,13 @@ pub struct Heartbeat {
 pub enum SequenceCall {
     /// The next values, this many at most: no one else gets them.
     Take(u32),
-    /// `setval`: value, and whether it counts as handed out. Takes effect at once, whatever transaction it is asked in.
+    /// `setval`: value, and whether it counts as handed out. Takes effect at once, whatever
+    /// transaction it is asked in.
     Set { value: i64, is_called: bool },
     /// Where it stands.
     Read,
-    /// Of a run that was taken in this generation and ended with `end`, all values after `last` were not handed out.
+    /// Of a run that was taken in this generation and ended with `end`, all values after `last`
+    /// were not handed out.
     GiveBack { generation: u64, end: i64, last: i64 },
 }
 
@@ -95,7 +100,8 @@ pub struct SequenceAnswer {
     /// The catalog version with the generation below.
     pub version: CatalogVersion,
     pub generation: u64,
-    /// For `Take` the first value, otherwise the last one that left the catalog, or will be the first to.
+    /// For `Take` the first value, otherwise the last one that left the catalog, or will be the
+    /// first to.
     pub value: i64,
     pub is_called: bool,
     /// For `Take`: how many values, and what lies between them.
@@ -108,23 +114,28 @@ pub struct SequenceAnswer {
 pub struct CatalogUpdate {
     pub cluster: ClusterId,
     pub position: CatalogPosition,
-    /// The objects that have changed since the update before; in the first one of a watch, all of them.
+    /// The objects that have changed since the update before; in the first one of a watch, all of
+    /// them.
     pub delta: Bytes,
 }
 
 /// Updates as they come; one may stand for several versions.
 pub type UpdateStream = Pin<Box<dyn Stream<Item = Answer<CatalogUpdate>> + Send>>;
 
-/// What the catalog does. Two implementations: the catalog service itself, and the route to it ([`crate::route`]).
+/// What the catalog does. Two implementations: the catalog service itself, and the route to it
+/// ([`crate::route`]).
 #[async_trait]
 pub trait CatalogApi: Send + Sync {
-    /// Makes one change (a serialised list that takes effect as a whole), if it can; `base` is the version that the proposer had seen.
+    /// Makes one change (a serialised list that takes effect as a whole), if it can; `base` is the
+    /// version that the proposer had seen.
     async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion>;
     /// Watches the state.
     async fn watch(&self) -> Answer<UpdateStream>;
-    /// Takes `count` timestamps, above all that were given before: the first of a run of consecutive ones.
+    /// Takes `count` timestamps, above all that were given before: the first of a run of
+    /// consecutive ones.
     async fn timestamps(&self, count: u32) -> Answer<Timestamp>;
-    /// Reserves `count` ids (oids, relation ids and partition ids come from one counter): the first of a run.
+    /// Reserves `count` ids (oids, relation ids and partition ids come from one counter): the first
+    /// of a run.
     async fn allocate_ids(&self, count: u32) -> Answer<u64>;
     /// Reserves `count` numbers for sessions, from a counter of their own: the first of a run.
     async fn allocate_session_numbers(&self, count: u32) -> Answer<u64>;
@@ -132,24 +143,35 @@ pub trait CatalogApi: Send + Sync {
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer>;
     /// Registers a worker, unless its directory is not the one that the cluster expects (55000).
     async fn register(&self, request: RegisterRequest) -> Answer<Registration>;
-    /// A worker is alive; one that is not heard of is marked down. 55000 tells a worker that it must stop.
+    /// A worker is alive; one that is not heard of is marked down. 55000 tells a worker that it
+    /// must stop.
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()>;
-    /// A leader reports the members of its group, after it has seen that epoch of the wanted replicas.
+    /// A leader reports the members of its group, after it has seen that epoch of the wanted
+    /// replicas.
     async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()>;
 
-    /// Declares a worker gone for good, unless a group would be lost with it. Its replicas are rebuilt elsewhere.
+    /// Declares a worker gone for good, unless a group would be lost with it. Its replicas are
+    /// rebuilt elsewhere.
     async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion>;
 
-    /// A coordinator is alive, and listens for others at this address (empty: it shares the catalog's process). One that is not heard of is forgotten, with what
-    /// its open transactions have in the catalog.
+    /// A coordinator is alive, and listens for others at this address (empty: it shares the
+    /// catalog's process). One that is not heard of is forgotten, with what its open transactions
+    /// have in the catalog.
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()>;
-    /// Tells that every vote of a group below `up_to` has its decision there; learns the same of all groups that have told since the catalog began.
-    /// A group that has committed below them all needs to remember that no more.
-    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>>;
+    /// Tells that every vote of a group below `up_to` has its decision there; learns the same of
+    /// all groups that have told since the catalog began. A group that has committed below them all
+    /// needs to remember that no more.
+    async fn votes_decided(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+    ) -> Answer<Vec<(GroupId, Timestamp)>>;
 
-    /// Tells the oldest snapshot that a node still reads, and learns the oldest in the cluster: what is older may go.
+    /// Tells the oldest snapshot that a node still reads, and learns the oldest in the cluster:
+    /// what is older may go.
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp>;
 
-    /// Carries out a step of a backup or a restore; `catalog::backup` owns the form of call and answer. Since protocol 5.
+    /// Carries out a step of a backup or a restore; `catalog::backup` owns the form of call and
+    /// answer. Since protocol 5.
     async fn backup(&self, call: Bytes) -> Answer<Bytes>;
 }

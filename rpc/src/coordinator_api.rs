@@ -1,4 +1,5 @@
-//! What a coordinator does for other coordinators: it tells of its sessions, ends them, and hands them notifications.
+//! What a coordinator does for other coordinators: it tells of its sessions, ends them, and hands
+//! them notifications.
 
 use async_trait::async_trait;
 use common::ids::{CatalogVersion, Oid};
@@ -125,18 +126,23 @@ pub struct SessionLock {
     pub mode: LockMode,
 }
 
-/// What a coordinator does. Two implementations: the coordinator itself, and the client over the network.
+/// What a coordinator does. Two implementations: the coordinator itself, and the client over the
+/// network.
 #[async_trait]
 pub trait CoordinatorApi: Send + Sync {
     /// Its sessions.
     async fn sessions(&self) -> Answer<Vec<SessionInfo>>;
-    /// The same, once it knows this version of the catalog: what the version forbids to new sessions, later ones obey.
+    /// The same, once it knows this version of the catalog: what the version forbids to new
+    /// sessions, later ones obey.
     async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>>;
-    /// Hands over what transactions of the coordinator `from` have notified, in order. Those that it has already are passed over.
+    /// Hands over what transactions of the coordinator `from` have notified, in order. Those that
+    /// it has already are passed over.
     async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()>;
-    /// Ends a session's statement, or the session; answers whether it is a session of this coordinator.
+    /// Ends a session's statement, or the session; answers whether it is a session of this
+    /// coordinator.
     async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool>;
-    /// The advisory locks of its sessions, for a worker that has restarted. A grant of the worker's earlier run that arrives later is asked for again.
+    /// The advisory locks of its sessions, for a worker that has restarted. A grant of the worker's
+    /// earlier run that arrives later is asked for again.
     async fn advisory_locks(&self) -> Answer<Vec<SessionLock>>;
     /// A client's cancel request; one with a wrong secret does nothing, as in PostgreSQL.
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()>;

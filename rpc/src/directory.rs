@@ -109,7 +109,13 @@ impl ClusterDirectory {
     pub fn update(&self, placements: impl Iterator<Item = Placement>) {
         let known = self.routes.load();
         let routes = placements.map(|Placement { group, members, is_replicated }| {
-            let new = || Arc::new(ByValue(GroupRoute::new(group, Arc::clone(&self.transport), self.zone.clone())));
+            let new = || {
+                Arc::new(ByValue(GroupRoute::new(
+                    group,
+                    Arc::clone(&self.transport),
+                    self.zone.clone(),
+                )))
+            };
             let route = known.get(&group).cloned().unwrap_or_else(new);
             route.0.set_members(members, is_replicated);
             (group, route)
@@ -159,8 +165,12 @@ pub struct CoordinatorDirectory {
 }
 
 impl CoordinatorDirectory {
-    /// Those of these (names with addresses) that can be called; connections to others are forgotten. One without an address is inside another process.
-    pub fn clients<'a>(&self, known: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Arc<CoordinatorClient>> {
+    /// Those of these (names with addresses) that can be called; connections to others are
+    /// forgotten. One without an address is inside another process.
+    pub fn clients<'a>(
+        &self,
+        known: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Vec<Arc<CoordinatorClient>> {
         let mut clients = self.clients.lock();
         let old = std::mem::take(&mut *clients);
         for (name, address) in known.filter(|(_, address)| !address.is_empty()) {

@@ -7,7 +7,8 @@ use common::sqlstate::SqlState;
 /// The code of a call that has reached another node than the one that was meant.
 pub const REFUSED: SqlState = SqlState::SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION;
 
-/// The code of a call that has reached a node that does not lead the group now, and was not carried out.
+/// The code of a call that has reached a node that does not lead the group now, and was not carried
+/// out.
 pub const NOT_LEADER: SqlState = SqlState::CANNOT_CONNECT_NOW;
 
 /// Whether a call may have been carried out although it failed.
@@ -16,11 +17,15 @@ pub fn is_lost_answer(error: &common::error::Report) -> bool {
     !error.retryable
         && matches!(
             error.sqlstate,
-            SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN | SqlState::CRASH_SHUTDOWN | SqlState::CONNECTION_EXCEPTION
+            SqlState::CONNECTION_FAILURE
+                | SqlState::ADMIN_SHUTDOWN
+                | SqlState::CRASH_SHUTDOWN
+                | SqlState::CONNECTION_EXCEPTION
         )
 }
 
-/// Whether a node could not read a call, and so has not carried it out: its protocol version is older than the call.
+/// Whether a node could not read a call, and so has not carried it out: its protocol version is
+/// older than the call.
 pub fn is_unknown_call(error: &common::error::Report) -> bool {
     error.sqlstate == SqlState::PROTOCOL_VIOLATION
 }
@@ -31,11 +36,16 @@ pub struct Named(pub GroupId);
 
 impl std::fmt::Display for Named {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.0 == GroupId::CATALOG { f.write_str("the catalog") } else { write!(f, "group {}", self.0) }
+        if self.0 == GroupId::CATALOG {
+            f.write_str("the catalog")
+        } else {
+            write!(f, "group {}", self.0)
+        }
     }
 }
 
-/// An error of the connection between two nodes; errors of the called node itself arrive as [`common::error::Report`].
+/// An error of the connection between two nodes; errors of the called node itself arrive as
+/// [`common::error::Report`].
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
     /// The call may or may not have been carried out.
@@ -113,9 +123,11 @@ impl SqlError for RpcError {
 
     fn hint(&self) -> Option<String> {
         match self {
-            Self::NoLeader { .. } => {
-                Some("A majority of the replicas must be running and able to reach each other. See partita.health.".to_owned())
-            }
+            Self::NoLeader { .. } => Some(
+                "A majority of the replicas must be running and able to reach each other. See \
+                 partita.health."
+                    .to_owned(),
+            ),
             Self::Failover { .. } => Some("The transaction might succeed if retried.".to_owned()),
             _ => None,
         }
@@ -124,7 +136,11 @@ impl SqlError for RpcError {
     fn retryable(&self) -> bool {
         matches!(
             self,
-            Self::NotConnected { .. } | Self::Refused { .. } | Self::NotLeader(_) | Self::NoLeader { .. } | Self::Failover { .. }
+            Self::NotConnected { .. }
+                | Self::Refused { .. }
+                | Self::NotLeader(_)
+                | Self::NoLeader { .. }
+                | Self::Failover { .. }
         )
     }
 }

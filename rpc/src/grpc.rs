@@ -1,17 +1,23 @@
 //! Calls between nodes over gRPC.
 //!
-//! One service with two methods carries everything. `Calls` is a long-lived stream in both directions, one for each connection, that carries all
-//! calls with one answer: `frames` has its format, and `caller` and `callee` are its ends. `Stream` is one request with many answers. Requests are
-//! the enums in `calls`, answers are `envelope`s: a body, or the [`Report`](common::error::Report) of an error. A fragment's batches
-//! cross as an Arrow IPC stream (`batches`).
+//! One service with two methods carries everything. `Calls` is a long-lived stream in both
+//! directions, one for each connection, that carries all calls with one answer: `frames` has its
+//! format, and `caller` and `callee` are its ends. `Stream` is one request with many answers.
+//! Requests are the enums in `calls`, answers are `envelope`s: a body, or the
+//! [`Report`](common::error::Report) of an error. A fragment's batches cross as an Arrow IPC stream
+//! (`batches`).
 //!
 //! Invariants:
-//! - A call is carried out only if its protocol version is compatible with that of the node that receives it, and its cluster and addressee are that node's.
-//! - A call that fails with a retryable error of the connection has not been carried out, and never will be.
-//! - HTTP/2 windows are the only backpressure. Each stream has its own small window and the connection's is as good as unlimited, so that a
-//!   reader who stops reading holds up no other call of its connection, and holds [`STREAM_WINDOW`] bytes at most.
+//! - A call is carried out only if its protocol version is compatible with that of the node that
+//!   receives it, and its cluster and addressee are that node's.
+//! - A call that fails with a retryable error of the connection has not been carried out, and never
+//!   will be.
+//! - HTTP/2 windows are the only backpressure. Each stream has its own small window and the
+//!   connection's is as good as unlimited, so that a reader who stops reading holds up no other
+//!   call of its connection, and holds [`STREAM_WINDOW`] bytes at most.
 //! - Dropping a client's future or stream drops the server's.
-//! - No call has a deadline, since a wait for a lock may be long. A peer that is gone is found by pings on the connection.
+//! - No call has a deadline, since a wait for a lock may be long. A peer that is gone is found by
+//!   pings on the connection.
 
 use std::error::Error;
 use std::time::Duration;
@@ -37,8 +43,10 @@ pub use server::serve;
 
 /// The version of the messages; version 1 did not state its number.
 pub const PROTOCOL: u32 = 5;
-/// The versions that this node works with: its neighbours, from the first version that allows it. So each version must understand the one before it,
-/// and send nothing that it would misread. It ignores a field that it does not know, and refuses such a call ([`crate::error::is_unknown_call`]).
+/// The versions that this node works with: its neighbours, from the first version that allows it.
+/// So each version must understand the one before it, and send nothing that it would misread. It
+/// ignores a field that it does not know, and refuses such a call
+/// ([`crate::error::is_unknown_call`]).
 const COMPATIBLE: std::ops::RangeInclusive<u32> = 3..=PROTOCOL + 1;
 /// A message between replicas that is larger does not share the connection of their heartbeats.
 const BULK_BYTES: usize = 256 << 10;
@@ -52,7 +60,8 @@ pub const STREAM_WINDOW: u32 = 1 << 20;
 const CALLS_WINDOW: u32 = 4 << 20;
 /// HTTP/2's largest window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
-/// Calls, and streams, in flight on one connection. Waits for locks are among them, and the commit that ends these must find a place.
+/// Calls, and streams, in flight on one connection. Waits for locks are among them, and the commit
+/// that ends these must find a place.
 const CALLS_MAX: u32 = 1 << 16;
 /// Cancelled streams that a server has not looked at yet; more of them close the connection.
 const CANCELLED_MAX: usize = 1 << 14;
@@ -63,7 +72,8 @@ const KEPT_ERROR: Duration = Duration::from_millis(50);
 /// A connection is pinged this often, and closed when a ping is not answered in time.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// When a server stops, running calls have this long to end by themselves, and then this long to be told off.
+/// When a server stops, running calls have this long to end by themselves, and then this long to be
+/// told off.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 const STOP_CLOSE: Duration = Duration::from_secs(1);
 
@@ -74,9 +84,11 @@ const STREAM_PATH: &str = "/partita.Node/Stream";
 /// Where versions 1 and 2 send their calls, which are taken for greetings and refused.
 const OLD_CALL_PATH: &str = "/partita.Node/Call";
 
-/// Why this node does not work with one of that version. The text continues "the node at that address".
+/// Why this node does not work with one of that version. The text continues "the node at that
+/// address".
 fn incompatibility(theirs: u32) -> Option<String> {
-    (!COMPATIBLE.contains(&theirs)).then(|| format!("speaks protocol version {theirs}, this one version {PROTOCOL}"))
+    (!COMPATIBLE.contains(&theirs))
+        .then(|| format!("speaks protocol version {theirs}, this one version {PROTOCOL}"))
 }
 
 fn status_cause(status: &tonic::Status) -> String {
@@ -87,7 +99,8 @@ fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn
     std::iter::successors(Some(error), |e: &&'a (dyn Error + 'static)| (*e).source())
 }
 
-/// The last of the chain says what happened, without the operating system's number; what stands above it says `transport error`.
+/// The last of the chain says what happened, without the operating system's number; what stands
+/// above it says `transport error`.
 fn root_cause(error: &(dyn Error + 'static)) -> String {
     let text = causes(error).last().unwrap_or(error).to_string().to_lowercase();
     text.split(" (os error").next().unwrap_or_default().to_owned()

@@ -1,12 +1,15 @@
-//! What a group's leader does when partitions move, split or merge. `catalog::rebalance` explains the protocol.
+//! What a group's leader does when partitions move, split or merge. `catalog::rebalance` explains
+//! the protocol.
 //!
-//! A handover is named by the catalog version that began it, and so is each attempt at its switch. Everything else about it stands in the catalog.
+//! A handover is named by the catalog version that began it, and so is each attempt at its switch.
+//! Everything else about it stands in the catalog.
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The first version of the protocol whose nodes take part in handovers, and can read them in the catalog.
+/// The first version of the protocol whose nodes take part in handovers, and can read them in the
+/// catalog.
 pub const FIRST_PROTOCOL: u32 = 4;
 
 /// One call. Each can be repeated.
@@ -16,16 +19,18 @@ pub enum HandoverRequest {
     Begin { handover: CatalogVersion },
     /// To the source: sends the target about so many bytes more.
     Copy { handover: CatalogVersion, bytes_max: u32 },
-    /// To the source: holds new transactions back, waits at most `patience_ms` for those that use the partitions, and sends the rest. With `evicts` it
-    /// aborts them instead.
+    /// To the source: holds new transactions back, waits at most `patience_ms` for those that use
+    /// the partitions, and sends the rest. With `evicts` it aborts them instead.
     Seal { handover: CatalogVersion, attempt: CatalogVersion, patience_ms: u32, evicts: bool },
     /// From the source to the target: the body of a log frame with committed versions.
     Import { handover: CatalogVersion, frame: Bytes },
-    /// From the source to the target, after the last import: gets ready to take over in that attempt.
+    /// From the source to the target, after the last import: gets ready to take over in that
+    /// attempt.
     Accept { handover: CatalogVersion, attempt: CatalogVersion, marks: Vec<FeedMark> },
     /// Removes the rows of the former partitions that have expired in that version.
     Clean { version: CatalogVersion },
-    /// Finds keys of a partition, in order and from the first, with about the same number of bytes between each two.
+    /// Finds keys of a partition, in order and from the first, with about the same number of bytes
+    /// between each two.
     Sample { version: CatalogVersion, relation: RelationId, partition: PartitionId },
     /// Tells which partitions were in use lately.
     Activity,
@@ -43,7 +48,8 @@ pub enum HandoverReply {
         #[serde(default)]
         has_clients: bool,
     },
-    /// A transaction goes on using the partitions. Nobody was held back, and the attempt is still good.
+    /// A transaction goes on using the partitions. Nobody was held back, and the attempt is still
+    /// good.
     InUse,
     /// The attempt has failed.
     Late,
@@ -72,6 +78,7 @@ pub struct PartitionActivity {
     pub load: u64,
     /// The key in the middle of those requests.
     pub median: Option<Bytes>,
-    /// Bytes written since the leader began to count. It forgets a partition that is idle for two minutes.
+    /// Bytes written since the leader began to count. It forgets a partition that is idle for two
+    /// minutes.
     pub written: u64,
 }

@@ -1,6 +1,8 @@
-//! A scatter is as slow as its slowest request. One that is late beside the others is sent to a follower too, and the first answer is taken.
+//! A scatter is as slow as its slowest request. One that is late beside the others is sent to a
+//! follower too, and the first answer is taken.
 //!
-//! Both read the same snapshot, so it does not matter which wins. A [`Budget`] limits the hedges that turn out to be needless.
+//! Both read the same snapshot, so it does not matter which wins. A [`Budget`] limits the hedges
+//! that turn out to be needless.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -15,7 +17,8 @@ use crate::directory::WorkerDirectory;
 use crate::reads::{ReadRequest, ReadResponse};
 use crate::worker_api::{Answer, BatchStream, FragmentRequest, ReadAt, ReadContext, WorkerApi};
 
-/// A request is late when it has taken this many times as long as the first half of all requests, and at least the second.
+/// A request is late when it has taken this many times as long as the first half of all requests,
+/// and at least the second.
 const LATE_FACTOR: u32 = 3;
 const LATE_MIN: Duration = Duration::from_millis(5);
 /// So many requests earn one hedge.
@@ -24,30 +27,39 @@ const REQUESTS_PER_HEDGE: u32 = 50;
 const HEDGES_AT_FIRST: u32 = 2;
 const HEDGES_SAVED: u32 = 32;
 
-/// The hedges that a node may send, counted in requests. One that wins is paid back twice, so a slow node cannot exhaust them.
+/// The hedges that a node may send, counted in requests. One that wins is paid back twice, so a
+/// slow node cannot exhaust them.
 #[derive(Debug)]
 pub struct Budget {
     credit: AtomicU32,
-    /// A bit for the groups whose last hedge has won: their next request is hedged at once. Groups that share a bit only cost a hedge more.
+    /// A bit for the groups whose last hedge has won: their next request is hedged at once. Groups
+    /// that share a bit only cost a hedge more.
     late: AtomicU64,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Self { credit: AtomicU32::new(HEDGES_AT_FIRST * REQUESTS_PER_HEDGE), late: AtomicU64::new(0) }
+        Self {
+            credit: AtomicU32::new(HEDGES_AT_FIRST * REQUESTS_PER_HEDGE),
+            late: AtomicU64::new(0),
+        }
     }
 }
 
 impl Budget {
     fn earn(&self, requests: u32) {
         let limit = HEDGES_SAVED * REQUESTS_PER_HEDGE;
-        _ = self
-            .credit
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |credit| (credit < limit).then_some(limit.min(credit + requests)));
+        _ = self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |credit| {
+            (credit < limit).then_some(limit.min(credit + requests))
+        });
     }
 
     fn spend(&self) -> bool {
-        self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |credit| credit.checked_sub(REQUESTS_PER_HEDGE)).is_ok()
+        self.credit
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |credit| {
+                credit.checked_sub(REQUESTS_PER_HEDGE)
+            })
+            .is_ok()
     }
 }
 
@@ -66,8 +78,15 @@ impl Scatter {
     }
 
     /// Runs a fragment at a group. Its first batch counts as its answer.
-    pub async fn fragment(&self, directory: &dyn WorkerDirectory, group: GroupId, request: FragmentRequest) -> Answer<BatchStream> {
-        let Some(budget) = self.budget(directory, group, &request.context) else { return directory.leader(group)?.fragment(request).await };
+    pub async fn fragment(
+        &self,
+        directory: &dyn WorkerDirectory,
+        group: GroupId,
+        request: FragmentRequest,
+    ) -> Answer<BatchStream> {
+        let Some(budget) = self.budget(directory, group, &request.context) else {
+            return directory.leader(group)?.fragment(request).await;
+        };
         let call = |replica: Arc<dyn WorkerApi>, may_follow: bool| {
             let mut request = request.clone();
             request.context.may_follow |= may_follow;
@@ -77,8 +96,15 @@ impl Scatter {
     }
 
     /// Reads from a group.
-    pub async fn read(&self, directory: &dyn WorkerDirectory, group: GroupId, request: ReadRequest) -> Answer<ReadResponse> {
-        let Some(budget) = self.budget(directory, group, &request.context) else { return directory.leader(group)?.read(request).await };
+    pub async fn read(
+        &self,
+        directory: &dyn WorkerDirectory,
+        group: GroupId,
+        request: ReadRequest,
+    ) -> Answer<ReadResponse> {
+        let Some(budget) = self.budget(directory, group, &request.context) else {
+            return directory.leader(group)?.read(request).await;
+        };
         let call = |replica: Arc<dyn WorkerApi>, may_follow: bool| {
             let mut request = request.clone();
             request.context.may_follow |= may_follow;
@@ -88,8 +114,15 @@ impl Scatter {
     }
 
     /// `None` for a request that cannot be hedged. Only the leader has a transaction's own writes.
-    fn budget<'a>(&self, directory: &'a dyn WorkerDirectory, group: GroupId, context: &ReadContext) -> Option<&'a Budget> {
-        (self.requests > 1 && context.own.is_none() && context.at != ReadAt::Newest).then(|| directory.hedges(group)).flatten()
+    fn budget<'a>(
+        &self,
+        directory: &'a dyn WorkerDirectory,
+        group: GroupId,
+        context: &ReadContext,
+    ) -> Option<&'a Budget> {
+        (self.requests > 1 && context.own.is_none() && context.at != ReadAt::Newest)
+            .then(|| directory.hedges(group))
+            .flatten()
     }
 
     async fn first<T, F: Future<Output = Answer<T>>>(
@@ -106,7 +139,8 @@ impl Scatter {
             if !was_late {
                 self.late(began).await;
             }
-            let answer = call(budget.spend().then(|| directory.follower(group))??, true).await.ok()?;
+            let answer =
+                call(budget.spend().then(|| directory.follower(group))??, true).await.ok()?;
             budget.earn(2 * REQUESTS_PER_HEDGE);
             Some(answer)
         };
@@ -138,7 +172,10 @@ impl Scatter {
     async fn late(&self, began: Instant) {
         let mut seen = self.seen.subscribe();
         // The sender is `self`.
-        let usual = seen.wait_for(|(count, _)| *count >= self.half()).await.map_or(Duration::ZERO, |seen| seen.1);
+        let usual = seen
+            .wait_for(|(count, _)| *count >= self.half())
+            .await
+            .map_or(Duration::ZERO, |seen| seen.1);
         tokio::time::sleep_until(began + LATE_MIN.max(LATE_FACTOR * usual)).await;
     }
 }

@@ -1,8 +1,9 @@
 //! A *host*: a process that holds replicas of groups, of the catalog, or of both.
 //!
-//! A call for a group is carried out only by the host that leads the group and holds its lease. Any other host answers
-//! [`NOT_LEADER`](crate::error::NOT_LEADER), and [`crate::route`] then looks for the leader. Leaders are not recorded in the catalog, so a group's
-//! election never waits for the catalog's.
+//! A call for a group is carried out only by the host that leads the group and holds its lease. Any
+//! other host answers [`NOT_LEADER`](crate::error::NOT_LEADER), and [`crate::route`] then looks for
+//! the leader. Leaders are not recorded in the catalog, so a group's election never waits for the
+//! catalog's.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -48,9 +49,11 @@ pub struct Addressee {
 /// What each call for the catalog carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CatalogContext {
-    /// The newest state that the caller has seen, so that a catalog that has gone back in time serves nobody.
+    /// The newest state that the caller has seen, so that a catalog that has gone back in time
+    /// serves nobody.
     pub seen: Option<CatalogPosition>,
-    /// Random, and the same in each attempt: a proposal that is repeated takes effect once. 0 for other calls.
+    /// Random, and the same in each attempt: a proposal that is repeated takes effect once. 0 for
+    /// other calls.
     pub proposal: u64,
 }
 
@@ -149,12 +152,17 @@ pub trait HostApi: Send + Sync + Debug {
     async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream>;
 
     /// Carries out a call as the catalog's leader.
-    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply>;
+    async fn call_catalog(
+        &self,
+        context: CatalogContext,
+        call: CatalogCall,
+    ) -> Answer<CatalogReply>;
 
     /// Watches the catalog for as long as the host leads it.
     async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream>;
 
-    /// Answers as soon as the host leads the group. A replica that does not answers after [`LEADER_POLL`], a host without one at once.
+    /// Answers as soon as the host leads the group. A replica that does not answers after
+    /// [`LEADER_POLL`], a host without one at once.
     async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply>;
 
     /// The state of the replicas of that worker.

@@ -1,4 +1,5 @@
-//! Who a node is, and what it has seen: a call or a directory that ends up in the wrong place is refused.
+//! Who a node is, and what it has seen: a call or a directory that ends up in the wrong place is
+//! refused.
 //!
 //! | mistake | noticed by |
 //! | --- | --- |
@@ -48,7 +49,8 @@ random_id! {
     RunId
 }
 
-/// A point in the catalog's history. The version alone would not do: a catalog that was restored from a copy uses its numbers again.
+/// A point in the catalog's history. The version alone would not do: a catalog that was restored
+/// from a copy uses its numbers again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CatalogPosition {
     /// The run of the catalog that published the version.

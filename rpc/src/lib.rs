@@ -17,7 +17,8 @@
 //! | [`identity`] | how nodes recognise each other |
 //! | [`grpc`] | hosts and coordinators over the network; inside one process they are called directly, without a copy |
 //!
-//! Errors cross as [`common::error::Report`], so that a worker's code, detail and hint survive the trip.
+//! Errors cross as [`common::error::Report`], so that a worker's code, detail and hint survive the
+//! trip.
 
 pub mod calls;
 pub mod catalog_api;

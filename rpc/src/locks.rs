@@ -1,13 +1,16 @@
-//! Locks as coordinators and workers speak of them: modes and what conflicts with what, how long to wait, who waits for whom.
+//! Locks as coordinators and workers speak of them: modes and what conflicts with what, how long to
+//! wait, who waits for whom.
 //!
-//! A session is the unit that can be in a deadlock: it holds locks as a transaction, as a statement that commits by itself, or as itself
-//! (advisory locks), at several workers at once. Whoever waits tells its session's number with the request ([`LockWait::session`]).
+//! A session is the unit that can be in a deadlock: it holds locks as a transaction, as a statement
+//! that commits by itself, or as itself (advisory locks), at several workers at once. Whoever waits
+//! tells its session's number with the request ([`LockWait::session`]).
 
 use common::ids::{Oid, RelationId, TransactionId};
 use serde::{Deserialize, Serialize};
 
-/// What a holder keeps others from. Rows have the first four, in increasing strength; tables have the others, which are PostgreSQL's, and advisory
-/// locks use [`LockMode::Share`] and [`LockMode::Exclusive`] of them.
+/// What a holder keeps others from. Rows have the first four, in increasing strength; tables have
+/// the others, which are PostgreSQL's, and advisory locks use [`LockMode::Share`] and
+/// [`LockMode::Exclusive`] of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum LockMode {
@@ -26,8 +29,8 @@ pub enum LockMode {
 }
 
 use LockMode::{
-    AccessExclusive, AccessShare, Exclusive, ForKeyShare, ForNoKeyUpdate, ForShare, ForUpdate, RowExclusive, RowShare, Share,
-    ShareRowExclusive, ShareUpdateExclusive,
+    AccessExclusive, AccessShare, Exclusive, ForKeyShare, ForNoKeyUpdate, ForShare, ForUpdate,
+    RowExclusive, RowShare, Share, ShareRowExclusive, ShareUpdateExclusive,
 };
 
 impl LockMode {
@@ -57,10 +60,37 @@ impl LockMode {
             AccessShare => ModeSet::of(&[AccessExclusive]),
             RowShare => ModeSet::of(&[Exclusive, AccessExclusive]),
             RowExclusive => ModeSet::of(&[Share, ShareRowExclusive, Exclusive, AccessExclusive]),
-            ShareUpdateExclusive => ModeSet::of(&[ShareUpdateExclusive, Share, ShareRowExclusive, Exclusive, AccessExclusive]),
-            Share => ModeSet::of(&[RowExclusive, ShareUpdateExclusive, ShareRowExclusive, Exclusive, AccessExclusive]),
-            ShareRowExclusive => ModeSet::of(&[RowExclusive, ShareUpdateExclusive, Share, ShareRowExclusive, Exclusive, AccessExclusive]),
-            Exclusive => ModeSet::of(&[RowShare, RowExclusive, ShareUpdateExclusive, Share, ShareRowExclusive, Exclusive, AccessExclusive]),
+            ShareUpdateExclusive => ModeSet::of(&[
+                ShareUpdateExclusive,
+                Share,
+                ShareRowExclusive,
+                Exclusive,
+                AccessExclusive,
+            ]),
+            Share => ModeSet::of(&[
+                RowExclusive,
+                ShareUpdateExclusive,
+                ShareRowExclusive,
+                Exclusive,
+                AccessExclusive,
+            ]),
+            ShareRowExclusive => ModeSet::of(&[
+                RowExclusive,
+                ShareUpdateExclusive,
+                Share,
+                ShareRowExclusive,
+                Exclusive,
+                AccessExclusive,
+            ]),
+            Exclusive => ModeSet::of(&[
+                RowShare,
+                RowExclusive,
+                ShareUpdateExclusive,
+                Share,
+                ShareRowExclusive,
+                Exclusive,
+                AccessExclusive,
+            ]),
             AccessExclusive => ModeSet::of(&[
                 AccessShare,
                 RowShare,
@@ -230,7 +260,9 @@ impl AdvisoryKey {
     /// As `pg_locks` shows it: classid, objid, objsubid.
     pub fn parts(self) -> (u32, u32, i16) {
         match self {
-            Self::One(_, key) => ((key.cast_unsigned() >> 32) as u32, key.cast_unsigned() as u32, 1),
+            Self::One(_, key) => {
+                ((key.cast_unsigned() >> 32) as u32, key.cast_unsigned() as u32, 1)
+            }
             Self::Two(_, high, low) => (high.cast_unsigned(), low.cast_unsigned(), 2),
         }
     }
@@ -257,7 +289,8 @@ pub enum EndOfWait {
     Canceled,
 }
 
-/// A lock that is held, as `pg_locks` shows it: tables and advisory locks one by one, rows only as a count.
+/// A lock that is held, as `pg_locks` shows it: tables and advisory locks one by one, rows only as
+/// a count.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HeldLock {
     pub owner: LockOwner,

@@ -1,4 +1,5 @@
-//! [`WorkerApi::read`](crate::worker_api::WorkerApi::read): many lookups in one table or index, in one call to a group.
+//! [`WorkerApi::read`](crate::worker_api::WorkerApi::read): many lookups in one table or index, in
+//! one call to a group.
 
 use bytes::Bytes;
 use common::ids::{RelationId, Timestamp};

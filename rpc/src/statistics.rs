@@ -1,4 +1,5 @@
-//! What a coordinator has counted, as others ask for it ([`crate::coordinator_api::CoordinatorApi::statistics`]).
+//! What a coordinator has counted, as others ask for it
+//! ([`crate::coordinator_api::CoordinatorApi::statistics`]).
 
 use std::sync::Arc;
 
@@ -57,10 +58,14 @@ pub struct StatementTotals {
 impl StatementTotals {
     /// Adds other calls of the same statement.
     pub fn add(&mut self, more: &Self) {
-        self.time_min = if self.calls == 0 { more.time_min } else { self.time_min.min(more.time_min) };
-        (self.time_max, self.partitions_max) = (self.time_max.max(more.time_max), self.partitions_max.max(more.partitions_max));
-        (self.time, self.time_squared) = (self.time + more.time, self.time_squared + more.time_squared);
-        (self.calls, self.rows, self.partitions) = (self.calls + more.calls, self.rows + more.rows, self.partitions + more.partitions);
+        self.time_min =
+            if self.calls == 0 { more.time_min } else { self.time_min.min(more.time_min) };
+        (self.time_max, self.partitions_max) =
+            (self.time_max.max(more.time_max), self.partitions_max.max(more.partitions_max));
+        (self.time, self.time_squared) =
+            (self.time + more.time, self.time_squared + more.time_squared);
+        (self.calls, self.rows, self.partitions) =
+            (self.calls + more.calls, self.rows + more.rows, self.partitions + more.partitions);
         if more.plan.is_some() {
             self.plan.clone_from(&more.plan);
         }

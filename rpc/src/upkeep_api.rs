@@ -1,4 +1,5 @@
-//! What a group's leader does for those who look after its tables: it reports load, checks indexes, reads rows for backups, and waits for old transactions.
+//! What a group's leader does for those who look after its tables: it reports load, checks indexes,
+//! reads rows for backups, and waits for old transactions.
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp};
@@ -14,20 +15,29 @@ pub enum UpkeepRequest {
     Load,
     /// Returns when no leader of the group will serve an older version any more.
     Learn { version: CatalogVersion },
-    /// A reader waits for the asynchronous index with that key space: its feed should not pause. Since protocol 5 the answer is
-    /// [`UpkeepReply::Untouched`] instead if the reader need not wait for this group.
+    /// A reader waits for the asynchronous index with that key space: its feed should not pause.
+    /// Since protocol 5 the answer is [`UpkeepReply::Untouched`] instead if the reader need not
+    /// wait for this group.
     Hurry { storage: RelationId, unless: Option<FeedProbe> },
-    /// Waits for the transactions that have written the relation, or locked rows of it, without knowing that version.
+    /// Waits for the transactions that have written the relation, or locked rows of it, without
+    /// knowing that version.
     AwaitUsers { version: CatalogVersion, relation: RelationId },
     /// Whether a partition may have changed between a snapshot and the reader's.
-    HasChanged { context: ReadContext, relation: RelationId, partition: PartitionRef, since: Timestamp },
-    /// Compares some rows of a table's partition, or some entries of an index's, with the other side.
+    HasChanged {
+        context: ReadContext,
+        relation: RelationId,
+        partition: PartitionRef,
+        since: Timestamp,
+    },
+    /// Compares some rows of a table's partition, or some entries of an index's, with the other
+    /// side.
     Verify(VerifyRequest),
     /// Reads versions for a backup. Since protocol 5.
     Export { version: CatalogVersion, partition: PartitionRef, wanted: Versions },
     /// Hands over how many rows scans have read since the last such call. Since protocol 5.
     TakeScanned,
-    /// About that share of a table's rows here, from all over it, in no more than so many bytes. Since protocol 5.
+    /// About that share of a table's rows here, from all over it, in no more than so many bytes.
+    /// Since protocol 5.
     Sample { relation: RelationId, share: f64, bytes_max: u32 },
 }
 
@@ -67,7 +77,8 @@ pub struct Versions {
 /// The first of the [`Versions`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Exported {
-    /// The body of a log frame, as in a handover: one record for each version, in the order of keys and then of time. It has all versions of its keys.
+    /// The body of a log frame, as in a handover: one record for each version, in the order of keys
+    /// and then of time. It has all versions of its keys.
     pub frame: Bytes,
     /// The bytes that were looked at for it.
     pub scanned: u64,
@@ -75,7 +86,8 @@ pub struct Exported {
     pub next: Option<Bytes>,
 }
 
-/// Asks whether the commits in `(after, at]` leave some entries of an asynchronous index as they are.
+/// Asks whether the commits in `(after, at]` leave some entries of an asynchronous index as they
+/// are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FeedProbe {
     pub index: Oid,

@@ -2,29 +2,37 @@
 //!
 //! # Transactions
 //!
-//! A statement or a transaction block is a transaction with an id from the oracle. At each group that it touches it has a *participant*,
-//! which holds row locks, provisional writes and, later, a vote:
+//! A statement or a transaction block is a transaction with an id from the oracle. At each group
+//! that it touches it has a *participant*, which holds row locks, provisional writes and, later, a
+//! vote:
 //!
-//! 1. [`WorkerApi::lock`] and [`WorkerApi::write`] take row locks; writes of a statement that commits by itself travel in
-//!    [`CommitRequest::writes`] instead, so that the common statement is one message. A write that nothing can refuse once its row is locked
-//!    needs no call of its own either: after [`WorkerApi::lock_to_write`] the coordinator may buffer it until the commit.
-//! 2. One group: [`WorkerApi::commit`] appends all shards' changes as one framed record, takes the commit timestamp after the locks are held, and answers
-//!    it. Several groups: [`WorkerApi::prepare`] at all of them in one round, each with the names of all. Each takes a prepare timestamp from
-//!    the oracle after its locks are held and makes its vote durable. The transaction **is committed** once all votes are durable; its
-//!    commit timestamp is the largest prepare timestamp. The client is told then; [`WorkerApi::decide`] follows without anyone waiting.
-//!    Before that, [`WorkerApi::undo`] voids what a group was told to write since a timestamp: ROLLBACK TO. A savepoint itself costs no message: it is
-//!    the timestamp of the last write that was answered, because every later one gets a higher one from the oracle. The locks that were taken since
-//!    go, too ([`LockRequest::stage`]).
-//! 3. Who meets an undecided vote (a reader, or a participant whose coordinator is gone) asks every named participant by
-//!    [`WorkerApi::vote_of`]; a participant that has not voted answers *forbidden* and will refuse that vote for ever, so the outcome is the
-//!    same for everybody.
+//! 1. [`WorkerApi::lock`] and [`WorkerApi::write`] take row locks; writes of a statement that
+//!    commits by itself travel in [`CommitRequest::writes`] instead, so that the common statement
+//!    is one message. A write that nothing can refuse once its row is locked needs no call of its
+//!    own either: after [`WorkerApi::lock_to_write`] the coordinator may buffer it until the
+//!    commit.
+//! 2. One group: [`WorkerApi::commit`] appends all shards' changes as one framed record, takes the
+//!    commit timestamp after the locks are held, and answers it. Several groups:
+//!    [`WorkerApi::prepare`] at all of them in one round, each with the names of all. Each takes a
+//!    prepare timestamp from the oracle after its locks are held and makes its vote durable. The
+//!    transaction **is committed** once all votes are durable; its commit timestamp is the largest
+//!    prepare timestamp. The client is told then; [`WorkerApi::decide`] follows without anyone
+//!    waiting. Before that, [`WorkerApi::undo`] voids what a group was told to write since a
+//!    timestamp: ROLLBACK TO. A savepoint itself costs no message: it is the timestamp of the last
+//!    write that was answered, because every later one gets a higher one from the oracle. The locks
+//!    that were taken since go, too ([`LockRequest::stage`]).
+//! 3. Who meets an undecided vote (a reader, or a participant whose coordinator is gone) asks every
+//!    named participant by [`WorkerApi::vote_of`]; a participant that has not voted answers
+//!    *forbidden* and will refuse that vote for ever, so the outcome is the same for everybody.
 //!
-//! A serializable transaction's commit or vote carries what it has read ([`Validation`]); a group where it has only read votes too.
+//! A serializable transaction's commit or vote carries what it has read ([`Validation`]); a group
+//! where it has only read votes too.
 //!
 //! # Versions and epochs
 //!
-//! Each request names the catalog version that it was planned with and the epoch of each partition; a group that knows a newer epoch
-//! answers SQLSTATE 55000 with `retryable` set and the message `partition map is stale`, and the coordinator plans again. A group that knows only an older
+//! Each request names the catalog version that it was planned with and the epoch of each partition;
+//! a group that knows a newer epoch answers SQLSTATE 55000 with `retryable` set and the message
+//! `partition map is stale`, and the coordinator plans again. A group that knows only an older
 //! version first waits (bounded) for the catalog to tell it the newer one.
 
 use std::any::Any;
@@ -35,7 +43,10 @@ use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
-use common::ids::{CatalogVersion, Epoch, GroupId, Oid, OwnWrites, PartitionId, RelationId, ShardId, Timestamp, TransactionId};
+use common::ids::{
+    CatalogVersion, Epoch, GroupId, Oid, OwnWrites, PartitionId, RelationId, ShardId, Timestamp,
+    TransactionId,
+};
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
@@ -75,7 +86,8 @@ pub struct ReadContext {
     pub at: ReadAt,
     /// The reader's own provisional writes that it sees.
     pub own: Option<OwnWrites>,
-    /// As [`LockRequest::is_known`], of the reader's transaction: without its writes the answer would be wrong.
+    /// As [`LockRequest::is_known`], of the reader's transaction: without its writes the answer
+    /// would be wrong.
     pub is_known: bool,
     /// For a table that somebody keeps readers from.
     pub wait: LockWait,
@@ -140,7 +152,8 @@ pub struct GetRequest {
 /// A row as it was found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundRow {
-    /// The timestamp of the commit that wrote it; [`Timestamp::MAX`] for the reader's own provisional write.
+    /// The timestamp of the commit that wrote it; [`Timestamp::MAX`] for the reader's own
+    /// provisional write.
     pub version: Timestamp,
     /// The stored row ([`common::row`]).
     pub row: Bytes,
@@ -169,7 +182,8 @@ pub struct RangeResponse {
 /// What a write demands of the key's newest committed state, checked under the row's lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Precondition {
-    /// There is no row: else a unique violation of the constraint, which the sender words, see [`WriteOutcome::Duplicate`].
+    /// There is no row: else a unique violation of the constraint, which the sender words, see
+    /// [`WriteOutcome::Duplicate`].
     Absent,
     /// The row is there in this version: else [`WriteOutcome::Changed`].
     Version(Timestamp),
@@ -177,7 +191,8 @@ pub enum Precondition {
     None,
 }
 
-/// One row to write. The group maintains the relation's local indexes itself, and checks unique ones.
+/// One row to write. The group maintains the relation's local indexes itself, and checks unique
+/// ones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RowWrite {
     pub key: Bytes,
@@ -192,7 +207,8 @@ pub struct PartitionWrites {
     pub relation: RelationId,
     pub partition: PartitionRef,
     pub writes: Vec<RowWrite>,
-    /// For a synchronous global index's entries: what the unique violation is worded with. For tables it is the primary key's oid.
+    /// For a synchronous global index's entries: what the unique violation is worded with. For
+    /// tables it is the primary key's oid.
     pub constraint: Option<Oid>,
 }
 
@@ -200,7 +216,8 @@ pub struct PartitionWrites {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteOutcome {
     Done,
-    /// The precondition [`Precondition::Absent`] failed, or a unique local index has such an entry already.
+    /// The precondition [`Precondition::Absent`] failed, or a unique local index has such an entry
+    /// already.
     Duplicate {
         /// Place in the request: partition, write.
         at: (u32, u32),
@@ -209,7 +226,8 @@ pub enum WriteOutcome {
         /// The existing row's table key (encoded), for ON CONFLICT.
         existing: Bytes,
     },
-    /// The precondition [`Precondition::Version`] failed: the row was changed or deleted since it was read.
+    /// The precondition [`Precondition::Version`] failed: the row was changed or deleted since it
+    /// was read.
     Changed {
         at: (u32, u32),
     },
@@ -225,12 +243,14 @@ pub struct LockRequest {
     pub keys: Vec<Bytes>,
     pub mode: LockMode,
     pub wait: LockWait,
-    /// With [`WaitLimit::Skip`](crate::locks::WaitLimit::Skip): no more rows than this, the first of `keys` that can be locked.
+    /// With [`WaitLimit::Skip`](crate::locks::WaitLimit::Skip): no more rows than this, the first
+    /// of `keys` that can be locked.
     pub rows_max: Option<u32>,
-    /// The transaction has been here before: one that is not here any more (the leader has restarted or changed) is refused, because its locks are gone.
+    /// The transaction has been here before: one that is not here any more (the leader has
+    /// restarted or changed) is refused, because its locks are gone.
     pub is_known: bool,
-    /// Of the transaction: each savepoint and each return to one begins the next. Calls from before a return that arrive after it are refused, and the locks
-    /// that were taken since go with it.
+    /// Of the transaction: each savepoint and each return to one begins the next. Calls from before
+    /// a return that arrive after it are refused, and the locks that were taken since go with it.
     pub stage: u32,
 }
 
@@ -270,7 +290,8 @@ pub struct LockTableRequest {
     pub stage: u32,
 }
 
-/// Provisional writes of a transaction that goes on: they are in the log and the memtable, visible to their own transaction alone.
+/// Provisional writes of a transaction that goes on: they are in the log and the memtable, visible
+/// to their own transaction alone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WriteRequest {
     pub catalog_version: CatalogVersion,
@@ -283,7 +304,8 @@ pub struct WriteRequest {
     pub stage: u32,
     /// Whether the commit will be validated, so that the keys must be remembered.
     pub is_serializable: bool,
-    /// All rows were locked by [`WorkerApi::lock_to_write`], so their partitions' epochs are not checked again.
+    /// All rows were locked by [`WorkerApi::lock_to_write`], so their partitions' epochs are not
+    /// checked again.
     #[serde(default)]
     pub is_admitted: bool,
 }
@@ -291,12 +313,14 @@ pub struct WriteRequest {
 /// The answer to a write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteResponse {
-    /// Written at that timestamp, which is below those of all later writes; [`Timestamp::MIN`] when there was nothing to write.
+    /// Written at that timestamp, which is below those of all later writes; [`Timestamp::MIN`] when
+    /// there was nothing to write.
     Written(Timestamp),
     Refused(WriteOutcome),
 }
 
-/// Voids what a transaction has written here above `after`, and releases what it has locked behind the stage `to`.
+/// Voids what a transaction has written here above `after`, and releases what it has locked behind
+/// the stage `to`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct UndoRequest {
     pub transaction: TransactionId,
@@ -308,7 +332,8 @@ pub struct UndoRequest {
     pub is_known: bool,
 }
 
-/// What a serializable transaction's commit must hold against: nobody else may have changed, or be about to change, what it has read here.
+/// What a serializable transaction's commit must hold against: nobody else may have changed, or be
+/// about to change, what it has read here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Validation {
     /// What it has read, it has read at this timestamp.
@@ -321,7 +346,8 @@ pub struct Validation {
 pub struct PartitionReads {
     pub partition: PartitionRef,
     pub relation: RelationId,
-    /// The relation is a local index: the table whose rows were read beside it. Keys are those of the index, without the partition prefix.
+    /// The relation is a local index: the table whose rows were read beside it. Keys are those of
+    /// the index, without the partition prefix.
     pub rows_of: Option<RelationId>,
     /// From, and to (to the end without).
     pub ranges: Vec<(Bytes, Option<Bytes>)>,
@@ -339,7 +365,8 @@ pub struct CommitRequest {
     pub is_known: bool,
     /// Of a serializable transaction.
     pub validation: Option<Validation>,
-    /// As [`WriteRequest::is_admitted`]. The commit is then logged with its id, as that of a transaction with provisional writes is.
+    /// As [`WriteRequest::is_admitted`]. The commit is then logged with its id, as that of a
+    /// transaction with provisional writes is.
     #[serde(default)]
     pub is_admitted: bool,
 }
@@ -392,7 +419,8 @@ pub enum Vote {
     Decided(Outcome),
     /// It had not voted and never will.
     Forbidden,
-    /// As [`Self::Forbidden`] for a transaction of several groups. One of a single group is so old that its commit may have been forgotten.
+    /// As [`Self::Forbidden`] for a transaction of several groups. One of a single group is so old
+    /// that its commit may have been forgotten.
     Forgotten,
 }
 
@@ -407,7 +435,8 @@ pub enum FragmentPlan {
 
 /// A plan that `query` wraps and unwraps.
 pub trait LocalPlan: Any + Send + Sync {
-    /// As [`FragmentPlan::Encoded`], for a leader that has left this process since the plan was made.
+    /// As [`FragmentPlan::Encoded`], for a leader that has left this process since the plan was
+    /// made.
     fn encode(&self) -> Answer<Bytes>;
 }
 
@@ -433,7 +462,8 @@ pub struct FragmentRequest {
     pub share: Option<Share>,
 }
 
-/// One reader's part of a fragment's rows. The fragment runs once for all readers that ask at about the same time.
+/// One reader's part of a fragment's rows. The fragment runs once for all readers that ask at about
+/// the same time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     /// A random number that the readers have in common.
@@ -468,15 +498,18 @@ pub struct IndexLag {
 pub struct IndexFeedRequest {
     pub catalog_version: CatalogVersion,
     pub index: Oid,
-    /// The key space that is fed. An index that is rebuilt gets another one, whose watermark the feed of the old one must not move.
+    /// The key space that is fed. An index that is rebuilt gets another one, whose watermark the
+    /// feed of the old one must not move.
     pub storage: RelationId,
     pub source: (GroupId, ShardId),
-    /// The watermark that the sender believes the receiver to have; another one makes the receiver answer its own and change nothing.
+    /// The watermark that the sender believes the receiver to have; another one makes the receiver
+    /// answer its own and change nothing.
     pub after: Timestamp,
     /// The watermark once these changes are in.
     pub up_to: Timestamp,
     pub changes: Vec<IndexFeedChange>,
-    /// Ends a rebuild: the source has sent all its entries again as of `up_to`, and its older ones are to be removed.
+    /// Ends a rebuild: the source has sent all its entries again as of `up_to`, and its older ones
+    /// are to be removed.
     pub ends_rebuild: bool,
 }
 
@@ -501,11 +534,13 @@ pub struct PartitionSize {
 pub enum StorageTask {
     /// CHECKPOINT: flushes the memtables.
     Checkpoint,
-    /// VACUUM FULL: returns the space of what was deleted before this timestamp, as far as no snapshot still sees it.
+    /// VACUUM FULL: returns the space of what was deleted before this timestamp, as far as no
+    /// snapshot still sees it.
     Compact(Timestamp),
 }
 
-/// What a group's leader does. Two implementations: the leader itself, and the route to it ([`crate::route`]).
+/// What a group's leader does. Two implementations: the leader itself, and the route to it
+/// ([`crate::route`]).
 #[async_trait]
 pub trait WorkerApi: Send + Sync {
     /// Reads rows by key; one answer for each key, in order.
@@ -518,16 +553,22 @@ pub trait WorkerApi: Send + Sync {
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream>;
     /// Locks rows.
     async fn lock(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
-    /// Locks rows, and admits the transaction as a writer of their partition, as a write does: schema changes, LOCK TABLE and index builds wait for it.
-    /// Since protocol 4.
+    /// Locks rows, and admits the transaction as a writer of their partition, as a write does:
+    /// schema changes, LOCK TABLE and index builds wait for it. Since protocol 4.
     async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
     /// Locks a table until the transaction ends, against what others do at this group.
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()>;
-    /// Locks an advisory key for the session that `wait` names; answers whether it has it (a wait with a limit of its own is an error when it
-    /// ends, one that does not wait is `false`).
-    async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait) -> Answer<bool>;
+    /// Locks an advisory key for the session that `wait` names; answers whether it has it (a wait
+    /// with a limit of its own is an error when it ends, one that does not wait is `false`).
+    async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait)
+    -> Answer<bool>;
     /// Leaves a session nothing but `keep` of its lock of an advisory key.
-    async fn advisory_unlock(&self, session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> Answer<()>;
+    async fn advisory_unlock(
+        &self,
+        session: i32,
+        key: AdvisoryKey,
+        keep: Option<LockMode>,
+    ) -> Answer<()>;
     /// Keeps the advisory locks of sessions; those of one that is not heard of for a while go.
     async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()>;
     /// A session has ended: its advisory locks go.
@@ -542,7 +583,8 @@ pub trait WorkerApi: Send + Sync {
     async fn cancel_waits(&self, session: i32) -> Answer<()>;
     /// Writes provisionally.
     async fn write(&self, request: WriteRequest) -> Answer<WriteResponse>;
-    /// Voids a transaction's latest writes; answers a timestamp above theirs and below those of all later ones.
+    /// Voids a transaction's latest writes; answers a timestamp above theirs and below those of all
+    /// later ones.
     async fn undo(&self, request: UndoRequest) -> Answer<Timestamp>;
     /// Commits on this group alone.
     async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse>;
@@ -556,8 +598,10 @@ pub trait WorkerApi: Send + Sync {
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()>;
     /// Takes a batch of an asynchronous index's changes; answers the watermark that is durable now.
     async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp>;
-    /// Waits until the index partitions that this group owns have seen every source up to `at`, at most `wait_ms`; answers whether they have. The
-    /// answer is about the entries in `storage`: it is `false` once the index has another key space. With `keys`, since protocol 5, it is only about those entries.
+    /// Waits until the index partitions that this group owns have seen every source up to `at`, at
+    /// most `wait_ms`; answers whether they have. The answer is about the entries in `storage`: it
+    /// is `false` once the index has another key space. With `keys`, since protocol 5, it is only
+    /// about those entries.
     async fn index_fresh(
         &self,
         version: CatalogVersion,
@@ -569,16 +613,21 @@ pub trait WorkerApi: Send + Sync {
     ) -> Answer<bool>;
     /// How far asynchronous indexes are behind the partitions that this group owns.
     async fn index_lag(&self) -> Answer<Vec<IndexLag>>;
-    /// Builds a new local index over the rows of the partitions that this group owns (idempotent); answers the number of entries, or the
-    /// duplicate that a unique index met.
-    async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>>;
+    /// Builds a new local index over the rows of the partitions that this group owns (idempotent);
+    /// answers the number of entries, or the duplicate that a unique index met.
+    async fn build_index(
+        &self,
+        catalog_version: CatalogVersion,
+        index: Oid,
+    ) -> Answer<Result<u64, WriteOutcome>>;
     /// Takes part in a move, split or merge of partitions.
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply>;
 
     /// Reports, checks or waits for somebody who looks after the group's tables.
     async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply>;
     /// Sizes of partitions (estimates).
-    async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>>;
+    async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>)
+    -> Answer<Vec<PartitionSize>>;
     /// Carries out a task on the group's disk, and returns when it is done.
     async fn maintain(&self, task: StorageTask) -> Answer<()>;
 }

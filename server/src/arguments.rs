@@ -1,5 +1,5 @@
-//! The command line. Every argument can also come from the environment; what is not given here comes from the file or the defaults,
-//! so that nothing has a default here.
+//! The command line. Every argument can also come from the environment; what is not given here
+//! comes from the file or the defaults, so that nothing has a default here.
 
 use std::path::PathBuf;
 
@@ -26,9 +26,12 @@ A cluster with a process for each role:
   partita worker --data worker2 --rpc 127.0.0.1:7412 --join 127.0.0.1:7400
   partita coordinator --listen 127.0.0.1:5432 --join 127.0.0.1:7400
 
-The order does not matter, and nodes may come later. On several machines, --rpc is an address that the others reach, or --advertise names one.
-Each command's options: partita COMMAND --help. Ctrl-C and SIGTERM stop a node cleanly; a second one at once.
-Clients on this machine are trusted. Others need a password as soon as the superuser has one: PARTITA_PASSWORD sets it.
+The order does not matter, and nodes may come later. On several machines, --rpc is an address that \
+                         the others reach, or --advertise names one.
+Each command's options: partita COMMAND --help. Ctrl-C and SIGTERM stop a node cleanly; a second \
+                         one at once.
+Clients on this machine are trusted. Others need a password as soon as the superuser has one: \
+                         PARTITA_PASSWORD sets it.
 Without --cluster-tls, whoever reaches an --rpc address can read and change everything.";
 
 /// A PostgreSQL-compatible distributed SQL database. Without a command: `start`.
@@ -53,15 +56,18 @@ pub(crate) enum Command {
     Worker(WorkerArguments),
     /// A node that clients talk to. A cluster has as many as it likes.
     Coordinator(CoordinatorArguments),
-    /// Starts three nodes in a temporary folder, with an example table under a skewed load, and lets you add, stop and drain nodes.
+    /// Starts three nodes in a temporary folder, with an example table under a skewed load, and
+    /// lets you add, stop and drain nodes.
     Demo,
-    /// Prints the nodes, the health and the open plans of a running cluster. Ends with 2 if something is wrong.
+    /// Prints the nodes, the health and the open plans of a running cluster. Ends with 2 if
+    /// something is wrong.
     Status(ConnectionArguments),
     /// Backs up a running cluster at one timestamp, or goes on with an interrupted backup.
     Backup(BackupArguments),
     /// Fills a new, running cluster from a backup, or goes on with an interrupted restore.
     Restore(RestoreArguments),
-    /// Plans the moves that make a running cluster even, shows them, asks, and follows them to their end.
+    /// Plans the moves that make a running cluster even, shows them, asks, and follows them to
+    /// their end.
     Rebalance(OperatorArguments),
     /// Moves everything off a worker of a running cluster, and removes the worker.
     Drain {
@@ -70,9 +76,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         operator: OperatorArguments,
     },
-    /// Verifies the checksums and the completeness of a stopped node's data directory; changes nothing.
+    /// Verifies the checksums and the completeness of a stopped node's data directory; changes
+    /// nothing.
     Check(CheckArguments),
-    /// Makes a stopped node usable again after a majority of the replicas is lost for good. It may lose acknowledged commits.
+    /// Makes a stopped node usable again after a majority of the replicas is lost for good. It may
+    /// lose acknowledged commits.
     Recover(RecoverArguments),
     /// Creates the certificates that --cluster-tls takes.
     Certs(CertsArguments),
@@ -85,8 +93,8 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct ConnectionArguments {
-    /// How to reach the cluster as a superuser, without TLS: a PostgreSQL URL, or pairs such as "host=/tmp port=5433"
-    /// [default: host=127.0.0.1 user=postgres].
+    /// How to reach the cluster as a superuser, without TLS: a PostgreSQL URL, or pairs such as
+    /// "host=/tmp port=5433" [default: host=127.0.0.1 user=postgres].
     #[arg(long, env = "PARTITA_URL", value_name = "URL", hide_env_values = true)]
     pub(crate) url: Option<String>,
 }
@@ -108,10 +116,12 @@ pub(crate) struct BackupArguments {
     /// A folder of this machine, or s3://BUCKET/PREFIX with the AWS_ variables of the environment.
     #[arg(long, value_name = "URL", required = true)]
     pub(crate) to: Option<String>,
-    /// Adds what has changed since the last backup there, so that any moment in between can be restored.
+    /// Adds what has changed since the last backup there, so that any moment in between can be
+    /// restored.
     #[arg(long)]
     pub(crate) incremental: bool,
-    /// For how long the cluster keeps all changes for the next incremental backup; 0 for not at all [default: 4].
+    /// For how long the cluster keeps all changes for the next incremental backup; 0 for not at all
+    /// [default: 4].
     #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u64).range(..=24 * 366))]
     pub(crate) hold_hours: Option<u64>,
     /// Megabytes a second; 0 for no limit [default: 64].
@@ -126,7 +136,8 @@ pub(crate) struct BackupArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Reads and checks all backups of a location, and lists the moments that can be restored. It needs no cluster.
+    /// Reads and checks all backups of a location, and lists the moments that can be restored. It
+    /// needs no cluster.
     Verify {
         /// Where the backups are.
         #[arg(long, value_name = "URL")]
@@ -139,7 +150,8 @@ pub(crate) struct RestoreArguments {
     /// Where the backups are.
     #[arg(long, value_name = "URL")]
     pub(crate) from: String,
-    /// The moment to restore, with its offset, as in "2031-05-04 17:30:00+02" [default: that of the last backup].
+    /// The moment to restore, with its offset, as in "2031-05-04 17:30:00+02" [default: that of the
+    /// last backup].
     #[arg(long, value_name = "TIMESTAMP", value_parser = backup::parse_moment)]
     pub(crate) until: Option<i64>,
     /// Megabytes a second [default: no limit].
@@ -166,7 +178,8 @@ pub(crate) struct RecoverArguments {
     /// The data directory of `node`, `catalog` or `worker` [default: partita-data].
     #[arg(long, env = "PARTITA_DATA", value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// The workers that will never come back, separated by commas; the same on every survivor. Without it, the replicas are only listed.
+    /// The workers that will never come back, separated by commas; the same on every survivor.
+    /// Without it, the replicas are only listed.
     #[arg(long, value_name = "WORKER", value_delimiter = ',')]
     pub(crate) lost: Vec<u32>,
     /// As the node is started with [default: 4].
@@ -188,13 +201,16 @@ pub(crate) struct CertsArguments {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct ClusterArguments {
-    /// A directory from `partita certs`: nodes use mutual TLS, and refuse whoever has no certificate of the cluster.
+    /// A directory from `partita certs`: nodes use mutual TLS, and refuse whoever has no
+    /// certificate of the cluster.
     #[arg(long, env = "PARTITA_CLUSTER_TLS", value_name = "DIR")]
     pub(crate) cluster_tls: Option<PathBuf>,
-    /// The address under which other nodes reach this one; without a port, the one of --rpc [default: where --rpc listens].
+    /// The address under which other nodes reach this one; without a port, the one of --rpc
+    /// [default: where --rpc listens].
     #[arg(long, env = "PARTITA_ADVERTISE", value_name = "HOST[:PORT]")]
     pub(crate) advertise: Option<String>,
-    /// This node's failure domain: copies go to different zones, and stale reads stay in the zone where they can [default: none].
+    /// This node's failure domain: copies go to different zones, and stale reads stay in the zone
+    /// where they can [default: none].
     #[arg(long, env = "PARTITA_ZONE", value_name = "NAME")]
     pub(crate) zone: Option<String>,
 }
@@ -222,10 +238,12 @@ pub(crate) enum LogFormat {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct HttpArguments {
-    /// Serves the console, /metrics, /health and /ready there; a port by itself is one of 127.0.0.1 [default: nowhere].
+    /// Serves the console, /metrics, /health and /ready there; a port by itself is one of 127.0.0.1
+    /// [default: nowhere].
     #[arg(long, env = "PARTITA_HTTP", value_name = "[HOST:]PORT")]
     pub(crate) http: Option<String>,
-    /// Further names under which that port is reached, separated by commas. Requests under other names are refused.
+    /// Further names under which that port is reached, separated by commas. Requests under other
+    /// names are refused.
     #[arg(long, env = "PARTITA_HTTP_HOSTS", value_name = "NAME,…")]
     pub(crate) http_hosts: Option<String>,
 }
@@ -242,11 +260,12 @@ pub(crate) struct ClientArguments {
     /// Where PostgreSQL's clients connect; port 0 takes a free one [default: 127.0.0.1:5432].
     #[arg(long, env = "PARTITA_LISTEN", value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
-    /// Directories for Unix sockets, separated by commas; empty for none [default: /var/run/postgresql and /tmp, where possible].
+    /// Directories for Unix sockets, separated by commas; empty for none [default:
+    /// /var/run/postgresql and /tmp, where possible].
     #[arg(long, env = "PARTITA_SOCKET_DIR", value_name = "DIR")]
     pub(crate) socket_dir: Option<String>,
-    /// What every client must prove [default: nothing on this machine; a password elsewhere, once the superuser has one,
-    /// which PARTITA_PASSWORD sets].
+    /// What every client must prove [default: nothing on this machine; a password elsewhere, once
+    /// the superuser has one, which PARTITA_PASSWORD sets].
     #[arg(long, env = "PARTITA_AUTH", value_name = "METHOD")]
     pub(crate) auth: Option<Auth>,
     /// The server's certificate chain (PEM): clients may use TLS. SIGHUP reads it again.
@@ -255,13 +274,15 @@ pub(crate) struct ClientArguments {
     /// The private key of that certificate (PEM).
     #[arg(long, env = "PARTITA_TLS_KEY", value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// The authorities that sign clients' certificates (PEM); `hba` in the configuration file says who needs one.
+    /// The authorities that sign clients' certificates (PEM); `hba` in the configuration file says
+    /// who needs one.
     #[arg(long, env = "PARTITA_TLS_CLIENT_CA", value_name = "FILE")]
     pub(crate) tls_client_ca: Option<PathBuf>,
     /// Connections at once [default: 2000].
     #[arg(long, env = "PARTITA_CONNECTIONS_MAX", value_name = "N")]
     pub(crate) connections_max: Option<u64>,
-    /// The memory budget of this process, in MB: statements, and the caches of its workers [default: a quarter of the memory].
+    /// The memory budget of this process, in MB: statements, and the caches of its workers
+    /// [default: a quarter of the memory].
     #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
     pub(crate) memory_mb: Option<u64>,
 }
@@ -271,7 +292,8 @@ pub(crate) struct StartArguments {
     /// The data directory; made if it is not there [default: partita-data].
     #[arg(long, env = "PARTITA_DATA", value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Workers in this process; can grow, not shrink [default: as many as the directory has; 1 in a new one].
+    /// Workers in this process; can grow, not shrink [default: as many as the directory has; 1 in a
+    /// new one].
     #[arg(long, env = "PARTITA_WORKERS", value_name = "N")]
     pub(crate) workers: Option<u64>,
     /// Base files of each worker; can grow, not shrink [default: 4].
@@ -293,11 +315,12 @@ pub(crate) struct CatalogArguments {
     /// Where other nodes connect; port 0 takes a free one [default: 127.0.0.1:7400].
     #[arg(long, env = "PARTITA_RPC", value_name = "HOST:PORT")]
     pub(crate) rpc: Option<String>,
-    /// Addresses of a cluster's catalog, separated by commas: this node adds a replica to it. Not read from the environment or the file,
-    /// whose value is meant for workers and coordinators.
+    /// Addresses of a cluster's catalog, separated by commas: this node adds a replica to it. Not
+    /// read from the environment or the file, whose value is meant for workers and coordinators.
     #[arg(long, value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
-    /// The copies of a cluster that this node founds; later, ALTER SYSTEM SET partita.replicas [default: 3].
+    /// The copies of a cluster that this node founds; later, ALTER SYSTEM SET partita.replicas
+    /// [default: 3].
     #[arg(long, env = "PARTITA_REPLICAS", value_name = "N")]
     pub(crate) replicas: Option<u64>,
     #[command(flatten)]
@@ -316,13 +339,16 @@ pub(crate) struct WorkerArguments {
     /// Where other nodes connect; port 0 takes a free one [default: 127.0.0.1:0].
     #[arg(long, env = "PARTITA_RPC", value_name = "HOST:PORT")]
     pub(crate) rpc: Option<String>,
-    /// Addresses of the catalog or of `partita node`s, separated by commas [default: 127.0.0.1:7400].
+    /// Addresses of the catalog or of `partita node`s, separated by commas [default:
+    /// 127.0.0.1:7400].
     #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
-    /// Base files of this worker's own group; can grow until it is replicated, not shrink [default: 4].
+    /// Base files of this worker's own group; can grow until it is replicated, not shrink [default:
+    /// 4].
     #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
     pub(crate) groups: Option<u64>,
-    /// The memory budget of this process, in MB: fragments of statements, and caches [default: a quarter of the memory].
+    /// The memory budget of this process, in MB: fragments of statements, and caches [default: a
+    /// quarter of the memory].
     #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
     pub(crate) memory_mb: Option<u64>,
     #[command(flatten)]
@@ -335,7 +361,8 @@ pub(crate) struct WorkerArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct CoordinatorArguments {
-    /// Addresses of the catalog or of `partita node`s, separated by commas [default: 127.0.0.1:7400].
+    /// Addresses of the catalog or of `partita node`s, separated by commas [default:
+    /// 127.0.0.1:7400].
     #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
     /// Where other nodes connect; port 0 takes a free one [default: 127.0.0.1:0].
@@ -353,7 +380,8 @@ pub(crate) struct CoordinatorArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeArguments {
-    /// The data directory; made if it is not there. One of `start` or `worker` is taken over [default: partita-data].
+    /// The data directory; made if it is not there. One of `start` or `worker` is taken over
+    /// [default: partita-data].
     #[arg(long, env = "PARTITA_DATA", value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
     /// Where other nodes connect [default: 127.0.0.1:7400].
@@ -362,13 +390,16 @@ pub(crate) struct NodeArguments {
     /// Addresses of nodes of a cluster, separated by commas; needed for the first start only.
     #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
-    /// The copies of a cluster that this node founds; later, ALTER SYSTEM SET partita.replicas [default: 3].
+    /// The copies of a cluster that this node founds; later, ALTER SYSTEM SET partita.replicas
+    /// [default: 3].
     #[arg(long, env = "PARTITA_REPLICAS", value_name = "N")]
     pub(crate) replicas: Option<u64>,
-    /// Base files of this node's own group; can grow until it is replicated, not shrink [default: 4].
+    /// Base files of this node's own group; can grow until it is replicated, not shrink [default:
+    /// 4].
     #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
     pub(crate) groups: Option<u64>,
-    /// Listen beyond loopback although clients are not authenticated, or --cluster-tls is not given.
+    /// Listen beyond loopback although clients are not authenticated, or --cluster-tls is not
+    /// given.
     #[arg(long, env = "PARTITA_INSECURE")]
     pub(crate) insecure: bool,
     #[command(flatten)]

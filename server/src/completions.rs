@@ -1,4 +1,5 @@
-//! `partita completions`: a shell's completion script, generated from the definition of the command line.
+//! `partita completions`: a shell's completion script, generated from the definition of the command
+//! line.
 
 use std::io::Write;
 

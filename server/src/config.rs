@@ -9,8 +9,8 @@ use coordinator::wire::{Policy, Rule, TlsFiles};
 use serde::Deserialize;
 
 use crate::arguments::{
-    Arguments, Auth, CatalogArguments, ClientArguments, ClusterArguments, Command, CommonArguments, CoordinatorArguments, HttpArguments,
-    LogFormat, NodeArguments, StartArguments, WorkerArguments,
+    Arguments, Auth, CatalogArguments, ClientArguments, ClusterArguments, Command, CommonArguments,
+    CoordinatorArguments, HttpArguments, LogFormat, NodeArguments, StartArguments, WorkerArguments,
 };
 use crate::data_directory::Kind;
 use crate::default_memory;
@@ -153,16 +153,24 @@ impl File {
 
     fn parse(text: &str) -> Result<Self, String> {
         toml::from_str(text).map_err(|error| {
-            let line = error.span().map(|span| 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count());
+            let line = error.span().map(|span| {
+                1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count()
+            });
             let message = error.message().replace('\n', " ");
             line.map_or(message.clone(), |line| format!("line {line}: {message}"))
         })
     }
 
     fn policy(&self) -> Result<Policy, ServerError> {
-        let rule = |line: &String| line.parse::<Rule>().map_err(|cause| invalid(&format!("the hba rule \"{line}\""), &cause));
+        let rule = |line: &String| {
+            line.parse::<Rule>()
+                .map_err(|cause| invalid(&format!("the hba rule \"{line}\""), &cause))
+        };
         match (self.auth, &self.hba) {
-            (Some(_), Some(_)) => Err(invalid("both auth and hba", "the configuration file can have only one of them")),
+            (Some(_), Some(_)) => Err(invalid(
+                "both auth and hba",
+                "the configuration file can have only one of them",
+            )),
             (_, Some(lines)) => lines.iter().map(rule).collect::<Result<_, _>>().map(Policy::Rules),
             (auth, None) => Ok(auth.map(simple_policy).unwrap_or_default()),
         }
@@ -217,14 +225,26 @@ impl Config {
                 groups: groups(arguments.groups.or(file.groups))?,
             },
             Command::Coordinator(arguments) => Settings::Coordinator(coordinator(arguments, file)?),
-            Command::Check(arguments) => Settings::Check { data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()) },
+            Command::Check(arguments) => Settings::Check {
+                data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()),
+            },
             Command::Demo => Settings::Demo,
-            Command::Status(connection) => Settings::Operator(operator::Request::Status(connection)),
+            Command::Status(connection) => {
+                Settings::Operator(operator::Request::Status(connection))
+            }
             Command::Backup(arguments) => Settings::Operator(operator::Request::Backup(arguments)),
-            Command::Restore(arguments) => Settings::Operator(operator::Request::Restore(arguments)),
-            Command::Rebalance(operator) => Settings::Operator(operator::Request::Rebalance { drained: None, operator }),
-            Command::Drain { worker, operator } => Settings::Operator(operator::Request::Rebalance { drained: Some(worker), operator }),
-            Command::Certs(arguments) => Settings::Certs { directory: arguments.directory, hosts: arguments.hosts },
+            Command::Restore(arguments) => {
+                Settings::Operator(operator::Request::Restore(arguments))
+            }
+            Command::Rebalance(operator) => {
+                Settings::Operator(operator::Request::Rebalance { drained: None, operator })
+            }
+            Command::Drain { worker, operator } => {
+                Settings::Operator(operator::Request::Rebalance { drained: Some(worker), operator })
+            }
+            Command::Certs(arguments) => {
+                Settings::Certs { directory: arguments.directory, hosts: arguments.hosts }
+            }
             Command::Completions { shell } => Settings::Completions { shell },
         };
         Ok(Self { log, log_format, settings })
@@ -236,7 +256,12 @@ fn start(arguments: StartArguments, file: File) -> Result<StartSettings, ServerE
     Ok(StartSettings {
         http: http(&arguments.http, None, &file),
         data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()),
-        workers: arguments.workers.or(file.workers).map(|n| within("workers", n, 1, WORKERS_MAX)).transpose()?.map(small),
+        workers: arguments
+            .workers
+            .or(file.workers)
+            .map(|n| within("workers", n, 1, WORKERS_MAX))
+            .transpose()?
+            .map(small),
         groups: groups(arguments.groups.or(file.groups))?,
         client,
     })
@@ -267,7 +292,13 @@ fn catalog(arguments: CatalogArguments, file: File) -> Result<HostSettings, Serv
     Ok(HostSettings {
         kind: Kind::Catalog,
         http: http(&arguments.http, Some(&arguments.cluster), &file),
-        network: network(arguments.cluster, &file, arguments.rpc, CATALOG_RPC, arguments.join.as_deref().unwrap_or("")),
+        network: network(
+            arguments.cluster,
+            &file,
+            arguments.rpc,
+            CATALOG_RPC,
+            arguments.join.as_deref().unwrap_or(""),
+        ),
         data: arguments.data.or(file.data).unwrap_or_else(|| "partita-catalog".into()),
         groups: 0,
         memory_bytes_max: 0,
@@ -291,34 +322,77 @@ fn worker(arguments: WorkerArguments, file: File) -> Result<HostSettings, Server
     })
 }
 
-fn coordinator(arguments: CoordinatorArguments, file: File) -> Result<CoordinatorSettings, ServerError> {
+fn coordinator(
+    arguments: CoordinatorArguments,
+    file: File,
+) -> Result<CoordinatorSettings, ServerError> {
     let client = client(arguments.client, &file, arguments.common.config)?;
     let http = http(&arguments.http, Some(&arguments.cluster), &file);
-    Ok(CoordinatorSettings { network: joining(arguments.cluster, &file, arguments.rpc, arguments.join)?, client, http })
+    Ok(CoordinatorSettings {
+        network: joining(arguments.cluster, &file, arguments.rpc, arguments.join)?,
+        client,
+        http,
+    })
 }
 
 /// Of a node that cannot found a cluster.
-fn joining(arguments: ClusterArguments, file: &File, rpc: Option<String>, join: Option<String>) -> Result<NetworkSettings, ServerError> {
-    let network = network(arguments, file, rpc, ANY_RPC, join.or_else(|| file.join.clone()).as_deref().unwrap_or(CATALOG_RPC));
-    if network.join.is_empty() { Err(invalid("--join", "it names no address")) } else { Ok(network) }
+fn joining(
+    arguments: ClusterArguments,
+    file: &File,
+    rpc: Option<String>,
+    join: Option<String>,
+) -> Result<NetworkSettings, ServerError> {
+    let network = network(
+        arguments,
+        file,
+        rpc,
+        ANY_RPC,
+        join.or_else(|| file.join.clone()).as_deref().unwrap_or(CATALOG_RPC),
+    );
+    if network.join.is_empty() {
+        Err(invalid("--join", "it names no address"))
+    } else {
+        Ok(network)
+    }
 }
 
-fn network(arguments: ClusterArguments, file: &File, rpc: Option<String>, default_rpc: &str, join: &str) -> NetworkSettings {
+fn network(
+    arguments: ClusterArguments,
+    file: &File,
+    rpc: Option<String>,
+    default_rpc: &str,
+    join: &str,
+) -> NetworkSettings {
     NetworkSettings {
         rpc: rpc.or_else(|| file.rpc.clone()).unwrap_or_else(|| default_rpc.to_owned()),
         advertise: arguments.advertise.or_else(|| file.advertise.clone()),
         cluster_tls: arguments.cluster_tls.or_else(|| file.cluster_tls.clone()),
         zone: arguments.zone.or_else(|| file.zone.clone()).unwrap_or_default(),
-        join: join.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect(),
+        join: join
+            .split(',')
+            .map(str::trim)
+            .filter(|address| !address.is_empty())
+            .map(str::to_owned)
+            .collect(),
     }
 }
 
 /// It may be reached under the name that it listens on, and under the one that the node advertises.
-fn http(arguments: &HttpArguments, cluster: Option<&ClusterArguments>, file: &File) -> Option<HttpSettings> {
-    let given = arguments.http.as_ref().or(file.http.as_ref()).filter(|address| !address.is_empty())?;
-    let listen = given.trim_start_matches(':').parse::<u16>().map_or_else(|_| given.clone(), |port| format!("127.0.0.1:{port}"));
-    let advertised = cluster.and_then(|cluster| cluster.advertise.as_ref().or(file.advertise.as_ref()));
-    let lists = [Some(&listen), advertised, arguments.http_hosts.as_ref().or(file.http_hosts.as_ref())];
+fn http(
+    arguments: &HttpArguments,
+    cluster: Option<&ClusterArguments>,
+    file: &File,
+) -> Option<HttpSettings> {
+    let given =
+        arguments.http.as_ref().or(file.http.as_ref()).filter(|address| !address.is_empty())?;
+    let listen = given
+        .trim_start_matches(':')
+        .parse::<u16>()
+        .map_or_else(|_| given.clone(), |port| format!("127.0.0.1:{port}"));
+    let advertised =
+        cluster.and_then(|cluster| cluster.advertise.as_ref().or(file.advertise.as_ref()));
+    let lists =
+        [Some(&listen), advertised, arguments.http_hosts.as_ref().or(file.http_hosts.as_ref())];
     let hosts = lists
         .into_iter()
         .flatten()
@@ -330,35 +404,55 @@ fn http(arguments: &HttpArguments, cluster: Option<&ClusterArguments>, file: &Fi
 }
 
 fn replicas(asked: Option<u64>) -> Result<u32, ServerError> {
-    asked.map_or(Ok(ClusterSettings::REPLICAS), |n| within("replicas", n, 1, ClusterSettings::REPLICAS_MAX.into()).map(small))
+    asked.map_or(Ok(ClusterSettings::REPLICAS), |n| {
+        within("replicas", n, 1, ClusterSettings::REPLICAS_MAX.into()).map(small)
+    })
 }
 
-fn client(arguments: ClientArguments, file: &File, path: Option<PathBuf>) -> Result<ClientSettings, ServerError> {
+fn client(
+    arguments: ClientArguments,
+    file: &File,
+    path: Option<PathBuf>,
+) -> Result<ClientSettings, ServerError> {
     let connections = arguments.connections_max.or(file.connections_max).unwrap_or(CONNECTIONS);
-    let directories = |list: &String| list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(PathBuf::from).collect();
+    let directories = |list: &String| {
+        list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(PathBuf::from).collect()
+    };
     Ok(ClientSettings {
-        socket_directories: arguments.socket_dir.as_ref().or(file.socket_dir.as_ref()).map(directories),
+        socket_directories: arguments
+            .socket_dir
+            .as_ref()
+            .or(file.socket_dir.as_ref())
+            .map(directories),
         policy: arguments.auth.map_or_else(|| file.policy(), |auth| Ok(simple_policy(auth)))?,
         policy_file: path.filter(|_| arguments.auth.is_none()),
         tls: tls(&arguments, file)?,
-        listen: arguments.listen.or_else(|| file.listen.clone()).unwrap_or_else(|| LISTEN.to_owned()),
+        listen: arguments
+            .listen
+            .or_else(|| file.listen.clone())
+            .unwrap_or_else(|| LISTEN.to_owned()),
         connections_max: size(within("connections_max", connections, 1, CONNECTIONS_MAX)?),
         memory_bytes_max: memory(arguments.memory_mb.or(file.memory_mb))?,
     })
 }
 
 fn tls(arguments: &ClientArguments, file: &File) -> Result<Option<TlsFiles>, ServerError> {
-    let given = |argument: &Option<PathBuf>, key: &Option<PathBuf>| argument.as_ref().or(key.as_ref()).cloned();
+    let given = |argument: &Option<PathBuf>, key: &Option<PathBuf>| {
+        argument.as_ref().or(key.as_ref()).cloned()
+    };
     let client_authorities = given(&arguments.tls_client_ca, &file.tls_client_ca);
     match (given(&arguments.tls_cert, &file.tls_cert), given(&arguments.tls_key, &file.tls_key)) {
-        (Some(certificate), Some(key)) => Ok(Some(TlsFiles { certificate, key, client_authorities })),
+        (Some(certificate), Some(key)) => {
+            Ok(Some(TlsFiles { certificate, key, client_authorities }))
+        }
         (None, None) if client_authorities.is_none() => Ok(None),
         _ => Err(invalid("TLS", "it needs both --tls-cert and --tls-key")),
     }
 }
 
 fn memory(asked_mb: Option<u64>) -> Result<usize, ServerError> {
-    let asked_mb = asked_mb.unwrap_or_else(|| default_memory::budget_mb().clamp(MEMORY_MB_MIN, MEMORY_MB_MAX));
+    let asked_mb =
+        asked_mb.unwrap_or_else(|| default_memory::budget_mb().clamp(MEMORY_MB_MIN, MEMORY_MB_MAX));
     Ok(size(within("memory_mb", asked_mb, MEMORY_MB_MIN, MEMORY_MB_MAX)? << 20))
 }
 
@@ -367,7 +461,11 @@ fn groups(asked: Option<u64>) -> Result<u32, ServerError> {
 }
 
 fn within(name: &'static str, found: u64, min: u64, max: u64) -> Result<u64, ServerError> {
-    if (min..=max).contains(&found) { Ok(found) } else { Err(ServerError::OutOfRange { name, min, max, found }) }
+    if (min..=max).contains(&found) {
+        Ok(found)
+    } else {
+        Err(ServerError::OutOfRange { name, min, max, found })
+    }
 }
 
 fn small(checked: u64) -> u32 {
@@ -396,13 +494,18 @@ mod tests {
         file
     }
 
-    /// The example as it stands, and with every key switched on: a line `# key = value` is one that can be.
+    /// The example as it stands, and with every key switched on: a line `# key = value` is one that
+    /// can be.
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
         assert!(format!("{untouched:?}").matches("None").count() == 23, "{untouched:?}");
-        let is_key = |line: &str| line.strip_prefix("# ").is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')));
-        let switched_on: Vec<&str> = EXAMPLE.lines().map(|l| if is_key(l) { &l[2..] } else { l }).collect();
+        let is_key = |line: &str| {
+            line.strip_prefix("# ")
+                .is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')))
+        };
+        let switched_on: Vec<&str> =
+            EXAMPLE.lines().map(|l| if is_key(l) { &l[2..] } else { l }).collect();
         let all = File::parse(&switched_on.join("\n")).unwrap();
         assert!(!format!("{all:?}").contains("None"), "{all:?}");
         assert_eq!(all.listen.as_deref(), Some(LISTEN));
@@ -418,19 +521,25 @@ mod tests {
     fn no_command_is_start() {
         let config = load(&["--listen", "127.0.0.1:0", "--workers", "3"]).unwrap();
         let Settings::Start(start) = config.settings else { panic!("{config:?}") };
-        assert_eq!((start.client.listen.as_str(), start.workers, start.data.to_str()), ("127.0.0.1:0", Some(3), Some("partita-data")));
+        assert_eq!(
+            (start.client.listen.as_str(), start.workers, start.data.to_str()),
+            ("127.0.0.1:0", Some(3), Some("partita-data"))
+        );
         assert!(matches!(load(&["start"]).unwrap().settings, Settings::Start(_)));
     }
 
     #[test]
     fn arguments_come_before_the_file() {
-        let file = file("listen = \"0.0.0.0:1\"\nworkers = 2\nlog = \"warn\"\njoin = \"there:1\"\n");
+        let file =
+            file("listen = \"0.0.0.0:1\"\nworkers = 2\nlog = \"warn\"\njoin = \"there:1\"\n");
         let path = file.path().to_str().unwrap();
         let config = load(&["start", "--config", path, "--workers", "4"]).unwrap();
         assert_eq!(config.log, "warn");
         let Settings::Start(start) = config.settings else { panic!() };
         assert_eq!((start.client.listen.as_str(), start.workers), ("0.0.0.0:1", Some(4)));
-        let Settings::Host(worker) = load(&["worker", "--config", path]).unwrap().settings else { panic!() };
+        let Settings::Host(worker) = load(&["worker", "--config", path]).unwrap().settings else {
+            panic!()
+        };
         assert_eq!((worker.network.join, worker.groups), (vec!["there:1".to_owned()], GROUPS));
     }
 
@@ -438,12 +547,18 @@ mod tests {
     fn mistakes_are_told_in_one_line() {
         let unknown = file("listen = \"x\"\n\nlisten_on = 1\n");
         let told = load(&["--config", unknown.path().to_str().unwrap()]).unwrap_err().to_string();
-        assert!(told.contains("line 3: unknown field `listen_on`") && !told.contains('\n'), "{told}");
+        assert!(
+            told.contains("line 3: unknown field `listen_on`") && !told.contains('\n'),
+            "{told}"
+        );
         let wrong = file("workers = \"two\"\n");
         let told = load(&["--config", wrong.path().to_str().unwrap()]).unwrap_err().to_string();
         assert!(told.contains("line 1: invalid type"), "{told}");
         let told = load(&["--config", "/nowhere/partita.toml"]).unwrap_err().to_string();
-        assert!(told.starts_with("cannot read configuration file /nowhere/partita.toml: "), "{told}");
+        assert!(
+            told.starts_with("cannot read configuration file /nowhere/partita.toml: "),
+            "{told}"
+        );
         let told = load(&["--workers", "0"]).unwrap_err().to_string();
         assert_eq!(told, "workers must be between 1 and 64, not 0");
     }

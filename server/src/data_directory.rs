@@ -1,6 +1,8 @@
-//! Whose directory this is: a file names the format and the kind of node, and a lock on that file keeps other processes out.
+//! Whose directory this is: a file names the format and the kind of node, and a lock on that file
+//! keeps other processes out.
 //!
-//! The file is the line `partita KIND FORMAT`, and from the first complete start on the line `complete`: then a missing part is lost, not new.
+//! The file is the line `partita KIND FORMAT`, and from the first complete start on the line
+//! `complete`: then a missing part is lost, not new.
 //!
 //! Invariant: a directory that has files in it but not this one is never written to.
 
@@ -45,13 +47,19 @@ impl Kind {
         format!("partita {name} {format}\n")
     }
 
-    /// Whether the text of a mark, if it is one of this kind, says that all parts were created. Format 1 did not say, and is taken to be complete.
+    /// Whether the text of a mark, if it is one of this kind, says that all parts were created.
+    /// Format 1 did not say, and is taken to be complete.
     fn is_complete(self, mark: &str) -> Option<bool> {
-        let later = (2..=FORMAT).flat_map(|format| [(self.line(format), false), (format!("{}{COMPLETE}\n", self.line(format)), true)]);
+        let later = (2..=FORMAT).flat_map(|format| {
+            [(self.line(format), false), (format!("{}{COMPLETE}\n", self.line(format)), true)]
+        });
         // A mark that has replaced a longer one is padded with newlines.
         later
             .chain([(self.line(1), true)])
-            .find(|(text, _)| mark.strip_prefix(text.as_str()).is_some_and(|rest| rest.bytes().all(|byte| byte == b'\n')))
+            .find(|(text, _)| {
+                mark.strip_prefix(text.as_str())
+                    .is_some_and(|rest| rest.bytes().all(|byte| byte == b'\n'))
+            })
             .map(|(_, is_complete)| is_complete)
     }
 
@@ -77,7 +85,8 @@ pub(crate) struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Takes the directory for this process and this kind of node; makes it if it is not there. Earlier releases refuse it from here on.
+    /// Takes the directory for this process and this kind of node; makes it if it is not there.
+    /// Earlier releases refuse it from here on.
     pub(crate) fn claim(path: &Path, kind: Kind) -> Result<Self, ServerError> {
         let failed = |cause| ServerError::DataIo { path: path.to_path_buf(), cause };
         // Parents keep the usual mode. If one cannot be created, the next step says why.
@@ -86,13 +95,20 @@ impl DataDirectory {
         if !path.join(MARK).exists() && has_parts(path).map_err(failed)? {
             return Err(ServerError::DataForeign { path: path.to_path_buf() });
         }
-        let mark =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path.join(MARK)).map_err(failed)?;
+        let mark = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(path.join(MARK))
+            .map_err(failed)?;
         let found = lock_and_read(&mark, path)?;
         let has_parts = has_parts(path).map_err(failed)?;
         let is_complete = match kind.takes(&found) {
             Some(is_complete) => is_complete,
-            // New, or a crash came between the making and the writing: nothing else was written then.
+            // New, or a crash came between the making and the writing: nothing else was written
+            // then.
             None if found.is_empty() && !has_parts => false,
             None => return Err(other_mark(path, &found, kind)),
         };
@@ -114,8 +130,9 @@ impl DataDirectory {
             _ => ServerError::DataIo { path: path.to_path_buf(), cause },
         })?;
         let found = lock_and_read(&mark, path)?;
-        let known =
-            [Kind::Start, Kind::Node, Kind::Catalog, Kind::Worker].into_iter().find_map(|kind| Some((kind, kind.is_complete(&found)?)));
+        let known = [Kind::Start, Kind::Node, Kind::Catalog, Kind::Worker]
+            .into_iter()
+            .find_map(|kind| Some((kind, kind.is_complete(&found)?)));
         let (kind, is_complete) = known.ok_or_else(|| other_mark(path, &found, Kind::Start))?;
         Ok(Self { path: path.to_path_buf(), kind, is_complete, mark })
     }
@@ -137,13 +154,20 @@ impl DataDirectory {
     /// Refuses to create a part again that was there.
     pub(crate) fn require(&self, part: &Path) -> Result<(), ServerError> {
         let is_there = std::fs::read_dir(part).is_ok_and(|mut entries| entries.next().is_some());
-        if is_there || !self.is_complete { Ok(()) } else { Err(ServerError::PartMissing { path: part.to_path_buf() }) }
+        if is_there || !self.is_complete {
+            Ok(())
+        } else {
+            Err(ServerError::PartMissing { path: part.to_path_buf() })
+        }
     }
 
     /// A mark only ever grows, and lies in one sector.
     fn write_mark(&self, text: &str) -> Result<(), ServerError> {
-        let written = self.mark.write_all_at(text.as_bytes(), 0).and_then(|()| self.mark.sync_all());
-        written.and_then(|()| File::open(&self.path)?.sync_all()).map_err(|cause| ServerError::DataIo { path: self.path.clone(), cause })
+        let written =
+            self.mark.write_all_at(text.as_bytes(), 0).and_then(|()| self.mark.sync_all());
+        written
+            .and_then(|()| File::open(&self.path)?.sync_all())
+            .map_err(|cause| ServerError::DataIo { path: self.path.clone(), cause })
     }
 
     /// The directory of a part.
@@ -156,11 +180,14 @@ impl DataDirectory {
         self.part(&format!("worker-{number}"))
     }
 
-    /// For a directory of `partita start` that a node takes over: makes its first worker the node's own, and returns the directories of the others.
+    /// For a directory of `partita start` that a node takes over: makes its first worker the node's
+    /// own, and returns the directories of the others.
     pub(crate) fn take_over_workers(&self) -> Result<Vec<(GroupId, PathBuf)>, ServerError> {
         let failed = |cause| ServerError::DataIo { path: self.path.clone(), cause };
         if self.worker(1).exists() {
-            std::fs::rename(self.worker(1), self.part(FOUNDED)).and_then(|()| File::open(&self.path)?.sync_all()).map_err(failed)?;
+            std::fs::rename(self.worker(1), self.part(FOUNDED))
+                .and_then(|()| File::open(&self.path)?.sync_all())
+                .map_err(failed)?;
         }
         let others = (2..=self.workers(None)?).map(|number| (GroupId(number), self.worker(number)));
         Ok(others.filter(|(_, path)| path.exists()).collect())
@@ -172,11 +199,14 @@ impl DataDirectory {
         let mut found = 0;
         for entry in std::fs::read_dir(&self.path).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();
-            let number = name.to_str().and_then(|n| n.strip_prefix("worker-")).and_then(|n| n.parse().ok());
+            let number =
+                name.to_str().and_then(|n| n.strip_prefix("worker-")).and_then(|n| n.parse().ok());
             found = found.max(number.unwrap_or(0));
         }
         match asked {
-            Some(asked) if asked < found => Err(ServerError::TooFewWorkers { path: self.path.clone(), found, asked }),
+            Some(asked) if asked < found => {
+                Err(ServerError::TooFewWorkers { path: self.path.clone(), found, asked })
+            }
             Some(asked) => Ok(asked),
             None => Ok(found.max(1)),
         }
@@ -197,7 +227,9 @@ fn lock_and_read(mark: &File, path: &Path) -> Result<String, ServerError> {
     let failed = |cause| ServerError::DataIo { path: path.to_path_buf(), cause };
     match mark.try_lock() {
         Ok(()) => {}
-        Err(TryLockError::WouldBlock) => return Err(ServerError::DataInUse { path: path.to_path_buf() }),
+        Err(TryLockError::WouldBlock) => {
+            return Err(ServerError::DataInUse { path: path.to_path_buf() });
+        }
         Err(TryLockError::Error(cause)) => return Err(failed(cause)),
     }
     let mut bytes = Vec::new();
@@ -206,8 +238,17 @@ fn lock_and_read(mark: &File, path: &Path) -> Result<String, ServerError> {
 }
 
 fn other_mark(path: &Path, found: &str, kind: Kind) -> ServerError {
-    let found = found.strip_suffix(&format!("{COMPLETE}\n")).unwrap_or(found).trim_end().escape_debug().to_string();
-    ServerError::DataFormat { path: path.to_path_buf(), found, expected: kind.line(FORMAT).trim_end().to_owned() }
+    let found = found
+        .strip_suffix(&format!("{COMPLETE}\n"))
+        .unwrap_or(found)
+        .trim_end()
+        .escape_debug()
+        .to_string();
+    ServerError::DataFormat {
+        path: path.to_path_buf(),
+        found,
+        expected: kind.line(FORMAT).trim_end().to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -219,7 +260,10 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("a/b");
         let claimed = DataDirectory::claim(&path, Kind::Start).unwrap();
-        assert!(matches!(DataDirectory::claim(&path, Kind::Start), Err(ServerError::DataInUse { .. })));
+        assert!(matches!(
+            DataDirectory::claim(&path, Kind::Start),
+            Err(ServerError::DataInUse { .. })
+        ));
         drop(claimed);
         DataDirectory::claim(&path, Kind::Start).unwrap();
         let told = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
@@ -232,19 +276,31 @@ mod tests {
         std::fs::set_permissions(root.path(), Permissions::from_mode(0o755)).unwrap();
         std::fs::write(root.path().join(MARK), "partita worker 1\n").unwrap();
         let claimed = DataDirectory::claim(root.path(), Kind::Worker).unwrap();
-        assert_eq!(std::fs::read_to_string(root.path().join(MARK)).unwrap(), "partita worker 5\ncomplete\n");
+        assert_eq!(
+            std::fs::read_to_string(root.path().join(MARK)).unwrap(),
+            "partita worker 5\ncomplete\n"
+        );
         assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
-        assert!(matches!(claimed.require(&claimed.part("worker")), Err(ServerError::PartMissing { .. })));
+        assert!(matches!(
+            claimed.require(&claimed.part("worker")),
+            Err(ServerError::PartMissing { .. })
+        ));
     }
 
     #[test]
     fn a_foreign_directory_is_left_alone() {
         let root = tempfile::tempdir().unwrap();
         std::fs::write(root.path().join("thesis.txt"), "x").unwrap();
-        assert!(matches!(DataDirectory::claim(root.path(), Kind::Start), Err(ServerError::DataForeign { .. })));
+        assert!(matches!(
+            DataDirectory::claim(root.path(), Kind::Start),
+            Err(ServerError::DataForeign { .. })
+        ));
         assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 1);
         let file = root.path().join("thesis.txt");
-        assert!(matches!(DataDirectory::claim(&file, Kind::Start), Err(ServerError::DataIo { .. })));
+        assert!(matches!(
+            DataDirectory::claim(&file, Kind::Start),
+            Err(ServerError::DataIo { .. })
+        ));
     }
 
     #[test]
@@ -257,6 +313,12 @@ mod tests {
         }
         assert_eq!(claimed.workers(None).unwrap(), 3);
         assert_eq!(claimed.workers(Some(5)).unwrap(), 5);
-        assert!(claimed.workers(Some(2)).unwrap_err().to_string().ends_with("has 3 workers, and cannot be started with 2"));
+        assert!(
+            claimed
+                .workers(Some(2))
+                .unwrap_err()
+                .to_string()
+                .ends_with("has 3 workers, and cannot be started with 2")
+        );
     }
 }

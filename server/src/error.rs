@@ -21,7 +21,10 @@ pub(crate) enum ServerError {
     Output(io::Error),
     #[error("cannot listen on {address}: {}", plain(.cause))]
     Listen { address: String, cause: io::Error },
-    #[error("cannot tell other nodes the address {0}: give the one where they reach this node with --advertise")]
+    #[error(
+        "cannot tell other nodes the address {0}: give the one where they reach this node with \
+         --advertise"
+    )]
     Advertise(String),
     #[error("cannot use data directory {}: {}", path.display(), plain(.cause))]
     DataIo { path: PathBuf, cause: io::Error },
@@ -60,14 +63,18 @@ impl ServerError {
 impl SqlError for ServerError {
     fn sqlstate(&self) -> SqlState {
         match self {
-            Self::ConfigFile { .. } | Self::LogFilter { .. } | Self::OutOfRange { .. } | Self::Advertise(_) => {
-                SqlState::INVALID_PARAMETER_VALUE
+            Self::ConfigFile { .. }
+            | Self::LogFilter { .. }
+            | Self::OutOfRange { .. }
+            | Self::Advertise(_) => SqlState::INVALID_PARAMETER_VALUE,
+            Self::Runtime(_) | Self::EndedEarly(_) | Self::Backup(_) | Self::Unhealthy => {
+                SqlState::INTERNAL_ERROR
             }
-            Self::Runtime(_) | Self::EndedEarly(_) | Self::Backup(_) | Self::Unhealthy => SqlState::INTERNAL_ERROR,
             Self::Output(_) | Self::Listen { .. } | Self::DataIo { .. } => SqlState::IO_ERROR,
-            Self::DataForeign { .. } | Self::NoDataDirectory { .. } | Self::DataFormat { .. } | Self::TooFewWorkers { .. } => {
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
-            }
+            Self::DataForeign { .. }
+            | Self::NoDataDirectory { .. }
+            | Self::DataFormat { .. }
+            | Self::TooFewWorkers { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::PartMissing { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Self::DataInUse { .. } => SqlState::OBJECT_IN_USE,
             Self::Part { report, .. } => report.sqlstate,
@@ -93,5 +100,8 @@ fn in_one_line(report: &Report) -> String {
 
 /// A setting that cannot be used.
 pub(crate) fn invalid(setting: &str, cause: &str) -> ServerError {
-    ServerError::part(format!("cannot use {setting}"))(Report::new(SqlState::INVALID_PARAMETER_VALUE, cause))
+    ServerError::part(format!("cannot use {setting}"))(Report::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        cause,
+    ))
 }

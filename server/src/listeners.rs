@@ -39,7 +39,9 @@ pub(crate) fn advertised(bound: SocketAddr, wish: Option<&str>) -> Result<String
 }
 
 fn has_port(address: &str) -> bool {
-    address.rsplit_once(':').is_some_and(|(host, port)| port.parse::<u16>().is_ok() && (!host.contains(':') || host.ends_with(']')))
+    address.rsplit_once(':').is_some_and(|(host, port)| {
+        port.parse::<u16>().is_ok() && (!host.contains(':') || host.ends_with(']'))
+    })
 }
 
 /// A whole line on stdout; who started the process waits for it.
@@ -56,7 +58,11 @@ pub(crate) fn psql(bound: SocketAddr) -> String {
 
 /// Where a port is reached from this machine.
 fn reachable(bound: SocketAddr) -> SocketAddr {
-    if bound.ip().is_unspecified() { SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), bound.port()) } else { bound }
+    if bound.ip().is_unspecified() {
+        SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), bound.port())
+    } else {
+        bound
+    }
 }
 
 #[cfg(test)]

@@ -1,14 +1,18 @@
-//! The `partita` binary: one process as a whole database (`partita start`), or as one node of a cluster (`partita node`, or
-//! `catalog`, `worker`, `coordinator` for one role).
+//! The `partita` binary: one process as a whole database (`partita start`), or as one node of a
+//! cluster (`partita node`, or `catalog`, `worker`, `coordinator` for one role).
 //!
-//! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to. [`default_memory`]: the default budget.
+//! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults
+//!   come to. [`default_memory`]: the default budget.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
-//! - [`check`]: verifies a stopped node's directory. [`recover`]: recovers one from the loss of a majority. [`completions`]: completion scripts for shells.
-//! - [`operator`]: the commands that are clients of a running cluster. [`demo`]: a cluster to try things on.
+//! - [`check`]: verifies a stopped node's directory. [`recover`]: recovers one from the loss of a
+//!   majority. [`completions`]: completion scripts for shells.
+//! - [`operator`]: the commands that are clients of a running cluster. [`demo`]: a cluster to try
+//!   things on.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
-//! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that is told to stop (SIGINT, SIGTERM)
-//! closes its storage cleanly and ends with 0. The first line on stdout says that it is ready, and where.
+//! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that
+//! is told to stop (SIGINT, SIGTERM) closes its storage cleanly and ends with 0. The first line on
+//! stdout says that it is ready, and where.
 
 mod arguments;
 mod check;
@@ -43,7 +47,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Plans nest; so do the functions that walk over them.
 const STACK_BYTES: usize = 64 << 20;
-/// A spare thread ends this soon. While it idles, the allocator keeps its pages, also those that other threads have freed.
+/// A spare thread ends this soon. While it idles, the allocator keeps its pages, also those that
+/// other threads have freed.
 const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 
 fn main() -> ExitCode {
@@ -75,7 +80,9 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
         match config.settings {
             Settings::Start(settings) => nodes::start::run(settings, stop).await,
             Settings::Host(settings) => Box::pin(nodes::host::run(*settings, stop)).await,
-            Settings::Recover { data, lost, groups } => Box::pin(recover::run(&data, &lost, groups)).await,
+            Settings::Recover { data, lost, groups } => {
+                Box::pin(recover::run(&data, &lost, groups)).await
+            }
             Settings::Coordinator(settings) => nodes::coordinator::run(settings, stop).await,
             Settings::Operator(request) => Box::pin(operator::run(request, &stop)).await,
             Settings::Demo => Box::pin(demo::run(&stop)).await,
@@ -86,7 +93,8 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
     })
 }
 
-/// Makes the files of this process private, and raises its soft limit of open files, which is commonly below `connections_max`.
+/// Makes the files of this process private, and raises its soft limit of open files, which is
+/// commonly below `connections_max`.
 fn prepare_process() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let limit = getrlimit(Resource::Nofile);
@@ -96,8 +104,9 @@ fn prepare_process() {
 }
 
 fn start_log(filter: &str, format: LogFormat) -> Result<(), ServerError> {
-    let filter = EnvFilter::try_new(log_filter::with_parts(filter))
-        .map_err(|error| ServerError::LogFilter { filter: filter.to_owned(), cause: error.to_string() })?;
+    let filter = EnvFilter::try_new(log_filter::with_parts(filter)).map_err(|error| {
+        ServerError::LogFilter { filter: filter.to_owned(), cause: error.to_string() }
+    })?;
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     match format {
         LogFormat::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),

@@ -1,7 +1,8 @@
 //! What each kind of process consists of.
 //!
-//! All start in the same order: bind the ports, claim the data directory, open what is on disk, say that it is ready; and stop in the
-//! opposite one: no new clients, then the storage, then what all hung on.
+//! All start in the same order: bind the ports, claim the data directory, open what is on disk, say
+//! that it is ready; and stop in the opposite one: no new clients, then the storage, then what all
+//! hung on.
 
 pub(crate) mod coordinator;
 pub(crate) mod host;
@@ -32,17 +33,24 @@ fn storage_memory(memory_bytes: usize) -> usize {
     memory_bytes / 8 * 3
 }
 
-/// Gives the statements of this process what the storage leaves of its memory, and a place to spill to.
-fn limit_statements(memory_bytes: usize, storage_bytes: usize, spill_directory: &Path) -> Result<(), ServerError> {
+/// Gives the statements of this process what the storage leaves of its memory, and a place to spill
+/// to.
+fn limit_statements(
+    memory_bytes: usize,
+    storage_bytes: usize,
+    spill_directory: &Path,
+) -> Result<(), ServerError> {
     // The storage of very many workers has a minimum that may exceed its share.
     let bytes = memory_bytes.saturating_sub(storage_bytes).max(memory_bytes / 2);
-    query::memory::configure(bytes, spill_directory).map_err(ServerError::part("cannot prepare the directory for spill files"))
+    query::memory::configure(bytes, spill_directory)
+        .map_err(ServerError::part("cannot prepare the directory for spill files"))
 }
 
 /// How a node talks to others.
 fn membership(cluster_tls: Option<&Path>) -> Result<Membership, ServerError> {
     let Some(directory) = cluster_tls else { return Ok(Membership::default()) };
-    Membership::with_tls(directory).map_err(|error| ServerError::part("cannot use cluster TLS")(error.into()))
+    Membership::with_tls(directory)
+        .map_err(|error| ServerError::part("cannot use cluster TLS")(error.into()))
 }
 
 /// Opens the catalog of a directory; a new one only if the directory has never had one.
@@ -69,8 +77,8 @@ async fn unless_failed(
     serving.await.and(Err(ServerError::part("cannot stay in the cluster")(reason)))
 }
 
-/// Waits for the end of a task that serves clients: it comes when the process is told to stop, and within a limit then. An end before that
-/// is an error, and stops the rest.
+/// Waits for the end of a task that serves clients: it comes when the process is told to stop, and
+/// within a limit then. An end before that is an error, and stops the rest.
 async fn served<T>(
     stop: &CancellationToken,
     what: &'static str,
@@ -83,7 +91,10 @@ async fn served<T>(
         Some(ended) if stop.is_cancelled() => Some(ended),
         Some(ended) => {
             stop.cancel();
-            tracing::error!(failure = ended.err().map(tracing::field::display), "{what} ended before it was told to");
+            tracing::error!(
+                failure = ended.err().map(tracing::field::display),
+                "{what} ended before it was told to"
+            );
             return Err(ServerError::EndedEarly(what));
         }
     };
@@ -112,7 +123,10 @@ mod tests {
     #[tokio::test]
     async fn a_task_that_ends_by_itself_stops_the_rest() {
         let stop = CancellationToken::new();
-        assert!(matches!(served(&stop, "it", async { Ok(()) }).await, Err(ServerError::EndedEarly("it"))));
+        assert!(matches!(
+            served(&stop, "it", async { Ok(()) }).await,
+            Err(ServerError::EndedEarly("it"))
+        ));
         assert!(stop.is_cancelled());
     }
 }

@@ -1,7 +1,8 @@
 //! The commands that are clients of a running cluster.
 //!
 //! - [`session`]: the connection, and what is printed.
-//! - [`rebalance`]: `rebalance` and `drain`. [`status`]: `status`. `backups`: `backup` and `restore`.
+//! - [`rebalance`]: `rebalance` and `drain`. [`status`]: `status`. `backups`: `backup` and
+//!   `restore`.
 
 mod backups;
 pub(crate) mod rebalance;
@@ -25,17 +26,24 @@ pub(crate) enum Request {
 
 pub(crate) async fn run(request: Request, stop: &CancellationToken) -> Result<(), ServerError> {
     let (ended, what_is_left) = match request {
-        Request::Status(connection) => (stop.run_until_cancelled(status::run(&connection)).await, "the cluster has not answered"),
-        Request::Backup(arguments) => {
-            (stop.run_until_cancelled(Box::pin(backups::backup(arguments))).await, "run the same command to go on")
-        }
-        Request::Restore(arguments) => {
-            (stop.run_until_cancelled(Box::pin(backups::restore(arguments))).await, "run the same command to go on")
-        }
+        Request::Status(connection) => (
+            stop.run_until_cancelled(status::run(&connection)).await,
+            "the cluster has not answered",
+        ),
+        Request::Backup(arguments) => (
+            stop.run_until_cancelled(Box::pin(backups::backup(arguments))).await,
+            "run the same command to go on",
+        ),
+        Request::Restore(arguments) => (
+            stop.run_until_cancelled(Box::pin(backups::restore(arguments))).await,
+            "run the same command to go on",
+        ),
         Request::Rebalance { drained, operator } => (
             stop.run_until_cancelled(rebalance::run(drained, &operator)).await,
             "a running plan goes on until partita.cancel_plan stops it",
         ),
     };
-    ended.unwrap_or_else(|| Err(ServerError::part("interrupted")(Report::new(SqlState::QUERY_CANCELED, what_is_left))))
+    ended.unwrap_or_else(|| {
+        Err(ServerError::part("interrupted")(Report::new(SqlState::QUERY_CANCELED, what_is_left)))
+    })
 }

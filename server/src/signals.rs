@@ -5,7 +5,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::ServerError;
 
-/// Cancels `stop` at the first SIGINT or SIGTERM; the second one ends the process at once, as a crash would.
+/// Cancels `stop` at the first SIGINT or SIGTERM; the second one ends the process at once, as a
+/// crash would.
 pub(crate) fn watch(stop: CancellationToken) -> Result<(), ServerError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ServerError::Runtime)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(ServerError::Runtime)?;

@@ -25,7 +25,8 @@ struct Running {
 
 impl Running {
     fn start(arguments: &[&str]) -> Self {
-        let mut child = partita(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child =
+            partita(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let out = child.stdout.take().unwrap();
         let (send, receive) = mpsc::channel();
         std::thread::spawn(move || {
@@ -54,7 +55,8 @@ impl Running {
     }
 
     fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap();
+        let sent =
+            Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap();
         assert!(sent.success());
     }
 
@@ -85,7 +87,8 @@ fn wait(child: &mut Child) -> Option<i32> {
 
 /// Runs a process that is to refuse; answers its one line.
 fn refused(arguments: &[&str]) -> String {
-    let mut child = partita(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child =
+        partita(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let code = wait(&mut child);
     let Output { stdout, stderr, .. } = child.wait_with_output().unwrap();
     let (out, err) = (String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap());
@@ -104,16 +107,35 @@ fn start_gets_ready_and_stops_and_starts_again() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
     for (signal, workers) in [("-TERM", "1"), ("-INT", "2")] {
-        let running = Running::start(&["--data", text(&data), "--listen", "127.0.0.1:0", "--workers", workers]);
-        let port = running.told().strip_prefix("psql -h 127.0.0.1 -p ").unwrap().strip_suffix(" -U postgres").unwrap();
+        let running = Running::start(&[
+            "--data",
+            text(&data),
+            "--listen",
+            "127.0.0.1:0",
+            "--workers",
+            workers,
+        ]);
+        let port = running
+            .told()
+            .strip_prefix("psql -h 127.0.0.1 -p ")
+            .unwrap()
+            .strip_suffix(" -U postgres")
+            .unwrap();
         std::net::TcpStream::connect(("127.0.0.1", port.parse().unwrap())).unwrap();
         running.stop(signal);
     }
     // The workers that are there are started without being asked for, and none is left out.
     Running::start(&["start", "--data", text(&data), "--listen", "127.0.0.1:0"]).stop("-TERM");
     assert!(data.join("worker-2").is_dir());
-    let told = refused(&["start", "--data", text(&data), "--listen", "127.0.0.1:0", "--workers", "1"]);
-    assert_eq!(told, format!("partita: data directory {} has 2 workers, and cannot be started with 1", text(&data)));
+    let told =
+        refused(&["start", "--data", text(&data), "--listen", "127.0.0.1:0", "--workers", "1"]);
+    assert_eq!(
+        told,
+        format!(
+            "partita: data directory {} has 2 workers, and cannot be started with 1",
+            text(&data)
+        )
+    );
 }
 
 #[test]
@@ -137,7 +159,10 @@ fn a_data_directory_that_cannot_be_used_is_told() {
     let with = |data: &Path| refused(&[&["--data", text(data)], listen.as_slice()].concat());
 
     let running = Running::start(&[&["--data", text(&data)], listen.as_slice()].concat());
-    assert_eq!(with(&data), format!("partita: data directory {} is in use by another process", text(&data)));
+    assert_eq!(
+        with(&data),
+        format!("partita: data directory {} is in use by another process", text(&data))
+    );
     running.stop("-TERM");
     let told = refused(&["catalog", "--data", text(&data), "--rpc", "127.0.0.1:0"]);
     assert!(told.contains("says \"partita start 5\", not \"partita catalog 5\""), "{told}");
@@ -145,10 +170,19 @@ fn a_data_directory_that_cannot_be_used_is_told() {
     let foreign = root.path().join("foreign");
     std::fs::create_dir(&foreign).unwrap();
     std::fs::write(foreign.join("letter.txt"), "x").unwrap();
-    assert_eq!(with(&foreign), format!("partita: data directory {} has other files in it, and none of Partita's", text(&foreign)));
+    assert_eq!(
+        with(&foreign),
+        format!(
+            "partita: data directory {} has other files in it, and none of Partita's",
+            text(&foreign)
+        )
+    );
 
     let under_a_file = foreign.join("letter.txt/data");
-    assert_eq!(with(&under_a_file), format!("partita: cannot use data directory {}: not a directory", text(&under_a_file)));
+    assert_eq!(
+        with(&under_a_file),
+        format!("partita: cannot use data directory {}: not a directory", text(&under_a_file))
+    );
 }
 
 #[test]
@@ -163,19 +197,41 @@ fn a_bad_configuration_is_told() {
     let told = refused(&["worker", "--rpc", "0.0.0.0:0", "--data", text(root.path())]);
     assert!(told.contains("give the one where they reach this node with --advertise"), "{told}");
     let told = refused(&["worker", "--join", "nowhere", "--data", text(&root.path().join("w"))]);
-    assert!(told.starts_with("partita: cannot open the worker: address \"nowhere\" is not valid"), "{told}");
+    assert!(
+        told.starts_with("partita: cannot open the worker: address \"nowhere\" is not valid"),
+        "{told}"
+    );
 }
 
 #[test]
 fn a_cluster_of_processes_comes_up_in_any_order_and_goes() {
     let root = tempfile::tempdir().unwrap();
     let directory = |name: &str| text(&root.path().join(name)).to_owned();
-    let catalog = Running::start(&["catalog", "--data", &directory("catalog"), "--rpc", "127.0.0.1:0"]);
+    let catalog =
+        Running::start(&["catalog", "--data", &directory("catalog"), "--rpc", "127.0.0.1:0"]);
     let join = catalog.told().to_owned();
-    let worker = |name: &str| Running::start(&["worker", "--data", &directory(name), "--rpc", "127.0.0.1:0", "--join", &join]);
+    let worker = |name: &str| {
+        Running::start(&[
+            "worker",
+            "--data",
+            &directory(name),
+            "--rpc",
+            "127.0.0.1:0",
+            "--join",
+            &join,
+        ])
+    };
     let first = worker("w1");
     assert!(first.ready.starts_with("partita worker 1 is ready: 127.0.0.1:"), "{}", first.ready);
-    let coordinator = Running::start(&["coordinator", "--listen", "127.0.0.1:0", "--rpc", "127.0.0.1:0", "--join", &join]);
+    let coordinator = Running::start(&[
+        "coordinator",
+        "--listen",
+        "127.0.0.1:0",
+        "--rpc",
+        "127.0.0.1:0",
+        "--join",
+        &join,
+    ]);
     assert!(coordinator.told().starts_with("psql -h 127.0.0.1 -p "), "{}", coordinator.ready);
     let second = worker("w2");
     assert!(second.ready.starts_with("partita worker 2 is ready: 127.0.0.1:"), "{}", second.ready);
@@ -196,18 +252,30 @@ fn a_cluster_of_processes_comes_up_in_any_order_and_goes() {
 fn a_node_that_waits_for_the_catalog_can_be_stopped() {
     let root = tempfile::tempdir().unwrap();
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-    let mut worker = partita(&["worker", "--data", text(&root.path().join("w")), "--join", &free]).spawn().unwrap();
+    let mut worker = partita(&["worker", "--data", text(&root.path().join("w")), "--join", &free])
+        .spawn()
+        .unwrap();
     std::thread::sleep(Duration::from_millis(500));
     assert!(worker.try_wait().unwrap().is_none(), "it waits");
-    assert!(Command::new("kill").args(["-TERM", &worker.id().to_string()]).status().unwrap().success());
+    assert!(
+        Command::new("kill").args(["-TERM", &worker.id().to_string()]).status().unwrap().success()
+    );
     assert_eq!(wait(&mut worker), Some(0));
 }
 
 #[test]
 fn completion_scripts_name_the_commands_and_options() {
-    for (shell, registration) in [("bash", "complete -F _partita"), ("zsh", "#compdef partita"), ("fish", "complete -c partita")] {
+    for (shell, registration) in [
+        ("bash", "complete -F _partita"),
+        ("zsh", "#compdef partita"),
+        ("fish", "complete -c partita"),
+    ] {
         let output = partita(&["completions", shell]).output().unwrap();
-        assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         let script = String::from_utf8(output.stdout).unwrap();
         for word in [registration, "coordinator", "memory-mb"] {
             assert!(script.contains(word), "the script for {shell} lacks {word}");
@@ -222,6 +290,9 @@ fn completion_scripts_name_the_commands_and_options() {
 fn completions_report_a_write_error() {
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
     let output = partita(&["completions", "bash"]).stdout(full).output().unwrap();
-    assert_eq!(String::from_utf8(output.stderr).unwrap(), "partita: cannot write to standard output: no space left on device\n");
+    assert_eq!(
+        String::from_utf8(output.stderr).unwrap(),
+        "partita: cannot write to standard output: no space left on device\n"
+    );
     assert_eq!(output.status.code(), Some(1));
 }

@@ -1,4 +1,5 @@
-//! The catalog at the other end of the simulated network, and its disk, which loses nothing: the catalog's own crashes are not the subject.
+//! The catalog at the other end of the simulated network, and its disk, which loses nothing: the
+//! catalog's own crashes are not the subject.
 
 use rpc::host_api::Members;
 use std::future::Future;
@@ -11,7 +12,10 @@ use catalog::service::CatalogService;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
 use redb::StorageBackend;
-use rpc::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
+use rpc::catalog_api::{
+    CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
+    UpdateStream,
+};
 use rpc::error::RpcError;
 use rpc::worker_api::Answer;
 
@@ -34,7 +38,9 @@ impl CatalogClient {
         W: Future<Output = Answer<T>> + Send + 'static,
     {
         let registry = Arc::clone(&self.registry);
-        let carried_out = move || async move { work(registry.catalog().ok_or(RpcError::NotServed("catalog"))?).await };
+        let carried_out = move || async move {
+            work(registry.catalog().ok_or(RpcError::NotServed("catalog"))?).await
+        };
         self.network.call(self.link, name, carried_out).await
     }
 }
@@ -42,7 +48,8 @@ impl CatalogClient {
 #[async_trait]
 impl CatalogApi for CatalogClient {
     async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion> {
-        self.call("propose", move |catalog| async move { catalog.propose(base, changes).await }).await
+        self.call("propose", move |catalog| async move { catalog.propose(base, changes).await })
+            .await
     }
 
     async fn watch(&self) -> Answer<UpdateStream> {
@@ -50,21 +57,29 @@ impl CatalogApi for CatalogClient {
     }
 
     async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
-        let first = self.call("timestamps", move |catalog| async move { catalog.timestamps(count).await }).await?;
-        let goes_back = self.network.plant() == Some(Plant::OracleGoesBack) && self.network.chance.permille(50);
+        let first = self
+            .call("timestamps", move |catalog| async move { catalog.timestamps(count).await })
+            .await?;
+        let goes_back =
+            self.network.plant() == Some(Plant::OracleGoesBack) && self.network.chance.permille(50);
         Ok(if goes_back { Timestamp(first.0.saturating_sub(40_000 << 10)) } else { first })
     }
 
     async fn allocate_ids(&self, count: u32) -> Answer<u64> {
-        self.call("allocate_ids", move |catalog| async move { catalog.allocate_ids(count).await }).await
+        self.call("allocate_ids", move |catalog| async move { catalog.allocate_ids(count).await })
+            .await
     }
 
     async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
-        self.call("allocate_session_numbers", move |catalog| async move { catalog.allocate_session_numbers(count).await }).await
+        self.call("allocate_session_numbers", move |catalog| async move {
+            catalog.allocate_session_numbers(count).await
+        })
+        .await
     }
 
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
-        self.call("sequence", move |catalog| async move { catalog.sequence(sequence, call).await }).await
+        self.call("sequence", move |catalog| async move { catalog.sequence(sequence, call).await })
+            .await
     }
 
     async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
@@ -72,27 +87,48 @@ impl CatalogApi for CatalogClient {
     }
 
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
-        self.call("heartbeat", move |catalog| async move { catalog.heartbeat(heartbeat).await }).await
+        self.call("heartbeat", move |catalog| async move { catalog.heartbeat(heartbeat).await })
+            .await
     }
 
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {
-        self.call("coordinator_alive", move |catalog| async move { catalog.coordinator_alive(name, address).await }).await
+        self.call("coordinator_alive", move |catalog| async move {
+            catalog.coordinator_alive(name, address).await
+        })
+        .await
     }
 
     async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()> {
-        self.call("report_members", move |catalog| async move { catalog.report_members(group, epoch, members).await }).await
+        self.call("report_members", move |catalog| async move {
+            catalog.report_members(group, epoch, members).await
+        })
+        .await
     }
 
     async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion> {
-        self.call("remove_worker", move |catalog| async move { catalog.remove_worker(worker).await }).await
+        self.call(
+            "remove_worker",
+            move |catalog| async move { catalog.remove_worker(worker).await },
+        )
+        .await
     }
 
-    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>> {
-        self.call("votes_decided", move |catalog| async move { catalog.votes_decided(group, up_to).await }).await
+    async fn votes_decided(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+    ) -> Answer<Vec<(GroupId, Timestamp)>> {
+        self.call("votes_decided", move |catalog| async move {
+            catalog.votes_decided(group, up_to).await
+        })
+        .await
     }
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {
-        self.call("oldest_snapshot", move |catalog| async move { catalog.oldest_snapshot(node, oldest).await }).await
+        self.call("oldest_snapshot", move |catalog| async move {
+            catalog.oldest_snapshot(node, oldest).await
+        })
+        .await
     }
 
     async fn backup(&self, call: Bytes) -> Answer<Bytes> {
@@ -123,7 +159,11 @@ impl CatalogFile {
 
     fn with<T>(&self, work: impl FnOnce(&mut Vec<u8>) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.state.lock();
-        if state.life == self.life { work(&mut state.data) } else { Err(io::Error::other("the node is dead")) }
+        if state.life == self.life {
+            work(&mut state.data)
+        } else {
+            Err(io::Error::other("the node is dead"))
+        }
     }
 }
 
@@ -135,7 +175,10 @@ impl StorageBackend for CatalogFile {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let begin = usize::try_from(offset).map_err(io::Error::other)?;
         self.with(|data| {
-            out.copy_from_slice(data.get(begin..begin + out.len()).ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?);
+            out.copy_from_slice(
+                data.get(begin..begin + out.len())
+                    .ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?,
+            );
             Ok(())
         })
     }

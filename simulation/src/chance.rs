@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// What goes wrong, and how often. Thousandths (`permille`) are of messages, or of operations of a disk.
+/// What goes wrong, and how often. Thousandths (`permille`) are of messages, or of operations of a
+/// disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Weather {
     pub(crate) delay_ms_max: u64,
@@ -66,7 +67,10 @@ struct State {
 impl Chance {
     /// In fine weather.
     pub(crate) fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(State { random: StdRng::seed_from_u64(seed), weather: Weather::default() })))
+        Self(Arc::new(Mutex::new(State {
+            random: StdRng::seed_from_u64(seed),
+            weather: Weather::default(),
+        })))
     }
 
     /// Begins anew.
@@ -87,11 +91,22 @@ impl Chance {
         let any = self.choose_any();
         match climate {
             Climate::Any | Climate::Moves => any,
-            Climate::Failovers => {
-                Weather { delay_ms_max: any.delay_ms_max.min(3), disk_ms_max: any.disk_ms_max.min(2), ..Weather::default() }
-            }
-            Climate::Restarts => Weather { crash_per_million: 4_000, crash_every_ms: 1_500, disk_death_per_million: 3_000, ..any },
-            Climate::Thinking => Weather { crash_every_ms: 1_500, delay_ms_max: any.delay_ms_max, ..Weather::default() },
+            Climate::Failovers => Weather {
+                delay_ms_max: any.delay_ms_max.min(3),
+                disk_ms_max: any.disk_ms_max.min(2),
+                ..Weather::default()
+            },
+            Climate::Restarts => Weather {
+                crash_per_million: 4_000,
+                crash_every_ms: 1_500,
+                disk_death_per_million: 3_000,
+                ..any
+            },
+            Climate::Thinking => Weather {
+                crash_every_ms: 1_500,
+                delay_ms_max: any.delay_ms_max,
+                ..Weather::default()
+            },
             Climate::FailingSyncs => Weather { sync_error_per_million: 50_000, ..any },
             Climate::Vanishing => Weather {
                 slow_permille: 10,
@@ -152,6 +167,10 @@ impl Chance {
     /// How long a message takes.
     pub(crate) fn delay(&self) -> Duration {
         let weather = self.weather();
-        if self.permille(weather.slow_permille) { self.millis(weather.slow_ms_max + 1) } else { self.millis(weather.delay_ms_max + 1) }
+        if self.permille(weather.slow_permille) {
+            self.millis(weather.slow_ms_max + 1)
+        } else {
+            self.millis(weather.delay_ms_max + 1)
+        }
     }
 }

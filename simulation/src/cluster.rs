@@ -1,5 +1,5 @@
-//! The simulated cluster, each node of which can die at any step and begin another life: a catalog, some workers and some coordinators, or the
-//! [`nodes`](crate::nodes) of a replicated cluster.
+//! The simulated cluster, each node of which can die at any step and begin another life: a catalog,
+//! some workers and some coordinators, or the [`nodes`](crate::nodes) of a replicated cluster.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -80,7 +80,8 @@ impl DiskOwner for Owner {
     }
 
     fn is_broken(&self) {
-        let (network, place, node) = (Arc::clone(&self.network), self.place, self.network.at(self.place));
+        let (network, place, node) =
+            (Arc::clone(&self.network), self.place, self.network.at(self.place));
         let pause = network.chance.millis(BROKEN_PAUSE_MS);
         network.note_broken(place);
         network.trace.note("broken", [0; 3], || format!("{place:?}"));
@@ -131,15 +132,18 @@ impl Cluster {
     /// Gives a place an empty disk.
     pub(crate) fn add_disk(&self, place: Place) {
         let owner = Owner { network: Arc::clone(&self.network), place };
-        self.network.add_disk(place, SimulatedDisk::new(self.network.chance.clone(), Arc::new(owner)));
+        self.network
+            .add_disk(place, SimulatedDisk::new(self.network.chance.clone(), Arc::new(owner)));
     }
 
     /// All places.
     pub(crate) fn places(&self) -> Vec<Place> {
         match self.topology {
-            Topology::Unreplicated => {
-                [Place::Catalog].into_iter().chain((1..=WORKERS).map(Place::Worker)).chain(self.entrances()).collect()
-            }
+            Topology::Unreplicated => [Place::Catalog]
+                .into_iter()
+                .chain((1..=WORKERS).map(Place::Worker))
+                .chain(self.entrances())
+                .collect(),
             Topology::Replicated | Topology::Growing => self.nodes.places(),
         }
     }
@@ -170,7 +174,9 @@ impl Cluster {
             common::tasks::spawn("restart", async move {
                 tokio::time::sleep(after).await;
                 if let Err(error) = cluster.begin(place).await {
-                    cluster.network.trace.note("start failed", [0; 3], || format!("{place:?}: {error} {:?}", error.detail));
+                    cluster.network.trace.note("start failed", [0; 3], || {
+                        format!("{place:?}: {error} {:?}", error.detail)
+                    });
                     tokio::time::sleep(START_PAUSE).await;
                     cluster.network.kill(place);
                 }
@@ -178,7 +184,8 @@ impl Cluster {
         }
     }
 
-    /// Begins a life, and waits until it serves; not so for a node of a replicated cluster, which may have to wait for others.
+    /// Begins a life, and waits until it serves; not so for a node of a replicated cluster, which
+    /// may have to wait for others.
     pub(crate) async fn begin(self: &Arc<Self>, place: Place) -> Result<(), Report> {
         let node = self.network.begin_life(place);
         let (started, starting) = tokio::sync::oneshot::channel();
@@ -207,25 +214,41 @@ impl Cluster {
         let [entries, marks] = self.catalog_files.each_ref().map(CatalogFile::next_life);
         let (store, stored) = Store::open_backends(entries, marks)?;
         let service = CatalogService::over(Arc::new(store), stored, Arc::clone(&self.clock));
-        common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(CancellationToken::new()));
-        let directory = self.directory_of(Link { from: Place::Catalog, caller: node, to: Place::Catalog });
-        common::tasks::spawn("rebalance", catalog::rebalance::run(Arc::clone(&service), directory, CancellationToken::new()));
+        common::tasks::spawn(
+            "watch_workers",
+            Arc::clone(&service).watch_workers(CancellationToken::new()),
+        );
+        let directory =
+            self.directory_of(Link { from: Place::Catalog, caller: node, to: Place::Catalog });
+        common::tasks::spawn(
+            "rebalance",
+            catalog::rebalance::run(Arc::clone(&service), directory, CancellationToken::new()),
+        );
         self.registry.set_catalog(Some(service));
         Ok(())
     }
 
     fn catalog_of(&self, link: Link) -> Arc<dyn CatalogApi> {
         let link = Link { to: Place::Catalog, ..link };
-        Arc::new(CatalogClient { network: Arc::clone(&self.network), registry: Arc::clone(&self.registry), link })
+        Arc::new(CatalogClient {
+            network: Arc::clone(&self.network),
+            registry: Arc::clone(&self.registry),
+            link,
+        })
     }
 
     fn directory_of(&self, from: Link) -> Arc<Directory> {
-        Arc::new(Directory { network: Arc::clone(&self.network), registry: Arc::clone(&self.registry), from })
+        Arc::new(Directory {
+            network: Arc::clone(&self.network),
+            registry: Arc::clone(&self.registry),
+            from,
+        })
     }
 
     /// The disk of a place, as a new life finds it.
     pub(crate) fn storage(&self, place: Place) -> Result<EngineOptions, Report> {
-        let disk = self.network.disk(place).ok_or_else(|| Report::internal("a worker without a disk"))?;
+        let disk =
+            self.network.disk(place).ok_or_else(|| Report::internal("a worker without a disk"))?;
         Ok(EngineOptions {
             shards: 2,
             segment_bytes: SEGMENT_BYTES,
@@ -245,8 +268,11 @@ impl Cluster {
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
         let options = self.storage(place)?;
         let directory = self.directory_of(link);
-        let opened =
-            Worker::open(options, format!("worker-{number}"), Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) });
+        let opened = Worker::open(
+            options,
+            format!("worker-{number}"),
+            Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) },
+        );
         let worker = opened.await?;
         self.registry.set_worker(place, worker.group(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
         Ok(())
@@ -258,18 +284,35 @@ impl Cluster {
         let catalog = self.catalog_of(link);
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
         let directory = self.directory_of(link);
-        self.serve_clients((place, node), Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) }).map(drop)
+        self.serve_clients(
+            (place, node),
+            Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) },
+        )
+        .map(drop)
     }
 
     /// Starts the coordinator of a life.
-    pub(crate) fn serve_clients(&self, (place, node): (Place, SimulatedNode), environment: Environment) -> Result<Arc<Dispatcher>, Report> {
+    pub(crate) fn serve_clients(
+        &self,
+        (place, node): (Place, SimulatedNode),
+        environment: Environment,
+    ) -> Result<Arc<Dispatcher>, Report> {
         let Environment { catalog, cache, directory, clock } = environment;
-        let options = CoordinatorOptions { name: format!("coordinator-{}", node.0), ..CoordinatorOptions::default() };
+        let options = CoordinatorOptions {
+            name: format!("coordinator-{}", node.0),
+            ..CoordinatorOptions::default()
+        };
         let dispatcher = Dispatcher::new(options, catalog, cache, directory, clock)?;
         let coordinator = &dispatcher.coordinator;
         let stop = CancellationToken::new();
-        common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(coordinator), stop.clone()));
-        common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(coordinator), stop.clone()));
+        common::tasks::spawn(
+            "keep_alive",
+            keep_transactions_alive(Arc::clone(coordinator), stop.clone()),
+        );
+        common::tasks::spawn(
+            "schema_changes",
+            tend_schema_changes(Arc::clone(coordinator), stop.clone()),
+        );
         common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop));
         self.coordinators.lock().insert(place, (node, Arc::clone(&dispatcher)));
         Ok(dispatcher)

@@ -1,8 +1,11 @@
-//! Counters that are always incremented together, and an observer that reads them in the middle of commits.
+//! Counters that are always incremented together, and an observer that reads them in the middle of
+//! commits.
 //!
-//! The rows of one family have the same value in every committed state. So whichever of them is read at the newest state, no read may find less
-//! than an earlier one did. A node's threads are tasks here, and no client's read could ever run while a commit is being applied; the observer
-//! is called there ([`common::simulation::preemption_point`]) and asks the workers directly. It gives up any read that would have to wait.
+//! The rows of one family have the same value in every committed state. So whichever of them is
+//! read at the newest state, no read may find less than an earlier one did. A node's threads are
+//! tasks here, and no client's read could ever run while a commit is being applied; the observer is
+//! called there ([`common::simulation::preemption_point`]) and asks the workers directly. It gives
+//! up any read that would have to wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +35,10 @@ pub(crate) fn tables() -> Vec<String> {
     let rows = IDS.map(|id| format!("({id}, 0)")).join(", ");
     let statements = [LOCAL, SHARED].into_iter().flat_map(|table| {
         let partitioning = "partition by range (id) split at values ((10), (20), (30), (40), (50))";
-        [format!("create table {table} (id int primary key, v int) {partitioning}"), format!("insert into {table} values {rows}")]
+        [
+            format!("create table {table} (id int primary key, v int) {partitioning}"),
+            format!("insert into {table} values {rows}"),
+        ]
     });
     statements.collect()
 }
@@ -64,14 +70,17 @@ pub(crate) struct Observer(Mutex<State>);
 impl Observer {
     /// Reads every counter that can be read at once.
     pub(crate) fn observe(&self) {
-        let State { cluster: Some(cluster), families, failure } = &mut *self.0.lock() else { return };
+        let State { cluster: Some(cluster), families, failure } = &mut *self.0.lock() else {
+            return;
+        };
         for Family { table, counters, highest } in families {
             for counter in counters {
                 let Some(value) = read(cluster, counter) else { continue };
                 if value < highest.0 {
                     let (id, (seen, other)) = (counter.id, *highest);
                     failure.get_or_insert(format!(
-                        "a commit is visible in part: row {id} of {table} has {value} after row {other} had {seen}"
+                        "a commit is visible in part: row {id} of {table} has {value} after row \
+                         {other} had {seen}"
                     ));
                 } else {
                     *highest = (value, counter.id);
@@ -88,7 +97,10 @@ impl Observer {
 }
 
 fn read(cluster: &Cluster, counter: &Counter) -> Option<i32> {
-    let worker = cluster.registry.worker(counter.place).filter(|_| cluster.network.is_serving(counter.place))?;
+    let worker = cluster
+        .registry
+        .worker(counter.place)
+        .filter(|_| cluster.network.is_serving(counter.place))?;
     let found = worker.get(counter.request.clone()).now_or_never()?.ok()?.pop()?;
     // A row that is missing is less than any.
     let Some(found) = found else { return Some(-1) };
@@ -125,15 +137,23 @@ pub(crate) fn watch(cluster: &Arc<Cluster>) -> Result<Vec<String>, String> {
     let mut by_family: BTreeMap<(&'static str, Option<Place>), Vec<Counter>> = BTreeMap::new();
     for (table, id) in [LOCAL, SHARED].into_iter().flat_map(|table| IDS.map(|id| (table, id))) {
         let counter = counter(cluster, &state, table, id).ok_or("a counter has no owner")?;
-        by_family.entry((table, (table == LOCAL).then_some(counter.place))).or_default().push(counter);
+        by_family
+            .entry((table, (table == LOCAL).then_some(counter.place)))
+            .or_default()
+            .push(counter);
     }
-    let families: Vec<_> = by_family.into_iter().map(|((table, _), counters)| Family { table, counters, highest: (0, 0) }).collect();
+    let families: Vec<_> = by_family
+        .into_iter()
+        .map(|((table, _), counters)| Family { table, counters, highest: (0, 0) })
+        .collect();
     let increment = |family: &Family| {
-        let ids: Vec<String> = family.counters.iter().map(|counter| counter.id.to_string()).collect();
+        let ids: Vec<String> =
+            family.counters.iter().map(|counter| counter.id.to_string()).collect();
         format!("update {} set v = v + 1 where id in ({})", family.table, ids.join(", "))
     };
     let statements = families.iter().map(increment).collect();
-    *cluster.network.observer.0.lock() = State { cluster: Some(Arc::clone(cluster)), families, failure: None };
+    *cluster.network.observer.0.lock() =
+        State { cluster: Some(Arc::clone(cluster)), families, failure: None };
     Ok(statements)
 }
 
@@ -142,9 +162,13 @@ pub(crate) async fn increment(cluster: Arc<Cluster>, statements: Vec<String>) {
     let (chance, observer) = (&cluster.network.chance, &cluster.network.observer);
     for _ in 0..INCREMENTS {
         tokio::time::sleep(chance.millis(200)).await;
-        let Ok(connection) = Connection::open(&cluster, Place::Coordinator(1), &[]) else { continue };
+        let Ok(connection) = Connection::open(&cluster, Place::Coordinator(1), &[]) else {
+            continue;
+        };
         let statement = chance.pick(&statements).as_str();
-        for text in if chance.permille(300) { vec!["begin", statement, "commit"] } else { vec![statement] } {
+        for text in
+            if chance.permille(300) { vec!["begin", statement, "commit"] } else { vec![statement] }
+        {
             connection.run(text).await;
         }
         // Decisions are still on their way.

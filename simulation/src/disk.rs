@@ -1,4 +1,5 @@
-//! A disk in memory, on which a crash takes what was not synced: all of it, a part of it, or nothing, in any order, torn anywhere.
+//! A disk in memory, on which a crash takes what was not synced: all of it, a part of it, or
+//! nothing, in any order, torn anywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -131,7 +132,8 @@ impl SimulatedDisk {
         if file.unsynced.is_empty() {
             return;
         }
-        let (kept_permille, is_torn) = (*self.chance.pick(&[0, 500, 1_000]), self.chance.permille(500));
+        let (kept_permille, is_torn) =
+            (*self.chance.pick(&[0, 500, 1_000]), self.chance.permille(500));
         for change in std::mem::take(&mut file.unsynced) {
             if !self.chance.permille(kept_permille) {
                 continue;
@@ -172,7 +174,9 @@ impl SimulatedDisk {
     fn find(&self, path: &Path) -> io::Result<Arc<Mutex<Contents>>> {
         self.check()?;
         let found = self.state.lock().names.get(path).cloned();
-        found.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{} is not there", path.display())))
+        found.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::NotFound, format!("{} is not there", path.display()))
+        })
     }
 
     fn handle(&self, contents: Arc<Mutex<Contents>>) -> Arc<dyn DiskFile> {
@@ -203,7 +207,10 @@ impl DiskFile for SimulatedFile {
         self.disk.check()?;
         let contents = self.contents.lock();
         let begin = index(offset);
-        let found = contents.data.get(begin..begin + buffer.len()).ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        let found = contents
+            .data
+            .get(begin..begin + buffer.len())
+            .ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
         buffer.copy_from_slice(found);
         Ok(())
     }
@@ -253,7 +260,11 @@ impl Disk for SimulatedDisk {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = Arc::<Mutex<Contents>>::default();
-        self.change_name(NameChange { path: path.to_owned(), file: Some(Arc::clone(&file)), from: None })?;
+        self.change_name(NameChange {
+            path: path.to_owned(),
+            file: Some(Arc::clone(&file)),
+            from: None,
+        })?;
         Ok(self.handle(file))
     }
 
@@ -263,7 +274,11 @@ impl Disk for SimulatedDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file = self.find(from)?;
-        self.change_name(NameChange { path: to.to_owned(), file: Some(file), from: Some(from.to_owned()) })
+        self.change_name(NameChange {
+            path: to.to_owned(),
+            file: Some(file),
+            from: Some(from.to_owned()),
+        })
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -272,7 +287,8 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        let inside: Vec<_> = self.state.lock().names.keys().filter(|name| name.starts_with(path)).cloned().collect();
+        let inside: Vec<_> =
+            self.state.lock().names.keys().filter(|name| name.starts_with(path)).cloned().collect();
         inside.iter().try_for_each(|name| self.remove(name))
     }
 
@@ -280,7 +296,11 @@ impl Disk for SimulatedDisk {
         self.check()?;
         let state = self.state.lock();
         // A directory exists as long as it has a file.
-        let inside: BTreeSet<_> = state.names.keys().filter_map(|path| path.strip_prefix(directory).ok()?.iter().next()).collect();
+        let inside: BTreeSet<_> = state
+            .names
+            .keys()
+            .filter_map(|path| path.strip_prefix(directory).ok()?.iter().next())
+            .collect();
         Ok(inside.into_iter().map(|name| name.to_string_lossy().into_owned()).collect())
     }
 
@@ -291,8 +311,9 @@ impl Disk for SimulatedDisk {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.step()?;
         let state = &mut *self.state.lock();
-        let (synced, others) =
-            std::mem::take(&mut state.unsynced_names).into_iter().partition(|change: &NameChange| change.path.parent() == Some(path));
+        let (synced, others) = std::mem::take(&mut state.unsynced_names)
+            .into_iter()
+            .partition(|change: &NameChange| change.path.parent() == Some(path));
         let synced: Vec<NameChange> = synced;
         synced.iter().for_each(|change| change.apply(&mut state.durable_names));
         state.unsynced_names = others;

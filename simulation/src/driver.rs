@@ -37,20 +37,28 @@ struct Totals {
 }
 
 /// Runs them all.
-pub(crate) fn run(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluster>) -> Result<ExitCode, String> {
+pub(crate) fn run(
+    arguments: &Arguments,
+    runtime: &Runtime,
+    cluster: &Arc<Cluster>,
+) -> Result<ExitCode, String> {
     let begun = interposed::real_seconds();
     let mut last_told = begun;
     let repeats = if arguments.twice { 2 } else { 1 };
-    let mut next =
-        (arguments.from..arguments.from.saturating_add(arguments.seeds)).flat_map(|seed| (0..repeats).map(move |n| (seed, n > 0)));
+    let mut next = (arguments.from..arguments.from.saturating_add(arguments.seeds))
+        .flat_map(|seed| (0..repeats).map(move |n| (seed, n > 0)));
     let mut children: BTreeMap<i32, Child> = BTreeMap::new();
     let mut totals = Totals::default();
     loop {
         let now = interposed::real_seconds();
         let is_late = arguments.seconds.is_some_and(|limit| now - begun >= limit);
-        while children.len() < arguments.jobs.max(1) && !is_late && totals.failed < arguments.failures {
+        while children.len() < arguments.jobs.max(1)
+            && !is_late
+            && totals.failed < arguments.failures
+        {
             let Some((seed, is_again)) = next.next() else { break };
-            let (id, told) = start(arguments, runtime, cluster, seed).map_err(|error| error.to_string())?;
+            let (id, told) =
+                start(arguments, runtime, cluster, seed).map_err(|error| error.to_string())?;
             children.insert(id, Child { seed, is_again, told });
         }
         if children.is_empty() {
@@ -62,7 +70,12 @@ pub(crate) fn run(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluste
         }
         if now - last_told >= TOLD_EVERY_SECONDS {
             last_told = now;
-            println!("{} seeds passed, {} failed, after {} s", totals.passed, totals.failed, now - begun);
+            println!(
+                "{} seeds passed, {} failed, after {} s",
+                totals.passed,
+                totals.failed,
+                now - begun
+            );
         }
     }
     let seconds = interposed::real_seconds() - begun;
@@ -88,11 +101,18 @@ impl Totals {
                 _ => told,
             };
             println!("seed {seed} FAILED: {why}");
-            println!("again, with its trace: simulation --from {seed} --seeds 1 {}--trace", options(arguments));
+            println!(
+                "again, with its trace: simulation --from {seed} --seeds 1 {}--trace",
+                options(arguments)
+            );
             return;
         }
         let (hash, transactions) = told.split_once(' ').unwrap_or_default();
-        if arguments.twice && !child.is_again && self.hashes.insert(seed, hash.to_owned()).is_none() && arguments.jobs <= 1 {
+        if arguments.twice
+            && !child.is_again
+            && self.hashes.insert(seed, hash.to_owned()).is_none()
+            && arguments.jobs <= 1
+        {
             return;
         }
         if let Some(first) = self.hashes.remove(&seed).filter(|first| first != hash) {
@@ -110,13 +130,26 @@ impl Totals {
 
 /// What a seed is repeated with.
 fn options(arguments: &Arguments) -> String {
-    let climate = arguments.climate.to_possible_value().map_or_else(String::new, |name| format!("--climate {} ", name.get_name()));
-    let plant = arguments.plant.and_then(|plant| Some(format!("--plant {} ", plant.to_possible_value()?.get_name())));
-    let topology = arguments.cluster.to_possible_value().map_or_else(String::new, |name| format!("--cluster {} ", name.get_name()));
+    let climate = arguments
+        .climate
+        .to_possible_value()
+        .map_or_else(String::new, |name| format!("--climate {} ", name.get_name()));
+    let plant = arguments
+        .plant
+        .and_then(|plant| Some(format!("--plant {} ", plant.to_possible_value()?.get_name())));
+    let topology = arguments
+        .cluster
+        .to_possible_value()
+        .map_or_else(String::new, |name| format!("--cluster {} ", name.get_name()));
     topology + &climate + &plant.unwrap_or_default()
 }
 
-fn start(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluster>, seed: u64) -> std::io::Result<(i32, PipeReader)> {
+fn start(
+    arguments: &Arguments,
+    runtime: &Runtime,
+    cluster: &Arc<Cluster>,
+    seed: u64,
+) -> std::io::Result<(i32, PipeReader)> {
     let (reader, writer) = std::io::pipe()?;
     std::io::stdout().flush()?;
     if let Some(child) = interposed::fork()? {
@@ -138,7 +171,13 @@ fn tell(writer: &PipeWriter, text: &str) {
 }
 
 /// One seed, in the process made for it.
-fn one(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluster>, seed: u64, writer: &PipeWriter) -> i32 {
+fn one(
+    arguments: &Arguments,
+    runtime: &Runtime,
+    cluster: &Arc<Cluster>,
+    seed: u64,
+    writer: &PipeWriter,
+) -> i32 {
     if let Ok(writer) = writer.try_clone() {
         std::panic::set_hook(Box::new(move |panic| {
             tell(&writer, &format!("something panicked: {panic}"));
@@ -153,7 +192,9 @@ fn one(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluster>, seed: u
     let done = runtime.block_on(async {
         let run = match cluster.topology {
             Topology::Unreplicated => scenario::run(cluster, arguments.climate).boxed_local(),
-            Topology::Replicated | Topology::Growing => replicated::run(cluster, arguments.climate).boxed_local(),
+            Topology::Replicated | Topology::Growing => {
+                replicated::run(cluster, arguments.climate).boxed_local()
+            }
         };
         tokio::time::timeout(SEED_LIMIT, run).await
     });

@@ -1,12 +1,15 @@
 //! What the clients saw, and whether a database could have shown it to them.
 //!
-//! Each append writes a number that is never written again to the end of a list, so that a list tells in which order its transactions were, and a read of
-//! it which of them it has seen. From this follow the edges of a graph over transactions: who wrote before whom (ww), who read what somebody wrote (wr),
-//! who read what somebody overwrote (rw), and who had been answered before somebody began (rt).
+//! Each append writes a number that is never written again to the end of a list, so that a list
+//! tells in which order its transactions were, and a read of it which of them it has seen. From
+//! this follow the edges of a graph over transactions: who wrote before whom (ww), who read what
+//! somebody wrote (wr), who read what somebody overwrote (rw), and who had been answered before
+//! somebody began (rt).
 //!
-//! - At any level: no cycle of ww, wr and rt; nothing seen of what was not committed; all of a transaction or nothing; what was acknowledged is there and
-//!   is seen by whoever begins later.
-//! - Above READ COMMITTED: no cycle with one rw, of a reader at that level (a torn or stale snapshot, a lost update).
+//! - At any level: no cycle of ww, wr and rt; nothing seen of what was not committed; all of a
+//!   transaction or nothing; what was acknowledged is there and is seen by whoever begins later.
+//! - Above READ COMMITTED: no cycle with one rw, of a reader at that level (a torn or stale
+//!   snapshot, a lost update).
 //! - Where all are serializable: no cycle at all.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +122,13 @@ impl History {
     }
 
     pub(crate) fn begin(&self, level: Level) -> Record {
-        Record { level, began: self.now(), ended: u64::MAX, fate: Fate::Aborted, events: Vec::new() }
+        Record {
+            level,
+            began: self.now(),
+            ended: u64::MAX,
+            fate: Fate::Aborted,
+            events: Vec::new(),
+        }
     }
 
     pub(crate) fn end(&self, mut record: Record) {
@@ -169,15 +178,24 @@ impl<'a> Check<'a> {
             return Err(format!("a number is there twice: {lists:?}"));
         }
         if let Some(strange) = present.iter().find(|value| !writers.contains_key(value)) {
-            return Err(format!("number {strange} is there, although it was undone or never appended"));
+            return Err(format!(
+                "number {strange} is there, although it was undone or never appended"
+            ));
         }
         let mut has_committed = Vec::with_capacity(records.len());
         for record in records {
-            let there = record.appends().filter(|(key, value)| lists.get(key).is_some_and(|list| list.contains(value))).count();
+            let there = record
+                .appends()
+                .filter(|(key, value)| lists.get(key).is_some_and(|list| list.contains(value)))
+                .count();
             let all = record.appends().count();
             has_committed.push(match record.fate {
                 Fate::Committed if there == all => true,
-                Fate::Committed => return Err(format!("an acknowledged commit is lost, or a part of it: {record:?}")),
+                Fate::Committed => {
+                    return Err(format!(
+                        "an acknowledged commit is lost, or a part of it: {record:?}"
+                    ));
+                }
                 Fate::Aborted if there == 0 => false,
                 Fate::Aborted => return Err(format!("what was rolled back is there: {record:?}")),
                 Fate::Unknown if there == 0 => false,
@@ -188,7 +206,8 @@ impl<'a> Check<'a> {
         Ok(Self { records, lists, writers, has_committed, edges: BTreeSet::new() })
     }
 
-    /// Each read must be a beginning of the list that is there at the end, with the reader's own numbers behind.
+    /// Each read must be a beginning of the list that is there at the end, with the reader's own
+    /// numbers behind.
     fn reads(&self) -> Result<(), String> {
         for record in self.records {
             let mut own: Vec<(u32, u32)> = Vec::new();
@@ -199,7 +218,9 @@ impl<'a> Check<'a> {
                     Event::Savepoint => savepoint = own.len(),
                     Event::RolledBack => own.truncate(savepoint),
                     Event::Sum(sum) => self.sum(record, *sum)?,
-                    Event::Read { key, began, values } => self.read(record, &own, *key, *began, values)?,
+                    Event::Read { key, began, values } => {
+                        self.read(record, &own, *key, *began, values)?
+                    }
                 }
             }
         }
@@ -215,26 +236,47 @@ impl<'a> Check<'a> {
 
     /// What others had appended, of a read.
     fn others<'v>(&self, record: &Record, values: &'v [u32]) -> &'v [u32] {
-        let own: BTreeSet<u32> =
-            record.events.iter().filter_map(|event| if let Event::Append { value, .. } = event { Some(*value) } else { None }).collect();
+        let own: BTreeSet<u32> = record
+            .events
+            .iter()
+            .filter_map(
+                |event| if let Event::Append { value, .. } = event { Some(*value) } else { None },
+            )
+            .collect();
         let behind = values.iter().rev().take_while(|value| own.contains(value)).count();
         &values[..values.len() - behind]
     }
 
-    fn read(&self, record: &Record, own: &[(u32, u32)], key: u32, began: u64, values: &[u32]) -> Result<(), String> {
+    fn read(
+        &self,
+        record: &Record,
+        own: &[(u32, u32)],
+        key: u32,
+        began: u64,
+        values: &[u32],
+    ) -> Result<(), String> {
         let list = self.lists.get(&key).map_or(&[][..], Vec::as_slice);
         let seen = self.others(record, values);
         if !list.starts_with(seen) {
-            return Err(format!("a read of list {key} saw {values:?}, but the list is {list:?}: {record:?}"));
+            return Err(format!(
+                "a read of list {key} saw {values:?}, but the list is {list:?}: {record:?}"
+            ));
         }
-        let own: Vec<u32> = own.iter().filter(|(of, _)| *of == key).map(|(_, value)| *value).collect();
+        let own: Vec<u32> =
+            own.iter().filter(|(of, _)| *of == key).map(|(_, value)| *value).collect();
         if values[seen.len()..] != own {
-            return Err(format!("a read of list {key} saw {values:?}, and should have seen {own:?} of its own: {record:?}"));
+            return Err(format!(
+                "a read of list {key} saw {values:?}, and should have seen {own:?} of its own: \
+                 {record:?}"
+            ));
         }
         if let (Some(last), Some(next)) = (seen.last(), list.get(seen.len()))
             && self.writers.get(last) == self.writers.get(next)
         {
-            return Err(format!("a read of list {key} saw half of a transaction: {values:?} of {list:?}: {record:?}"));
+            return Err(format!(
+                "a read of list {key} saw half of a transaction: {values:?} of {list:?}: \
+                 {record:?}"
+            ));
         }
         // At the snapshot, or at the statement.
         let since = if record.level == Level::ReadCommitted { began } else { record.began };
@@ -243,7 +285,9 @@ impl<'a> Check<'a> {
             writer.is_some_and(|writer| writer.fate == Fate::Committed && writer.ended < since)
         });
         match missed {
-            Some(missed) => Err(format!("a read of list {key} missed {missed}, which was acknowledged before: {record:?}")),
+            Some(missed) => Err(format!(
+                "a read of list {key} missed {missed}, which was acknowledged before: {record:?}"
+            )),
             None => Ok(()),
         }
     }
@@ -252,22 +296,34 @@ impl<'a> Check<'a> {
         let mut edges = BTreeSet::new();
         for list in self.lists.values() {
             let writers: Vec<usize> = list.iter().map(|value| self.writers[value]).collect();
-            edges.extend(writers.windows(2).filter(|pair| pair[0] != pair[1]).map(|pair| (pair[0], pair[1], Edge::Ww)));
+            edges.extend(
+                writers
+                    .windows(2)
+                    .filter(|pair| pair[0] != pair[1])
+                    .map(|pair| (pair[0], pair[1], Edge::Ww)),
+            );
         }
-        for (reader, record) in self.records.iter().enumerate().filter(|(number, _)| self.has_committed[*number]) {
+        for (reader, record) in
+            self.records.iter().enumerate().filter(|(number, _)| self.has_committed[*number])
+        {
             for event in &record.events {
                 let Event::Read { key, values, .. } = event else { continue };
                 let (seen, list) = (self.others(record, values), &self.lists[key]);
                 if let Some(last) = seen.last() {
                     edges.insert((self.writers[last], reader, Edge::Wr));
                 }
-                if let Some(next) = list.get(seen.len()).filter(|next| self.writers[next] != reader) {
+                if let Some(next) = list.get(seen.len()).filter(|next| self.writers[next] != reader)
+                {
                     edges.insert((reader, self.writers[next], Edge::Rw));
                 }
             }
         }
-        for (first, before) in self.records.iter().enumerate().filter(|(_, record)| record.fate == Fate::Committed) {
-            let later = self.records.iter().enumerate().filter(|(number, after)| self.has_committed[*number] && before.ended < after.began);
+        for (first, before) in
+            self.records.iter().enumerate().filter(|(_, record)| record.fate == Fate::Committed)
+        {
+            let later = self.records.iter().enumerate().filter(|(number, after)| {
+                self.has_committed[*number] && before.ended < after.began
+            });
             edges.extend(later.map(|(second, _)| (first, second, Edge::Rt)));
         }
         self.edges = edges.into_iter().filter(|(from, to, _)| from != to).collect();
@@ -299,10 +355,14 @@ impl<'a> Check<'a> {
 
     fn cycles(&self) -> Result<(), String> {
         let tell = |what: &str, way: Vec<usize>| {
-            let steps: Vec<String> = way.iter().map(|number| format!("  {number}: {:?}", self.records[*number])).collect();
+            let steps: Vec<String> = way
+                .iter()
+                .map(|number| format!("  {number}: {:?}", self.records[*number]))
+                .collect();
             Err(format!("{what}, of transactions {way:?}:\n{}", steps.join("\n")))
         };
-        let all_serializable = self.records.iter().all(|record| record.level == Level::Serializable);
+        let all_serializable =
+            self.records.iter().all(|record| record.level == Level::Serializable);
         for number in 0..self.records.len() {
             if let Some(way) = self.way(number, number, &|edge| edge != Edge::Rw) {
                 return tell("a cycle of writes, reads and answers", way);

@@ -1,4 +1,5 @@
-//! A host at the other end of the simulated network. A node calls its own host directly, as a process does.
+//! A host at the other end of the simulated network. A node calls its own host directly, as a
+//! process does.
 
 use std::sync::Arc;
 
@@ -9,7 +10,10 @@ use common::ids::{GroupId, WorkerId};
 use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::UpdateStream;
 use rpc::error::RpcError;
-use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour, Transport};
+use rpc::host_api::{
+    Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
+    Rumour, Transport,
+};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
 use crate::cluster::Cluster;
@@ -38,8 +42,14 @@ impl std::fmt::Debug for SimulatedTransport {
 impl Transport for SimulatedTransport {
     fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>> {
         let number = address.strip_prefix(PREFIX).and_then(|number| number.parse().ok());
-        let number = number.ok_or_else(|| RpcError::BadAddress { address: address.to_owned(), cause: "no such node".to_owned() })?;
-        Ok(Arc::new(Self { cluster: Arc::clone(&self.cluster), from: Link { to: Place::Node(number), ..self.from } }))
+        let number = number.ok_or_else(|| RpcError::BadAddress {
+            address: address.to_owned(),
+            cause: "no such node".to_owned(),
+        })?;
+        Ok(Arc::new(Self {
+            cluster: Arc::clone(&self.cluster),
+            from: Link { to: Place::Node(number), ..self.from },
+        }))
     }
 
     fn is_local(&self, other: &str) -> bool {
@@ -52,7 +62,11 @@ impl SimulatedTransport {
         self.from.to == self.from.from
     }
 
-    async fn send<T, W>(&self, name: &'static str, work: impl FnOnce(Arc<Host>) -> W + Send + 'static) -> Answer<T>
+    async fn send<T, W>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce(Arc<Host>) -> W + Send + 'static,
+    ) -> Answer<T>
     where
         T: Send + 'static,
         W: Future<Output = Answer<T>> + Send + 'static,
@@ -65,7 +79,11 @@ impl SimulatedTransport {
         if !self.is_direct() {
             return self.cluster.network.call(link, name, carried_out).await;
         }
-        if self.cluster.network.is_dead(link.caller) { std::future::pending().await } else { carried_out().await }
+        if self.cluster.network.is_dead(link.caller) {
+            std::future::pending().await
+        } else {
+            carried_out().await
+        }
     }
 }
 
@@ -84,23 +102,39 @@ impl HostApi for SimulatedTransport {
     }
 
     async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
-        let (network, link, is_direct) = (Arc::clone(&self.cluster.network), self.from, self.is_direct());
+        let (network, link, is_direct) =
+            (Arc::clone(&self.cluster.network), self.from, self.is_direct());
         let carry = move |batches| if is_direct { batches } else { network.stream(link, batches) };
-        self.send("fragment", move |host| async move { host.fragment(to, request).await.map(carry) }).await
+        self.send(
+            "fragment",
+            move |host| async move { host.fragment(to, request).await.map(carry) },
+        )
+        .await
     }
 
-    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
-        self.send("call_catalog", move |host| async move { host.call_catalog(context, call).await }).await
+    async fn call_catalog(
+        &self,
+        context: CatalogContext,
+        call: CatalogCall,
+    ) -> Answer<CatalogReply> {
+        self.send("call_catalog", move |host| async move { host.call_catalog(context, call).await })
+            .await
     }
 
     async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
-        let (network, link, is_direct) = (Arc::clone(&self.cluster.network), self.from, self.is_direct());
+        let (network, link, is_direct) =
+            (Arc::clone(&self.cluster.network), self.from, self.is_direct());
         let carry = move |updates| if is_direct { updates } else { network.stream(link, updates) };
-        self.send("watch_catalog", move |host| async move { host.watch_catalog(context).await.map(carry) }).await
+        self.send("watch_catalog", move |host| async move {
+            host.watch_catalog(context).await.map(carry)
+        })
+        .await
     }
 
     async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
-        let reply = self.send("await_leader", move |host| async move { host.await_leader(group).await }).await;
+        let reply = self
+            .send("await_leader", move |host| async move { host.await_leader(group).await })
+            .await;
         self.check_lease(group);
         reply
     }
@@ -120,11 +154,14 @@ impl HostApi for SimulatedTransport {
 }
 
 impl SimulatedTransport {
-    /// No two nodes may ever hold the lease of one group. This is looked at with each message about the group.
+    /// No two nodes may ever hold the lease of one group. This is looked at with each message about
+    /// the group.
     fn check_lease(&self, group: GroupId) {
         let holders = nodes::lease_holders(&self.cluster, group);
         if holders.len() > 1 {
-            self.cluster.nodes.violate(format!("{holders:?} hold the lease of group {group} at once"));
+            self.cluster
+                .nodes
+                .violate(format!("{holders:?} hold the lease of group {group} at once"));
         }
     }
 }

@@ -1,15 +1,18 @@
-//! What the operating system would decide, decided here: the time, what is random, and how long nothing happens.
+//! What the operating system would decide, decided here: the time, what is random, and how long
+//! nothing happens.
 //!
-//! The three functions below stand in the place of the C library's for the whole program, so that every `Instant::now`, every timer of tokio, every
-//! `HashMap` and every random number is part of the simulation, in whichever crate it is asked for. (tokio's own paused clock would have to be a feature of
-//! tokio in the whole workspace, and would leave the order of hash maps and of tokio's wake-ups to chance.)
+//! The three functions below stand in the place of the C library's for the whole program, so that
+//! every `Instant::now`, every timer of tokio, every `HashMap` and every random number is part of
+//! the simulation, in whichever crate it is asked for. (tokio's own paused clock would have to be a
+//! feature of tokio in the whole workspace, and would leave the order of hash maps and of tokio's
+//! wake-ups to chance.)
 //!
-//! - Time stands still while anything can run. When all tasks wait, tokio asks the kernel to wait for events until the next timer; instead, the clock
-//!   moves there.
+//! - Time stands still while anything can run. When all tasks wait, tokio asks the kernel to wait
+//!   for events until the next timer; instead, the clock moves there.
 //! - Random bytes come from a generator that begins anew in each process.
 //!
-//! Each seed runs in a process of its own, a copy of one that has a cluster ready ([`fork`]): so no seed sees anything of another one, not even
-//! through the counters inside of libraries.
+//! Each seed runs in a process of its own, a copy of one that has a cluster ready ([`fork`]): so no
+//! seed sees anything of another one, not even through the counters inside of libraries.
 #![allow(unsafe_code, reason = "functions of the C library can only be defined and called so")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +39,9 @@ pub(crate) fn seed(seed: u64) {
 
 fn next_random() -> u64 {
     // SplitMix64.
-    let mut z = RANDOM.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed).wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mut z = RANDOM
+        .fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed)
+        .wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
@@ -45,18 +50,30 @@ fn next_random() -> u64 {
 /// # Safety
 /// As the C library's: `time` points to room for one.
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn clock_gettime(_clock: libc::clockid_t, time: *mut libc::timespec) -> libc::c_int {
+pub(crate) unsafe extern "C" fn clock_gettime(
+    _clock: libc::clockid_t,
+    time: *mut libc::timespec,
+) -> libc::c_int {
     let nanos = NOW_NANOS.load(Ordering::Relaxed);
     let seconds = BEGIN_SECONDS + i64::try_from(nanos / 1_000_000_000).unwrap_or(0);
     // SAFETY: the caller gives room for one.
-    unsafe { time.write(libc::timespec { tv_sec: seconds, tv_nsec: i64::try_from(nanos % 1_000_000_000).unwrap_or(0) }) };
+    unsafe {
+        time.write(libc::timespec {
+            tv_sec: seconds,
+            tv_nsec: i64::try_from(nanos % 1_000_000_000).unwrap_or(0),
+        })
+    };
     0
 }
 
 /// # Safety
 /// As the C library's: `buffer` points to room for `length` bytes.
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn getrandom(buffer: *mut libc::c_void, length: libc::size_t, _flags: libc::c_uint) -> libc::ssize_t {
+pub(crate) unsafe extern "C" fn getrandom(
+    buffer: *mut libc::c_void,
+    length: libc::size_t,
+    _flags: libc::c_uint,
+) -> libc::ssize_t {
     // SAFETY: the caller gives room for that many bytes.
     let buffer = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
     for chunk in buffer.chunks_mut(8) {
@@ -110,7 +127,8 @@ pub(crate) fn limit_processor_time(seconds: u64) {
     unsafe { libc::setrlimit(libc::RLIMIT_CPU, &raw const limit) };
 }
 
-/// Waits until a child has ended: its id and its exit code (its signal, negative, if there was one).
+/// Waits until a child has ended: its id and its exit code (its signal, negative, if there was
+/// one).
 pub(crate) fn wait_for_child() -> std::io::Result<(i32, i32)> {
     let mut status = 0;
     // SAFETY: `status` is room for one.
@@ -118,7 +136,10 @@ pub(crate) fn wait_for_child() -> std::io::Result<(i32, i32)> {
     if child < 0 {
         return Err(std::io::Error::last_os_error());
     }
-    Ok((child, if libc::WIFEXITED(status) { libc::WEXITSTATUS(status) } else { -libc::WTERMSIG(status) }))
+    Ok((
+        child,
+        if libc::WIFEXITED(status) { libc::WEXITSTATUS(status) } else { -libc::WTERMSIG(status) },
+    ))
 }
 
 /// Ends this process without anything that a normal end does.

@@ -1,14 +1,20 @@
-//! Deterministic simulation: a whole cluster (a catalog, workers, coordinators, their network, disks and clocks, and their clients) on one thread, from one seed.
+//! Deterministic simulation: a whole cluster (a catalog, workers, coordinators, their network,
+//! disks and clocks, and their clients) on one thread, from one seed.
 //!
-//! What runs is the code of the real nodes: sessions, the coordinator's side of transactions, the workers' commit pipeline, votes, recovery, locks,
-//! deadlock finder and validation, the storage engine, the catalog and its oracle. What is simulated is what lies around: the clock and everything random
-//! ([`interposed`]), the [`network`] (as an implementation of `rpc`'s traits), the workers' [`disk`]s. [`chance`] decides how long each message and each sync takes, what gets lost, and
-//! who dies at which step; [`workload`] is what clients do, [`scenario`] one seed from beginning to end, [`history`] what must hold of what the clients
-//! saw, [`counters`] of what is read in the middle of a commit. [`plants`] are faults that show that the simulation finds faults.
-//! [`replicated`] runs the same clients against nodes that replicate by Raft. In both, [`moves`] moves, splits and merges partitions.
+//! What runs is the code of the real nodes: sessions, the coordinator's side of transactions, the
+//! workers' commit pipeline, votes, recovery, locks, deadlock finder and validation, the storage
+//! engine, the catalog and its oracle. What is simulated is what lies around: the clock and
+//! everything random ([`interposed`]), the [`network`] (as an implementation of `rpc`'s traits),
+//! the workers' [`disk`]s. [`chance`] decides how long each message and each sync takes, what gets
+//! lost, and who dies at which step; [`workload`] is what clients do, [`scenario`] one seed from
+//! beginning to end, [`history`] what must hold of what the clients saw, [`counters`] of what is
+//! read in the middle of a commit. [`plants`] are faults that show that the simulation finds
+//! faults. [`replicated`] runs the same clients against nodes that replicate by Raft. In both,
+//! [`moves`] moves, splits and merges partitions.
 //!
-//! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes at once (`tests` sees only the finished binary),
-//! and because it is the one place that stands in for functions of the C library, which takes unsafe code.
+//! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes
+//! at once (`tests` sees only the finished binary), and because it is the one place that stands in
+//! for functions of the C library, which takes unsafe code.
 //!
 //! ```text
 //! simulation --seeds 100000 --from 1 --jobs 2      many seeds
@@ -98,7 +104,9 @@ fn main() -> ExitCode {
     let (network, restarts) = Network::new(Chance::new(0), Trace::new());
     common::simulation::install(Rc::new(Hooks(Arc::clone(&network))));
     let cluster = runtime.block_on(async {
-        let cluster = Cluster::start(arguments.cluster, network, restarts).await.map_err(|error| error.to_string())?;
+        let cluster = Cluster::start(arguments.cluster, network, restarts)
+            .await
+            .map_err(|error| error.to_string())?;
         prepare(&cluster).await?;
         Ok::<_, String>(cluster)
     });
@@ -113,13 +121,21 @@ fn failed(why: &str) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Makes the tables, and lets each coordinator plan each kind of statement, so that seeds find it done.
+/// Makes the tables, and lets each coordinator plan each kind of statement, so that seeds find it
+/// done.
 async fn prepare(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let own = if cluster.topology == Topology::Unreplicated { counters::tables() } else { replicated::relations::tables() };
+    let own = if cluster.topology == Topology::Unreplicated {
+        counters::tables()
+    } else {
+        replicated::relations::tables()
+    };
     let mut statements = [workload::tables(), own].concat();
     for place in cluster.entrances() {
-        let connection = Connection::open(cluster, place, &[]).map_err(|error| error.to_string())?;
-        for text in std::mem::take(&mut statements).iter().map(String::as_str).chain(workload::WARM_UP) {
+        let connection =
+            Connection::open(cluster, place, &[]).map_err(|error| error.to_string())?;
+        for text in
+            std::mem::take(&mut statements).iter().map(String::as_str).chain(workload::WARM_UP)
+        {
             match connection.run(text).await {
                 Some(Ok(_)) => {}
                 Some(Err(error)) => return Err(format!("{text}: {error} {:?}", error.detail)),

@@ -1,6 +1,8 @@
-//! An operator who moves, splits and merges partitions, and sometimes cancels that, while the clients work and things go wrong.
+//! An operator who moves, splits and merges partitions, and sometimes cancels that, while the
+//! clients work and things go wrong.
 //!
-//! In the end no plan may be left running. What the moves do to rows and indexes is for the other checks to find.
+//! In the end no plan may be left running. What the moves do to rows and indexes is for the other
+//! checks to find.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +20,8 @@ use crate::cluster::Cluster;
 use crate::network::Network;
 
 /// The relations that are moved, as far as they exist. The counters are read at fixed places.
-const RELATIONS: [&str; 7] = ["lists", "accounts", "owners", "owners_code", "parents", "children", "children_color"];
+const RELATIONS: [&str; 7] =
+    ["lists", "accounts", "owners", "owners_code", "parents", "children", "children_color"];
 /// Keys of these are below.
 const VALUES: u64 = 24;
 /// Between two requests, at most.
@@ -30,7 +33,8 @@ const END_LIMIT: Duration = Duration::from_secs(120);
 
 /// Starts the operator, in some seeds. It goes on until it is aborted.
 pub(crate) fn start(cluster: &Arc<Cluster>, climate: Climate) -> Option<JoinHandle<()>> {
-    let is_wanted = climate == Climate::Moves || (climate == Climate::Any && cluster.network.chance.permille(300));
+    let is_wanted = climate == Climate::Moves
+        || (climate == Climate::Any && cluster.network.chance.permille(300));
     is_wanted.then(|| common::tasks::spawn("moves", operate(Arc::clone(cluster))))
 }
 
@@ -55,19 +59,37 @@ async fn request(chance: &Chance, dispatcher: &Dispatcher) -> Option<(PlanId, Op
     let running = running(&state);
     if running.len() >= RUNNING_MAX {
         let plan = *chance.pick(&running);
-        return if chance.permille(200) { coordinator.cancel_plan(plan).await.ok().map(|()| (plan, None)) } else { None };
+        return if chance.permille(200) {
+            coordinator.cancel_plan(plan).await.ok().map(|()| (plan, None))
+        } else {
+            None
+        };
     }
-    let is_moved = |relation: &RelationId| state.partitioned(*relation).is_some_and(|(name, _)| RELATIONS.contains(&name));
-    let relations: Vec<RelationId> = state.partition_maps().map(|map| map.relation).filter(is_moved).collect();
+    let is_moved = |relation: &RelationId| {
+        state.partitioned(*relation).is_some_and(|(name, _)| RELATIONS.contains(&name))
+    };
+    let relations: Vec<RelationId> =
+        state.partition_maps().map(|map| map.relation).filter(is_moved).collect();
     let relation = *chance.pick(&relations);
     let (map, key) = (state.partition_map(relation)?, &state.partitioned(relation)?.1.key);
     let partition = chance.pick(&map.partitions);
     let draft = match chance.below(5) {
-        0 => planning::split_at(&state, relation, vec![key.key(&[Datum::Int4(i32::try_from(chance.below(VALUES)).ok()?)]).ok()?.into()]),
+        0 => planning::split_at(
+            &state,
+            relation,
+            vec![key.key(&[Datum::Int4(i32::try_from(chance.below(VALUES)).ok()?)]).ok()?.into()],
+        ),
         1 => planning::merge_at(&state, relation, vec![partition.lower.clone()]),
         _ => {
             let homes = Some(state.homes()).filter(|homes| !homes.is_empty())?;
-            planning::move_partition(&state, coordinator.directory.as_ref(), partition.number(), chance.pick(&homes).0).await.ok()?
+            planning::move_partition(
+                &state,
+                coordinator.directory.as_ref(),
+                partition.number(),
+                chance.pick(&homes).0,
+            )
+            .await
+            .ok()?
         }
     };
     Some((coordinator.submit_plan(&draft, PlanState::Running).await.ok()?, Some(draft)))
@@ -77,12 +99,16 @@ fn running(state: &CatalogState) -> Vec<PlanId> {
     state.plans().filter(|plan| plan.state == PlanState::Running).map(|plan| plan.id).collect()
 }
 
-/// Stops the operator, and waits until all plans have ended. Moves onto the former partitions of an index wait for those to expire.
+/// Stops the operator, and waits until all plans have ended. Moves onto the former partitions of an
+/// index wait for those to expire.
 pub(crate) async fn end(cluster: &Cluster, operator: Option<JoinHandle<()>>) -> Result<(), String> {
     let Some(operator) = operator else { return Ok(()) };
     operator.abort();
     let left = || {
-        let states = cluster.entrances().into_iter().filter_map(|place| Some(cluster.coordinator(place)?.1.coordinator.cache.current()));
+        let states = cluster
+            .entrances()
+            .into_iter()
+            .filter_map(|place| Some(cluster.coordinator(place)?.1.coordinator.cache.current()));
         let state = states.max_by_key(|state| state.version())?;
         Some((running(&state), state.handovers().cloned().collect::<Vec<_>>()))
     };
@@ -91,5 +117,7 @@ pub(crate) async fn end(cluster: &Cluster, operator: Option<JoinHandle<()>>) -> 
             tokio::time::sleep(Duration::from_millis(PAUSE_MS_MAX)).await;
         }
     };
-    tokio::time::timeout(END_LIMIT, ended).await.map_err(|_| format!("plans still run {END_LIMIT:?} after the last fault: {:?}", left()))
+    tokio::time::timeout(END_LIMIT, ended)
+        .await
+        .map_err(|_| format!("plans still run {END_LIMIT:?} after the last fault: {:?}", left()))
 }

@@ -1,6 +1,8 @@
-//! The network, as gRPC over TCP behaves: a call arrives once or not at all, whatever order calls were made in; its answer may be lost; who stops waiting
-//! cancels the call, unless the other side does not hear of that either; a node that dies takes its calls with it. Nothing arrives twice, but a
-//! request can arrive long after its caller has given up, beside the one that the caller made instead.
+//! The network, as gRPC over TCP behaves: a call arrives once or not at all, whatever order calls
+//! were made in; its answer may be lost; who stops waiting cancels the call, unless the other side
+//! does not hear of that either; a node that dies takes its calls with it. Nothing arrives twice,
+//! but a request can arrive long after its caller has given up, beside the one that the caller made
+//! instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -116,10 +118,20 @@ struct Fate {
 }
 
 impl Network {
-    pub(crate) fn new(chance: Chance, trace: Trace) -> (Arc<Self>, mpsc::UnboundedReceiver<Restart>) {
+    pub(crate) fn new(
+        chance: Chance,
+        trace: Trace,
+    ) -> (Arc<Self>, mpsc::UnboundedReceiver<Restart>) {
         let (restarts, restarting) = mpsc::unbounded_channel();
         (
-            Arc::new(Self { chance, trace, observer: Observer::default(), plant: Mutex::default(), nodes: Mutex::default(), restarts }),
+            Arc::new(Self {
+                chance,
+                trace,
+                observer: Observer::default(),
+                plant: Mutex::default(),
+                nodes: Mutex::default(),
+                restarts,
+            }),
             restarting,
         )
     }
@@ -139,7 +151,9 @@ impl Network {
         nodes.next += 1;
         let node = SimulatedNode(nodes.next);
         nodes.living.insert(place, node);
-        self.trace.note("begins", [place.number(), u64::from(node.0), 0], || format!("{place:?} as {node:?}"));
+        self.trace.note("begins", [place.number(), u64::from(node.0), 0], || {
+            format!("{place:?} as {node:?}")
+        });
         node
     }
 
@@ -175,8 +189,12 @@ impl Network {
 
     /// Ends a life: nothing of it happens any more. It begins another one some time later.
     pub(crate) fn kill(&self, place: Place) {
-        let away_ms_max = if matches!(place, Place::Node(_)) { REPLICATED_AWAY_MS_MAX } else { AWAY_MS_MAX };
-        self.kill_for(place, self.chance.millis(if self.chance.permille(300) { 50 } else { away_ms_max }));
+        let away_ms_max =
+            if matches!(place, Place::Node(_)) { REPLICATED_AWAY_MS_MAX } else { AWAY_MS_MAX };
+        self.kill_for(
+            place,
+            self.chance.millis(if self.chance.permille(300) { 50 } else { away_ms_max }),
+        );
     }
 
     /// Likewise, and the next life begins `after` this time.
@@ -204,7 +222,9 @@ impl Network {
 
     /// What one place sends to another is lost, or arrives again.
     pub(crate) fn cut_one_way(&self, from: Place, to: Place, is_cut: bool) {
-        self.trace.note("cut", [from.number(), to.number(), u64::from(is_cut)], || format!("{from:?} → {to:?} {is_cut}"));
+        self.trace.note("cut", [from.number(), to.number(), u64::from(is_cut)], || {
+            format!("{from:?} → {to:?} {is_cut}")
+        });
         let pair = (from, to);
         let cut = &mut self.nodes.lock().cut;
         if is_cut {
@@ -249,7 +269,8 @@ impl Network {
         !self.is_dead(node) && !self.nodes.lock().broken.contains(&node)
     }
 
-    /// At the called node: the stream that the caller gets for one of this node. It stalls over a cut, and breaks when this node dies.
+    /// At the called node: the stream that the caller gets for one of this node. It stalls over a
+    /// cut, and breaks when this node dies.
     pub(crate) fn stream<T: Send + 'static>(
         self: &Arc<Self>,
         link: Link,
@@ -275,7 +296,10 @@ impl Network {
         });
         let next = move |received: Option<mpsc::Receiver<Option<Answer<T>>>>| async move {
             let mut received = received?;
-            let lost = || RpcError::ConnectionLost { peer: format!("{:?}", link.to), cause: "connection reset".to_owned() };
+            let lost = || RpcError::ConnectionLost {
+                peer: format!("{:?}", link.to),
+                cause: "connection reset".to_owned(),
+            };
             match received.recv().await {
                 Some(item) => item.map(|item| (item, Some(received))),
                 None => Some((Err(lost().into()), None)),
@@ -313,7 +337,12 @@ impl Network {
     }
 
     /// Calls another node: `work` is done there.
-    pub(crate) async fn call<T, F, W>(self: &Arc<Self>, link: Link, name: &'static str, work: F) -> Answer<T>
+    pub(crate) async fn call<T, F, W>(
+        self: &Arc<Self>,
+        link: Link,
+        name: &'static str,
+        work: F,
+    ) -> Answer<T>
     where
         T: Send + 'static,
         F: FnOnce() -> W + Send + 'static,
@@ -328,15 +357,19 @@ impl Network {
         let peer = format!("{:?}", link.to);
         let fate = self.fate(link, name);
         let called = self.at(link.to).filter(|_| self.is_serving(link.to));
-        let Some(called) = called.filter(|_| !(fate.is_request_lost && self.chance.permille(300))) else {
+        let Some(called) = called.filter(|_| !(fate.is_request_lost && self.chance.permille(300)))
+        else {
             tokio::time::sleep(fate.request).await;
-            return Err(RpcError::NotConnected { peer, cause: "connection refused".to_owned() }.into());
+            return Err(
+                RpcError::NotConnected { peer, cause: "connection refused".to_owned() }.into()
+            );
         };
         let (answer, answered) = oneshot::channel();
         let cancelled = CancellationToken::new();
         let _cancel = cancelled.clone().drop_guard();
         let broken = fate.broken;
-        let serving = Arc::clone(self).serve_call((link, called), name, work, fate, answer, cancelled);
+        let serving =
+            Arc::clone(self).serve_call((link, called), name, work, fate, answer, cancelled);
         Self::start(called, "call", serving);
         if let Ok(answer) = answered.await {
             return answer;
@@ -378,9 +411,18 @@ impl Network {
             }
         };
         let code = result.as_ref().err().map(|error: &Report| error.sqlstate);
-        self.trace.note("answers", [link.to.number(), link.from.number(), u64::from(code.is_some())], || {
-            format!("{name} {:?} → {:?}{}", link.to, link.from, code.map(|code| format!(": {}", code.as_str())).unwrap_or_default())
-        });
+        self.trace.note(
+            "answers",
+            [link.to.number(), link.from.number(), u64::from(code.is_some())],
+            || {
+                format!(
+                    "{name} {:?} → {:?}{}",
+                    link.to,
+                    link.from,
+                    code.map(|code| format!(": {}", code.as_str())).unwrap_or_default()
+                )
+            },
+        );
         self.step(link);
         tokio::time::sleep(fate.answer).await;
         if !fate.is_answer_lost && !self.is_cut(link.to, link.from) && !self.is_dead(called) {
@@ -390,7 +432,11 @@ impl Network {
     }
 
     /// Starts a task of a node.
-    pub(crate) fn start(node: SimulatedNode, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn start(
+        node: SimulatedNode,
+        name: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) {
         as_node(Some(node), || common::tasks::spawn(name, work));
     }
 

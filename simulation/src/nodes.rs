@@ -1,4 +1,5 @@
-//! The nodes of a replicated cluster. Each life opens a [`Host`], joins, and serves until it is killed, is told to leave, or fails.
+//! The nodes of a replicated cluster. Each life opens a [`Host`], joins, and serves until it is
+//! killed, is told to leave, or fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +82,12 @@ impl Nodes {
     /// The newest catalog state that any node has seen.
     pub(crate) fn state(&self) -> Result<Arc<CatalogState>, String> {
         let mut newest = self.newest.lock();
-        let seen: Vec<_> = self.lives.lock().values().filter_map(|life| Some(life.view.as_ref()?.cache.current())).collect();
+        let seen: Vec<_> = self
+            .lives
+            .lock()
+            .values()
+            .filter_map(|life| Some(life.view.as_ref()?.cache.current()))
+            .collect();
         *newest = seen.into_iter().chain(newest.take()).max_by_key(|state| state.version());
         newest.clone().ok_or_else(|| "no node has seen the catalog".to_owned())
     }
@@ -105,9 +111,18 @@ pub(crate) fn life(cluster: &Cluster, place: Place) -> Option<Life> {
 
 /// The places that hold the lease of a group, each by its own clock.
 pub(crate) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Place> {
-    let holds =
-        |place: &Place, life: &Life| as_node(Some(life.node), || life.host.leads(group)) && cluster.network.at(*place) == Some(life.node);
-    cluster.nodes.lives.lock().iter().filter(|(place, life)| holds(place, life)).map(|(place, _)| *place).collect()
+    let holds = |place: &Place, life: &Life| {
+        as_node(Some(life.node), || life.host.leads(group))
+            && cluster.network.at(*place) == Some(life.node)
+    };
+    cluster
+        .nodes
+        .lives
+        .lock()
+        .iter()
+        .filter(|(place, life)| holds(place, life))
+        .map(|(place, _)| *place)
+        .collect()
 }
 
 /// Starts the first nodes, one after another, with one copy of everything.
@@ -122,8 +137,14 @@ pub(crate) async fn found(cluster: &Arc<Cluster>) -> Result<(), Report> {
 /// Starts one more node, unless there are enough.
 pub(crate) fn add(cluster: &Arc<Cluster>) {
     let places = cluster.nodes.places();
-    let Some(place) = (1..=NODES_MAX).map(Place::Node).find(|place| !places.contains(place)) else { return };
-    cluster.nodes.directories.lock().insert(place, Directory { is_founder: places.is_empty(), id: None });
+    let Some(place) = (1..=NODES_MAX).map(Place::Node).find(|place| !places.contains(place)) else {
+        return;
+    };
+    cluster
+        .nodes
+        .directories
+        .lock()
+        .insert(place, Directory { is_founder: places.is_empty(), id: None });
     cluster.add_disk(place);
     cluster.network.begin_life(place);
     cluster.network.kill_for(place, Duration::ZERO);
@@ -139,17 +160,27 @@ pub(crate) fn wipe(cluster: &Cluster, place: Place) {
 
 /// Gives the clock of each node that runs a new rate.
 pub(crate) fn drift(cluster: &Cluster) {
-    cluster.nodes.places().into_iter().filter_map(|place| cluster.network.at(place)).for_each(|node| choose_rate(cluster, node));
+    cluster
+        .nodes
+        .places()
+        .into_iter()
+        .filter_map(|place| cluster.network.at(place))
+        .for_each(|node| choose_rate(cluster, node));
 }
 
 fn choose_rate(cluster: &Cluster, node: SimulatedNode) {
     let network = &cluster.network;
-    let rates: &[f64] = if network.plant() == Some(Plant::ClocksDiverge) { &DIVERGING_RATES } else { &RATES };
+    let rates: &[f64] =
+        if network.plant() == Some(Plant::ClocksDiverge) { &DIVERGING_RATES } else { &RATES };
     network.set_rate(node, *network.chance.pick(rates));
 }
 
 /// Opens the host of a life, and lets it join.
-pub(crate) async fn begin(cluster: &Arc<Cluster>, place: Place, node: SimulatedNode) -> Result<(), Report> {
+pub(crate) async fn begin(
+    cluster: &Arc<Cluster>,
+    place: Place,
+    node: SimulatedNode,
+) -> Result<(), Report> {
     choose_rate(cluster, node);
     let directory = cluster.nodes.directories.lock().get(&place).cloned().unwrap_or_default();
     let options = HostOptions {
@@ -165,12 +196,29 @@ pub(crate) async fn begin(cluster: &Arc<Cluster>, place: Place, node: SimulatedN
         adopt: Vec::new(),
     };
     let own_catalog = || {
-        let files = directory.is_founder.then(|| cluster.catalog_files.each_ref().map(CatalogFile::next_life));
-        files.map(|[entries, marks]| Store::open_backends(entries, marks).map_err(Report::from)).transpose()
+        let files = directory
+            .is_founder
+            .then(|| cluster.catalog_files.each_ref().map(CatalogFile::next_life));
+        files
+            .map(|[entries, marks]| Store::open_backends(entries, marks).map_err(Report::from))
+            .transpose()
     };
-    let transport = Arc::new(SimulatedTransport { cluster: Arc::clone(cluster), from: Link { from: place, caller: node, to: place } });
-    let clock: Arc<dyn Clock> = Arc::new(SkewedClock { truth: SystemClock::new(), ahead: cluster.network.chance.millis(SKEW_MS_MAX) });
-    let opened = Box::pin(Host::open(options, transport, Membership::default(), Arc::clone(&clock), own_catalog)).await;
+    let transport = Arc::new(SimulatedTransport {
+        cluster: Arc::clone(cluster),
+        from: Link { from: place, caller: node, to: place },
+    });
+    let clock: Arc<dyn Clock> = Arc::new(SkewedClock {
+        truth: SystemClock::new(),
+        ahead: cluster.network.chance.millis(SKEW_MS_MAX),
+    });
+    let opened = Box::pin(Host::open(
+        options,
+        transport,
+        Membership::default(),
+        Arc::clone(&clock),
+        own_catalog,
+    ))
+    .await;
     let host = opened.inspect_err(|error| note_failure(cluster, place, node, error))?;
     let life = Life { node, host, view: None, leave: CancellationToken::new() };
     let before = cluster.nodes.lives.lock().insert(place, life.clone());
@@ -199,12 +247,25 @@ async fn live(cluster: Arc<Cluster>, place: Place, life: Life, clock: Arc<dyn Cl
         return;
     }
     cluster.network.trace.note("stops", [0; 3], || format!("{place:?}: {ended:?}"));
-    let has_left = |id| cluster.nodes.state().is_ok_and(|state| state.worker(id).is_some() && state.hosts().all(|host| host.id != id));
-    if cluster.nodes.id(place).is_some_and(has_left) { wipe(&cluster, place) } else { cluster.network.kill(place) }
+    let has_left = |id| {
+        cluster.nodes.state().is_ok_and(|state| {
+            state.worker(id).is_some() && state.hosts().all(|host| host.id != id)
+        })
+    };
+    if cluster.nodes.id(place).is_some_and(has_left) {
+        wipe(&cluster, place)
+    } else {
+        cluster.network.kill(place)
+    }
 }
 
 /// Ends as the process would.
-async fn serve(cluster: &Arc<Cluster>, place: Place, life: &Life, clock: Arc<dyn Clock>) -> Result<(), Report> {
+async fn serve(
+    cluster: &Arc<Cluster>,
+    place: Place,
+    life: &Life,
+    clock: Arc<dyn Clock>,
+) -> Result<(), Report> {
     let view = Box::pin(life.host.join()).await?;
     if cluster.network.is_dead(life.node) {
         return Ok(());
@@ -212,8 +273,14 @@ async fn serve(cluster: &Arc<Cluster>, place: Place, life: &Life, clock: Arc<dyn
     cluster.nodes.directories.lock().entry(place).or_default().id = life.host.id();
     cluster.nodes.lives.lock().insert(place, Life { view: Some(view.clone()), ..life.clone() });
     let (cache, directory) = (Arc::clone(&view.cache), Arc::clone(&view.directory));
-    let dispatcher = cluster.serve_clients((place, life.node), Environment { catalog: view.catalog(), cache, directory, clock })?;
-    common::tasks::spawn("alive", tell_alive(Arc::clone(&dispatcher.coordinator), life.leave.clone()));
+    let dispatcher = cluster.serve_clients(
+        (place, life.node),
+        Environment { catalog: view.catalog(), cache, directory, clock },
+    )?;
+    common::tasks::spawn(
+        "alive",
+        tell_alive(Arc::clone(&dispatcher.coordinator), life.leave.clone()),
+    );
     if let Some(error) = life.leave.run_until_cancelled(view.cache.failed()).await {
         return Err(error);
     }

@@ -1,4 +1,5 @@
-//! Faults that can be planted, so that the simulation is seen to find them: each breaks one thing that the protocol relies on.
+//! Faults that can be planted, so that the simulation is seen to find them: each breaks one thing
+//! that the protocol relies on.
 
 use clap::ValueEnum;
 

@@ -1,4 +1,5 @@
-//! One seed of a replicated cluster: real [`cluster::Host`]s with their Raft groups, each with a coordinator, as `partita node` runs them.
+//! One seed of a replicated cluster: real [`cluster::Host`]s with their Raft groups, each with a
+//! coordinator, as `partita node` runs them.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -6,7 +7,8 @@
 //! | [`relations`] | clients with foreign keys, an asynchronous index and DDL |
 //! | [`copies`] | at the end, all replicas of a group are the same |
 //!
-//! Heartbeats make idle time expensive, so the end of a seed waits for conditions, and not for a fixed time.
+//! Heartbeats make idle time expensive, so the end of a seed waits for conditions, and not for a
+//! fixed time.
 
 mod copies;
 mod nemesis;
@@ -47,36 +49,59 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
 
 async fn seed(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String> {
     let (network, chance) = (&cluster.network, &cluster.network.chance);
-    let plan = Plan { clients: 2 + chance.below(3), transactions: 4 + chance.below(6), pause_ms_max: 800, ..Plan::choose(chance, climate) };
+    let plan = Plan {
+        clients: 2 + chance.below(3),
+        transactions: 4 + chance.below(6),
+        pause_ms_max: 800,
+        ..Plan::choose(chance, climate)
+    };
     let mut weather = chance.choose_weather(climate);
-    for often in [&mut weather.crash_per_million, &mut weather.disk_death_per_million, &mut weather.sync_error_per_million] {
+    for often in [
+        &mut weather.crash_per_million,
+        &mut weather.disk_death_per_million,
+        &mut weather.sync_error_per_million,
+    ] {
         *often /= STEPS_FACTOR;
     }
     network.trace.note("plan", [0; 3], || format!("{plan:?} {weather:?} {:?}", network.plant()));
     chance.set_weather(weather);
     nodes::drift(cluster);
     let (history, relations) = (Arc::<History>::default(), Arc::new(Relations::new(cluster)));
-    let client = |number| Client { cluster: Arc::clone(cluster), history: Arc::clone(&history), number, plan };
-    let mut clients: Vec<_> = (1..=plan.clients).map(|number| common::tasks::spawn("client", client(number).run())).collect();
-    let has_relations = climate != Climate::Failovers && chance.permille(if climate == Climate::Moves { 700 } else { 300 });
+    let client = |number| Client {
+        cluster: Arc::clone(cluster),
+        history: Arc::clone(&history),
+        number,
+        plan,
+    };
+    let mut clients: Vec<_> = (1..=plan.clients)
+        .map(|number| common::tasks::spawn("client", client(number).run()))
+        .collect();
+    let has_relations = climate != Climate::Failovers
+        && chance.permille(if climate == Climate::Moves { 700 } else { 300 });
     if has_relations {
         clients.extend(relations.start());
     }
     let operator = moves::start(cluster, climate);
-    let trouble = futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, climate));
+    let trouble =
+        futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, climate));
     _ = tokio::time::timeout(TROUBLE + chance.millis(TROUBLE_MS_MORE), Box::pin(trouble)).await;
     chance.set_weather(Weather { delay_ms_max: 1, ..Weather::default() });
     network.mend();
     network.trace.note("calm", [0; 3], String::new);
     let ended = tokio::time::timeout(CLIENTS_LIMIT, futures::future::try_join_all(clients)).await;
-    ended.map_err(|_| format!("clients still wait {CLIENTS_LIMIT:?} after the last fault"))?.map_err(|error| error.to_string())?;
-    if cluster.topology == Topology::Growing && cluster.nodes.state()?.cluster_settings().replicas == 1 {
+    ended
+        .map_err(|_| format!("clients still wait {CLIENTS_LIMIT:?} after the last fault"))?
+        .map_err(|error| error.to_string())?;
+    if cluster.topology == Topology::Growing
+        && cluster.nodes.state()?.cluster_settings().replicas == 1
+    {
         grow(cluster).await?;
     }
     eventually(async || copies::are_placed(cluster)).await?;
     moves::end(cluster, operator).await?;
     eventually(async || scenario::no_lock_remains(cluster).await).await?;
-    history.check(&eventually(async || scenario::final_state(cluster, plan.has_plans).await).await?)?;
+    history
+        .check(&eventually(async || scenario::final_state(cluster, plan.has_plans).await).await?)?;
     if has_relations {
         eventually(async || relations.check().await).await?;
     }

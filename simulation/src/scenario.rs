@@ -1,4 +1,5 @@
-//! One seed: clients work while things go wrong; then nothing goes wrong any more, and within a limit all must be well.
+//! One seed: clients work while things go wrong; then nothing goes wrong any more, and within a
+//! limit all must be well.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,18 +38,27 @@ pub(crate) struct Passed {
 pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String> {
     let chance = &cluster.network.chance;
     let (plan, weather) = (Plan::choose(chance, climate), chance.choose_weather(climate));
-    cluster.network.trace.note("plan", [0; 3], || format!("{plan:?} {weather:?} {:?}", cluster.network.plant()));
+    cluster
+        .network
+        .trace
+        .note("plan", [0; 3], || format!("{plan:?} {weather:?} {:?}", cluster.network.plant()));
     let history = Arc::<History>::default();
     let increments = plan.has_counters.then(|| counters::watch(cluster)).transpose()?;
     chance.set_weather(weather);
     let kept = common::tasks::spawn("kept", workload::keep_alive_forever(Arc::clone(cluster)));
-    let nemesis = [common::tasks::spawn("crashes", crashes(Arc::clone(cluster))), common::tasks::spawn("cuts", cuts(Arc::clone(cluster)))];
+    let nemesis = [
+        common::tasks::spawn("crashes", crashes(Arc::clone(cluster))),
+        common::tasks::spawn("cuts", cuts(Arc::clone(cluster))),
+    ];
     let clients = (1..=plan.clients).map(|number| {
-        let client = Client { cluster: Arc::clone(cluster), history: Arc::clone(&history), number, plan };
+        let client =
+            Client { cluster: Arc::clone(cluster), history: Arc::clone(&history), number, plan };
         common::tasks::spawn("client", client.run())
     });
     let mut clients: Vec<_> = clients.collect();
-    clients.extend(increments.map(|statements| common::tasks::spawn("counters", counters::increment(Arc::clone(cluster), statements))));
+    clients.extend(increments.map(|statements| {
+        common::tasks::spawn("counters", counters::increment(Arc::clone(cluster), statements))
+    }));
     let operator = moves::start(cluster, climate);
     let mut working = Box::pin(futures::future::join_all(clients));
     let trouble = Duration::from_millis(1_000) + chance.millis(TROUBLE_MS_MAX);
@@ -60,7 +70,9 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
     if ended.is_none() {
         ended = tokio::time::timeout(CLIENTS_LIMIT, &mut working).await.ok();
     }
-    let Some(ended) = ended else { return Err(format!("clients still wait {CLIENTS_LIMIT:?} after the last fault")) };
+    let Some(ended) = ended else {
+        return Err(format!("clients still wait {CLIENTS_LIMIT:?} after the last fault"));
+    };
     if let Some(error) = ended.into_iter().find_map(Result::err) {
         return Err(format!("a client failed: {error}"));
     }
@@ -82,7 +94,9 @@ pub(crate) async fn whole(cluster: &Arc<Cluster>) -> Result<(), String> {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    tokio::time::timeout(WHOLE_LIMIT, back).await.map_err(|_| "a node does not come back".to_owned())
+    tokio::time::timeout(WHOLE_LIMIT, back)
+        .await
+        .map_err(|_| "a node does not come back".to_owned())
 }
 
 async fn crashes(cluster: Arc<Cluster>) {
@@ -120,7 +134,9 @@ pub(crate) struct Probe(Connection);
 impl Probe {
     pub(crate) fn new(cluster: &Arc<Cluster>) -> Result<Self, String> {
         let settings = [("lock_timeout", PROBE_LOCK_TIMEOUT)];
-        Connection::open(cluster, cluster.entrances()[0], &settings).map(Self).map_err(|error| format!("no connection at the end: {error}"))
+        Connection::open(cluster, cluster.entrances()[0], &settings)
+            .map(Self)
+            .map_err(|error| format!("no connection at the end: {error}"))
     }
 
     pub(crate) async fn run(&self, text: &str) -> Result<Table, String> {
@@ -135,8 +151,11 @@ impl Probe {
 /// No lock, no wait, no vote without its outcome.
 async fn nothing_remains(cluster: &Arc<Cluster>) -> Result<(), String> {
     for number in 1..=WORKERS {
-        let Some(worker) = cluster.registry.worker(Place::Worker(number)) else { return Err("a worker is away".to_owned()) };
-        let waits = WorkerApi::lock_waits(worker.as_ref()).await.map_err(|error| error.to_string())?;
+        let Some(worker) = cluster.registry.worker(Place::Worker(number)) else {
+            return Err("a worker is away".to_owned());
+        };
+        let waits =
+            WorkerApi::lock_waits(worker.as_ref()).await.map_err(|error| error.to_string())?;
         if !waits.is_empty() {
             return Err(format!("somebody still waits for a lock: {waits:?}"));
         }
@@ -150,12 +169,19 @@ pub(crate) async fn no_lock_remains(cluster: &Arc<Cluster>) -> Result<(), String
     probe.run("begin").await?;
     for key in KEYS {
         for change in ["lists set v = v || ''", "accounts set balance = balance + 0"] {
-            probe.run(&format!("update {change} where id = {key}")).await.map_err(|error| format!("a lock remains: {error}"))?;
+            probe
+                .run(&format!("update {change} where id = {key}"))
+                .await
+                .map_err(|error| format!("a lock remains: {error}"))?;
         }
-        probe.run(&format!("delete from owners where id = {key}")).await.map_err(|error| format!("a lock remains: {error}"))?;
+        probe
+            .run(&format!("delete from owners where id = {key}"))
+            .await
+            .map_err(|error| format!("a lock remains: {error}"))?;
     }
     for code in 0..CODES {
-        let inserted = probe.run(&format!("insert into owners values ({}, {code})", 1_000 + code)).await;
+        let inserted =
+            probe.run(&format!("insert into owners values ({}, {code})", 1_000 + code)).await;
         inserted.map_err(|error| format!("a lock remains: {error}"))?;
     }
     probe.run("rollback").await?;
@@ -163,14 +189,23 @@ pub(crate) async fn no_lock_remains(cluster: &Arc<Cluster>) -> Result<(), String
 }
 
 /// The lists, once everything else has been looked at.
-pub(crate) async fn final_state(cluster: &Arc<Cluster>, has_plans: bool) -> Result<BTreeMap<u32, Vec<u32>>, String> {
+pub(crate) async fn final_state(
+    cluster: &Arc<Cluster>,
+    has_plans: bool,
+) -> Result<BTreeMap<u32, Vec<u32>>, String> {
     let probe = Probe::new(cluster)?;
     probe.run("begin isolation level repeatable read").await?;
     let (mut lists, mut sum, mut owners) = (BTreeMap::new(), 0, BTreeMap::new());
     for key in KEYS {
-        lists.insert(key, workload::values(&probe.run(&format!("select v from lists where id = {key}")).await?));
-        sum += workload::number(&probe.run(&format!("select balance from accounts where id = {key}")).await?);
-        if let Some(row) = probe.run(&format!("select code from owners where id = {key}")).await?.pop()
+        lists.insert(
+            key,
+            workload::values(&probe.run(&format!("select v from lists where id = {key}")).await?),
+        );
+        sum += workload::number(
+            &probe.run(&format!("select balance from accounts where id = {key}")).await?,
+        );
+        if let Some(row) =
+            probe.run(&format!("select code from owners where id = {key}")).await?.pop()
             && let Some(other) = owners.insert(row[0].clone(), key)
         {
             return Err(format!("code {} belongs to {other} and to {key}", row[0]));
@@ -181,9 +216,12 @@ pub(crate) async fn final_state(cluster: &Arc<Cluster>, has_plans: bool) -> Resu
     }
     for code in (0..CODES).filter(|_| has_plans) {
         let found = probe.run(&format!("select id from owners where code = {code}")).await?;
-        let expected: Table = owners.get(&code.to_string()).map(|key| vec![key.to_string()]).into_iter().collect();
+        let expected: Table =
+            owners.get(&code.to_string()).map(|key| vec![key.to_string()]).into_iter().collect();
         if found != expected {
-            return Err(format!("the index on code has {found:?} for {code}, the table {expected:?}"));
+            return Err(format!(
+                "the index on code has {found:?} for {code}, the table {expected:?}"
+            ));
         }
     }
     probe.run("commit").await?;

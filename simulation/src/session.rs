@@ -1,5 +1,6 @@
-//! A client's connection to a coordinator, as the wire makes it of the same parts: a statement comes, is carried out, and is answered; when the client
-//! goes, its statement and its session go at once.
+//! A client's connection to a coordinator, as the wire makes it of the same parts: a statement
+//! comes, is carried out, and is answered; when the client goes, its statement and its session go
+//! at once.
 
 use std::sync::Arc;
 
@@ -33,8 +34,17 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects, if the coordinator is there.
-    pub(crate) fn open(cluster: &Arc<Cluster>, place: Place, settings: &[(&str, &str)]) -> Result<Self, Report> {
-        let refused = || Report::from(RpcError::NotConnected { peer: format!("{place:?}"), cause: "connection refused".to_owned() });
+    pub(crate) fn open(
+        cluster: &Arc<Cluster>,
+        place: Place,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, Report> {
+        let refused = || {
+            Report::from(RpcError::NotConnected {
+                peer: format!("{place:?}"),
+                cause: "connection refused".to_owned(),
+            })
+        };
         let (node, coordinator) = cluster.coordinator(place).ok_or_else(refused)?;
         let mut chosen = Settings::new("postgres", "postgres");
         for (name, value) in settings {
@@ -57,17 +67,27 @@ impl Connection {
 
     /// As [`Self::run`], but the client is gone before the answer.
     pub(crate) async fn run_and_vanish(self, text: &str) {
-        let limit = self.network.chance.millis(if self.network.chance.permille(500) { 30 } else { 4_000 });
+        let limit =
+            self.network.chance.millis(if self.network.chance.permille(500) { 30 } else { 4_000 });
         let _late = tokio::time::timeout(limit, self.run(text)).await;
     }
 }
 
-async fn serve(dispatcher: Arc<Dispatcher>, settings: Settings, mut requests: mpsc::Receiver<Request>) {
+async fn serve(
+    dispatcher: Arc<Dispatcher>,
+    settings: Settings,
+    mut requests: mpsc::Receiver<Request>,
+) {
     let coordinator = &dispatcher.coordinator;
     let Ok(pid) = coordinator.next_pid().await else { return };
     let text = |text: &str| text.to_owned();
-    let Ok(connected) = coordinator.connect(pid, text("postgres"), text("postgres"), String::new(), [text("client"), text("server")])
-    else {
+    let Ok(connected) = coordinator.connect(
+        pid,
+        text("postgres"),
+        text("postgres"),
+        String::new(),
+        [text("client"), text("server")],
+    ) else {
         return;
     };
     let mut session = Session::new(&dispatcher, Arc::clone(&connected), settings);
@@ -98,7 +118,8 @@ async fn statement(session: &mut Session, text: &str) -> Result<Table, Report> {
 
 async fn run(session: &mut Session, text: &str) -> Result<Table, Report> {
     if !session.transaction.is_failed()
-        && let Some((prepared, values)) = session.dispatcher.statements.get_or_parameterise(session, text)
+        && let Some((prepared, values)) =
+            session.dispatcher.statements.get_or_parameterise(session, text)
     {
         let result = session.execute(&prepared, values).await?;
         return table(result).await;
@@ -125,7 +146,8 @@ async fn table(result: StatementResult) -> Result<Table, Report> {
     match rows {
         Rows::Stored(stored) => {
             for row in &stored.rows {
-                let values = decode_row(&stored.types, &stored.missing, row).map_err(|error| error.report())?;
+                let values = decode_row(&stored.types, &stored.missing, row)
+                    .map_err(|error| error.report())?;
                 table.push(stored.outputs.iter().map(|at| shown(&values[*at])).collect());
             }
         }
@@ -135,7 +157,9 @@ async fn table(result: StatementResult) -> Result<Table, Report> {
                 let batch = batch?;
                 for row in 0..batch.num_rows() {
                     let cells = batch.columns().iter().zip(columns.iter());
-                    let cells = cells.map(|(array, column)| columns::cell(array, row, column.ty).map(|cell| shown(&cell)));
+                    let cells = cells.map(|(array, column)| {
+                        columns::cell(array, row, column.ty).map(|cell| shown(&cell))
+                    });
                     table.push(cells.collect::<Result<_, _>>().map_err(|error| error.report())?);
                 }
             }

@@ -11,12 +11,22 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::interposed::now_micros;
 
-/// Prints the nodes' own log as far as a filter such as `info,openraft=warn` says. Whatever the filter is, the run stays the same.
+/// Prints the nodes' own log as far as a filter such as `info,openraft=warn` says. Whatever the
+/// filter is, the run stays the same.
 pub(crate) fn log(filter: &str) {
     let targets: Targets = filter.parse().ok().filter(|_| !filter.is_empty()).unwrap_or_default();
-    let now: fn(&mut Writer<'_>) -> std::fmt::Result =
-        |out| write!(out, "{:>10.3} {}", now_micros() as f64 / 1_000_000.0, current_node().map_or(0, |node| node.0));
-    tracing_subscriber::registry().with(tracing_subscriber::fmt::layer().with_ansi(false).with_timer(now)).with(targets).init();
+    let now: fn(&mut Writer<'_>) -> std::fmt::Result = |out| {
+        write!(
+            out,
+            "{:>10.3} {}",
+            now_micros() as f64 / 1_000_000.0,
+            current_node().map_or(0, |node| node.0)
+        )
+    };
+    tracing_subscriber::registry()
+        .with(tracing_subscriber::fmt::layer().with_ansi(false).with_timer(now))
+        .with(targets)
+        .init();
 }
 
 /// The trace. Clones share it.

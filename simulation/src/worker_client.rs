@@ -4,7 +4,9 @@ use std::future::Future;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId};
+use common::ids::{
+    CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId,
+};
 use rpc::directory::WorkerDirectory;
 use rpc::error::RpcError;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
@@ -12,9 +14,10 @@ use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaite
 use rpc::reads::{ReadRequest, ReadResponse, Span};
 use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, ReadContext,
-    StorageTask, UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
+    IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
+    PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, ReadContext, StorageTask,
+    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 
 use crate::network::{Link, Network};
@@ -33,7 +36,11 @@ impl WorkerDirectory for Directory {
     fn leader(&self, id: GroupId) -> Answer<Arc<dyn WorkerApi>> {
         let place = self.registry.place(id).ok_or(RpcError::UnknownGroup(id))?;
         let link = Link { to: place, ..self.from };
-        Ok(Arc::new(Client { network: Arc::clone(&self.network), registry: Arc::clone(&self.registry), link }))
+        Ok(Arc::new(Client {
+            network: Arc::clone(&self.network),
+            registry: Arc::clone(&self.registry),
+            link,
+        }))
     }
 
     fn is_local(&self, _: GroupId) -> bool {
@@ -101,7 +108,10 @@ impl WorkerApi for Client {
     async fn fragment(&self, mut request: FragmentRequest) -> Answer<BatchStream> {
         self.plant_in(&mut request.context);
         let (network, link) = (Arc::clone(&self.network), self.link);
-        self.call("fragment", move |worker| async move { Ok(network.stream(link, worker.fragment(request).await?)) }).await
+        self.call("fragment", move |worker| async move {
+            Ok(network.stream(link, worker.fragment(request).await?))
+        })
+        .await
     }
 
     async fn lock(&self, mut request: LockRequest) -> Answer<Vec<LockedRow>> {
@@ -114,27 +124,46 @@ impl WorkerApi for Client {
         if self.has(Plant::KeptAliveForever) {
             self.registry.keep_alive_forever(self.link.to, request.transaction);
         }
-        self.call("lock_to_write", |worker| async move { worker.lock_to_write(request).await }).await
+        self.call("lock_to_write", |worker| async move { worker.lock_to_write(request).await })
+            .await
     }
 
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
         self.call("lock_table", move |worker| async move { worker.lock_table(request).await }).await
     }
 
-    async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait) -> Answer<bool> {
-        self.call("advisory_lock", move |worker| async move { worker.advisory_lock(key, mode, wait).await }).await
+    async fn advisory_lock(
+        &self,
+        key: AdvisoryKey,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Answer<bool> {
+        self.call("advisory_lock", move |worker| async move {
+            worker.advisory_lock(key, mode, wait).await
+        })
+        .await
     }
 
-    async fn advisory_unlock(&self, session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> Answer<()> {
-        self.call("advisory_unlock", move |worker| async move { worker.advisory_unlock(session, key, keep).await }).await
+    async fn advisory_unlock(
+        &self,
+        session: i32,
+        key: AdvisoryKey,
+        keep: Option<LockMode>,
+    ) -> Answer<()> {
+        self.call("advisory_unlock", move |worker| async move {
+            worker.advisory_unlock(session, key, keep).await
+        })
+        .await
     }
 
     async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()> {
-        self.call("keep_sessions", |worker| async move { worker.keep_sessions(sessions).await }).await
+        self.call("keep_sessions", |worker| async move { worker.keep_sessions(sessions).await })
+            .await
     }
 
     async fn end_session(&self, session: i32) -> Answer<()> {
-        self.call("end_session", move |worker| async move { worker.end_session(session).await }).await
+        self.call("end_session", move |worker| async move { worker.end_session(session).await })
+            .await
     }
 
     async fn lock_waits(&self) -> Answer<Vec<LockWaiter>> {
@@ -153,7 +182,8 @@ impl WorkerApi for Client {
     }
 
     async fn cancel_waits(&self, session: i32) -> Answer<()> {
-        self.call("cancel_waits", move |worker| async move { worker.cancel_waits(session).await }).await
+        self.call("cancel_waits", move |worker| async move { worker.cancel_waits(session).await })
+            .await
     }
 
     async fn write(&self, mut request: WriteRequest) -> Answer<WriteResponse> {
@@ -195,7 +225,9 @@ impl WorkerApi for Client {
             Ok(answer)
         });
         match answer.await {
-            Err(_) if self.has(Plant::LostVoteCounts) => Ok(PrepareResponse::Voted(Timestamp(transaction.0 + 1))),
+            Err(_) if self.has(Plant::LostVoteCounts) => {
+                Ok(PrepareResponse::Voted(Timestamp(transaction.0 + 1)))
+            }
             answer => answer,
         }
     }
@@ -207,11 +239,14 @@ impl WorkerApi for Client {
         if self.has(Plant::KeptAliveForever) && outcome == Outcome::Aborted {
             return Ok(());
         }
-        self.call("decide", move |worker| async move { worker.decide(transaction, outcome).await }).await
+        self.call("decide", move |worker| async move { worker.decide(transaction, outcome).await })
+            .await
     }
 
     async fn vote_of(&self, transaction: TransactionId) -> Answer<Vote> {
-        let answer = self.call("vote_of", move |worker| async move { worker.vote_of(transaction).await }).await?;
+        let answer = self
+            .call("vote_of", move |worker| async move { worker.vote_of(transaction).await })
+            .await?;
         Ok(if self.has(Plant::VoteDenied) { Vote::Forbidden } else { answer })
     }
 
@@ -232,15 +267,25 @@ impl WorkerApi for Client {
         wait_ms: u32,
         keys: Option<Vec<Span>>,
     ) -> Answer<bool> {
-        self.call("index_fresh", move |worker| async move { worker.index_fresh(version, index, storage, at, wait_ms, keys).await }).await
+        self.call("index_fresh", move |worker| async move {
+            worker.index_fresh(version, index, storage, at, wait_ms, keys).await
+        })
+        .await
     }
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {
         self.call("index_lag", |worker| async move { worker.index_lag().await }).await
     }
 
-    async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>> {
-        self.call("build_index", move |worker| async move { worker.build_index(catalog_version, index).await }).await
+    async fn build_index(
+        &self,
+        catalog_version: CatalogVersion,
+        index: Oid,
+    ) -> Answer<Result<u64, WriteOutcome>> {
+        self.call("build_index", move |worker| async move {
+            worker.build_index(catalog_version, index).await
+        })
+        .await
     }
 
     async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply> {
@@ -254,7 +299,10 @@ impl WorkerApi for Client {
         self.call("handover", |worker| async move { worker.handover(request).await }).await
     }
 
-    async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
+    async fn sizes(
+        &self,
+        partitions: Vec<(RelationId, PartitionId)>,
+    ) -> Answer<Vec<PartitionSize>> {
         self.call("sizes", |worker| async move { worker.sizes(partitions).await }).await
     }
 

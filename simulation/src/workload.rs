@@ -1,5 +1,5 @@
-//! What the clients do: they append numbers to lists, move money, take and give up names that are unique over all workers, lock rows in any order, go back
-//! to savepoints, and go away.
+//! What the clients do: they append numbers to lists, move money, take and give up names that are
+//! unique over all workers, lock rows in any order, go back to savepoints, and go away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,10 +26,18 @@ const AWAY_PAUSE: Duration = Duration::from_millis(300);
 /// The tables, and what is in them at first.
 pub(crate) fn tables() -> Vec<String> {
     let mut statements = vec![
-        "create table lists (id int primary key, v text) partition by range (id) split at values ((10), (20))".to_owned(),
-        "create table accounts (id int primary key, balance int) partition by range (id) split at values ((10), (20))".to_owned(),
-        "create table owners (id int primary key, code int) partition by range (id) split at values ((10), (20))".to_owned(),
-        "create unique index owners_code on owners (code) partition by range (code) split at values ((4), (8))".to_owned(),
+        "create table lists (id int primary key, v text) partition by range (id) split at values \
+         ((10), (20))"
+            .to_owned(),
+        "create table accounts (id int primary key, balance int) partition by range (id) split at \
+         values ((10), (20))"
+            .to_owned(),
+        "create table owners (id int primary key, code int) partition by range (id) split at \
+         values ((10), (20))"
+            .to_owned(),
+        "create unique index owners_code on owners (code) partition by range (code) split at \
+         values ((4), (8))"
+            .to_owned(),
     ];
     for key in KEYS {
         statements.push(format!("insert into lists values ({key}, '')"));
@@ -65,7 +73,8 @@ pub(crate) struct Plan {
     pub(crate) think_ms_max: Option<u64>,
     /// `None`: each transaction has its own.
     pub(crate) level: Option<Level>,
-    /// Whether there are statements whose plan is made each time, which takes longer than all the rest.
+    /// Whether there are statements whose plan is made each time, which takes longer than all the
+    /// rest.
     pub(crate) has_plans: bool,
     /// Whether the [`crate::counters`] are incremented and observed, which takes plans too.
     pub(crate) has_counters: bool,
@@ -93,7 +102,14 @@ impl Plan {
         };
         // Who goes away is to be met by others.
         if climate == Climate::Vanishing {
-            Self { clients: 6, transactions: 6, keys: 3, has_plans: false, has_counters: false, ..any }
+            Self {
+                clients: 6,
+                transactions: 6,
+                keys: 3,
+                has_plans: false,
+                has_counters: false,
+                ..any
+            }
         } else {
             any
         }
@@ -146,8 +162,13 @@ impl Client {
                 Some(current) => current,
                 None => self.connect().await,
             };
-            let level =
-                self.plan.level.unwrap_or_else(|| *self.chance().pick(&[Level::ReadCommitted, Level::RepeatableRead, Level::Serializable]));
+            let level = self.plan.level.unwrap_or_else(|| {
+                *self.chance().pick(&[
+                    Level::ReadCommitted,
+                    Level::RepeatableRead,
+                    Level::Serializable,
+                ])
+            });
             let mut record = self.history.begin(level);
             connection = Box::pin(self.transaction(current, &mut record)).await;
             self.history.end(record);
@@ -158,7 +179,11 @@ impl Client {
         let deadlock = *self.chance().pick(&["50ms", "1s"]);
         let lock = *self.chance().pick(&["0", "0", "300ms"]);
         let level = self.plan.level.unwrap_or(Level::ReadCommitted).sql();
-        let settings = [("deadlock_timeout", deadlock), ("lock_timeout", lock), ("default_transaction_isolation", level)];
+        let settings = [
+            ("deadlock_timeout", deadlock),
+            ("lock_timeout", lock),
+            ("default_transaction_isolation", level),
+        ];
         loop {
             let place = *self.chance().pick(&self.cluster.entrances());
             if let Ok(connection) = Connection::open(&self.cluster, place, &settings) {
@@ -269,9 +294,15 @@ impl Client {
         match self.chance().below(20) {
             0..=5 => Step::Append(key),
             6..=10 => Step::Read(key),
-            11 | 12 if self.plan.has_plans => {
-                Step::Lock(key, self.chance().pick::<&str>(&["for update", "for no key update", "for share", "for key share"]))
-            }
+            11 | 12 if self.plan.has_plans => Step::Lock(
+                key,
+                self.chance().pick::<&str>(&[
+                    "for update",
+                    "for no key update",
+                    "for share",
+                    "for key share",
+                ]),
+            ),
             11..=13 => Step::Transfer,
             14 => Step::Sum,
             15 | 16 => Step::Take,
@@ -281,16 +312,28 @@ impl Client {
         }
     }
 
-    async fn do_step(&self, connection: &Connection, record: &mut Record, step: Step, savepoints: &mut u32) -> Next {
+    async fn do_step(
+        &self,
+        connection: &Connection,
+        record: &mut Record,
+        step: Step,
+        savepoints: &mut u32,
+    ) -> Next {
         match step {
             Step::Append(key) => {
                 let value = self.history.next_value();
                 record.events.push(Event::Append { key, value, is_undone: false });
-                self.run_one(connection, &format!("update lists set v = v || ',{value}' where id = {key}")).await
+                self.run_one(
+                    connection,
+                    &format!("update lists set v = v || ',{value}' where id = {key}"),
+                )
+                .await
             }
             Step::Read(key) => {
                 let began = self.history.now();
-                let next = self.run_one(connection, &format!("select v from lists where id = {key}")).await;
+                let next = self
+                    .run_one(connection, &format!("select v from lists where id = {key}"))
+                    .await;
                 if let Next::GoOn(table) = &next {
                     record.events.push(Event::Read { key, began, values: values(table) });
                 }
@@ -298,7 +341,9 @@ impl Client {
             }
             Step::Lock(key, mode) => {
                 let began = self.history.now();
-                let next = self.run_one(connection, &format!("select v from lists where id = {key} {mode}")).await;
+                let next = self
+                    .run_one(connection, &format!("select v from lists where id = {key} {mode}"))
+                    .await;
                 if let Next::GoOn(table) = &next {
                     record.events.push(Event::Read { key, began, values: values(table) });
                 }
@@ -314,9 +359,13 @@ impl Client {
                 };
                 self.run_one(connection, &text).await
             }
-            Step::GiveUp => self.run_one(connection, &format!("delete from owners where id = {}", self.key())).await,
+            Step::GiveUp => {
+                self.run_one(connection, &format!("delete from owners where id = {}", self.key()))
+                    .await
+            }
             Step::Savepoint => {
-                // It can fail, because it sends the buffered writes. Then the savepoint does not exist.
+                // It can fail, because it sends the buffered writes. Then the savepoint does not
+                // exist.
                 let next = self.run_one(connection, "savepoint s").await;
                 if matches!(next, Next::GoOn(_)) {
                     *savepoints += 1;
@@ -334,8 +383,20 @@ impl Client {
 
     async fn transfer(&self, connection: &Connection) -> Next {
         let (from, to, amount) = (self.key(), self.key(), 1 + self.chance().below(20));
-        match self.run_one(connection, &format!("update accounts set balance = balance - {amount} where id = {from}")).await {
-            Next::GoOn(_) => self.run_one(connection, &format!("update accounts set balance = balance + {amount} where id = {to}")).await,
+        match self
+            .run_one(
+                connection,
+                &format!("update accounts set balance = balance - {amount} where id = {from}"),
+            )
+            .await
+        {
+            Next::GoOn(_) => {
+                self.run_one(
+                    connection,
+                    &format!("update accounts set balance = balance + {amount} where id = {to}"),
+                )
+                .await
+            }
             other => other,
         }
     }
@@ -343,7 +404,10 @@ impl Client {
     async fn sum(&self, connection: &Connection, record: &mut Record) -> Next {
         let mut sum = 0;
         for key in KEYS {
-            match self.run_one(connection, &format!("select balance from accounts where id = {key}")).await {
+            match self
+                .run_one(connection, &format!("select balance from accounts where id = {key}"))
+                .await
+            {
                 Next::GoOn(table) => sum += number(&table),
                 other => return other,
             }
@@ -369,7 +433,9 @@ impl Client {
         };
         trace.note("client gets", [self.number, 0, 0], || match &next {
             Next::GoOn(table) => format!("{} {table:?}", self.number),
-            Next::Failed(error) => format!("{} {}: {error} {:?}", self.number, error.sqlstate, error.detail),
+            Next::Failed(error) => {
+                format!("{} {}: {error} {:?}", self.number, error.sqlstate, error.detail)
+            }
             Next::Broken => format!("{} a broken connection", self.number),
         });
         next
@@ -391,12 +457,19 @@ pub(crate) fn is_unknown(error: &Report) -> bool {
 /// The numbers in a list.
 pub(crate) fn values(table: &Table) -> Vec<u32> {
     let text = table.first().and_then(|row| row.first()).map_or("", String::as_str);
-    text.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().unwrap_or(u32::MAX)).collect()
+    text.split(',')
+        .filter(|part| !part.is_empty())
+        .map(|part| part.parse().unwrap_or(u32::MAX))
+        .collect()
 }
 
 /// The one number in a table.
 pub(crate) fn number(table: &Table) -> i64 {
-    table.first().and_then(|row| row.first()).and_then(|text| text.parse().ok()).unwrap_or(i64::MIN / 100)
+    table
+        .first()
+        .and_then(|row| row.first())
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(i64::MIN / 100)
 }
 
 /// Keeps alive what a planted fault says.

@@ -22,9 +22,13 @@ fn passes(arguments: &str) {
 }
 
 fn finds(plant: &str, climate: &str) {
-    let output = simulate(&format!("--seeds 5000 --seconds 300 --plant {plant} --climate {climate}"));
+    let output =
+        simulate(&format!("--seeds 5000 --seconds 300 --plant {plant} --climate {climate}"));
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.code() == Some(1) && text.contains("FAILED"), "{plant} was not found: {text}");
+    assert!(
+        output.status.code() == Some(1) && text.contains("FAILED"),
+        "{plant} was not found: {text}"
+    );
     println!("{text}");
 }
 
@@ -133,7 +137,8 @@ fn a_commit_whose_sync_fails_has_one_outcome() {
 
 #[test]
 fn replicated_seeds_pass() {
-    let seconds = std::env::var(SECONDS).ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(20u64) / 4;
+    let seconds =
+        std::env::var(SECONDS).ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(20u64) / 4;
     for cluster in ["replicated", "growing"] {
         passes(&format!("--seeds 1000000 --seconds {seconds} --cluster {cluster}"));
     }
@@ -152,9 +157,14 @@ fn a_replicated_seed_is_the_same_each_time() {
 
 /// As [`finds`], among failovers, and for the right reason.
 fn finds_in_failovers(plant: &str, reasons: &[&str]) {
-    let output = simulate(&format!("--seeds 5000 --seconds 300 --plant {plant} --cluster replicated --climate failovers"));
+    let output = simulate(&format!(
+        "--seeds 5000 --seconds 300 --plant {plant} --cluster replicated --climate failovers"
+    ));
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.code() == Some(1) && reasons.iter().any(|reason| text.contains(reason)), "{plant} was not found: {text}");
+    assert!(
+        output.status.code() == Some(1) && reasons.iter().any(|reason| text.contains(reason)),
+        "{plant} was not found: {text}"
+    );
     println!("{text}");
 }
 

@@ -1,6 +1,11 @@
-//! How fast the engine is (`cargo bench -p storage`): the numbers are printed, the floors are far below what a quiet machine reaches.
+//! How fast the engine is (`cargo bench -p storage`): the numbers are printed, the floors are far
+//! below what a quiet machine reaches.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test that fails by panicking and prints what it measured")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a test that fails by panicking and prints what it measured"
+)]
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -19,16 +24,25 @@ const ROWS_PER_FRAME: u64 = 1000;
 fn change(key: u64) -> Change {
     let mut bytes = vec![0x80];
     bytes.extend_from_slice(&key.to_be_bytes());
-    Change { relation: TABLE, key: Bytes::from(bytes), value: Some(Bytes::from(vec![7; 100])), before: None }
+    Change {
+        relation: TABLE,
+        key: Bytes::from(bytes),
+        value: Some(Bytes::from(vec![7; 100])),
+        before: None,
+    }
 }
 
 fn load(engine: &Engine, step: u64, offset: u64, at: u64, tag: Option<u64>) {
     for first in (0..ROWS / step).step_by(ROWS_PER_FRAME as usize) {
-        let changes: Vec<_> = (first..first + ROWS_PER_FRAME).map(|row| change((row * step + offset) % ROWS)).collect();
+        let changes: Vec<_> = (first..first + ROWS_PER_FRAME)
+            .map(|row| change((row * step + offset) % ROWS))
+            .collect();
         let at = Timestamp(at);
         let frame: Frame = match tag {
             None => vec![(SHARD, Record::Write { at, changes })],
-            Some(id) => vec![(SHARD, Record::Provisional { transaction: TransactionId(id), at, changes })],
+            Some(id) => {
+                vec![(SHARD, Record::Provisional { transaction: TransactionId(id), at, changes })]
+            }
         };
         engine.append_buffered(&[frame]).unwrap();
     }
@@ -59,7 +73,13 @@ fn gets(engine: &Engine, count: u64, at: u64) {
 struct Bench(SystemClock);
 
 impl Bench {
-    fn time<T>(&self, what: &str, count: u64, least_per_second: f64, work: impl FnOnce() -> T) -> T {
+    fn time<T>(
+        &self,
+        what: &str,
+        count: u64,
+        least_per_second: f64,
+        work: impl FnOnce() -> T,
+    ) -> T {
         let start = self.0.monotonic();
         let result = work();
         let taken = self.0.monotonic() - start;
@@ -88,16 +108,25 @@ fn main() {
     bench.time("checkpoint", ROWS, 5e4, || engine.checkpoint().unwrap());
     for _ in 0..2 {
         bench.time("scan of the base", ROWS, 1e6, || assert_eq!(scan(&engine, false, 10), ROWS));
-        bench.time("scan of the base backward", ROWS, 1e6, || assert_eq!(scan(&engine, true, 10), ROWS));
+        bench.time("scan of the base backward", ROWS, 1e6, || {
+            assert_eq!(scan(&engine, true, 10), ROWS)
+        });
     }
     bench.time("gets from the base", 500_000, 5e4, || gets(&engine, 500_000, 10));
     load(&engine, 10, 3, 20, None);
-    bench.time("scan of the base with a tenth in memory", ROWS, 5e5, || assert_eq!(scan(&engine, false, 20), ROWS));
+    bench.time("scan of the base with a tenth in memory", ROWS, 5e5, || {
+        assert_eq!(scan(&engine, false, 20), ROWS)
+    });
     engine.set_oldest_snapshot(Timestamp(20));
     bench.time("checkpoint of a tenth", ROWS / 10, 2e4, || engine.checkpoint().unwrap());
     bench.time("sync appends", 2000, 100.0, || {
         for at in 0..2000 {
-            engine.append(&[vec![(SHARD, Record::Write { at: Timestamp(30 + at), changes: vec![change(at)] })]]).unwrap();
+            engine
+                .append(&[vec![(
+                    SHARD,
+                    Record::Write { at: Timestamp(30 + at), changes: vec![change(at)] },
+                )]])
+                .unwrap();
         }
     });
     engine.shut_down().unwrap();
@@ -105,7 +134,12 @@ fn main() {
     let engine = bench.time("opening after a clean stop", 1, 5.0, || open(dir.path(), 64 << 20));
     bench.time("a provisional load", ROWS, 5e4, || load(&engine, 1, 0, 5000, Some(4000)));
     println!("memory after it: {} MiB", engine.stats().memtable_bytes >> 20);
-    engine.append(&[vec![(SHARD, Record::Decide { transaction: TransactionId(4000), outcome: Some(Timestamp(6000)) })]]).unwrap();
+    engine
+        .append(&[vec![(
+            SHARD,
+            Record::Decide { transaction: TransactionId(4000), outcome: Some(Timestamp(6000)) },
+        )]])
+        .unwrap();
     bench.time("scan of tagged rows", ROWS, 2e5, || assert_eq!(scan(&engine, false, 7000), ROWS));
     engine.set_oldest_snapshot(Timestamp(7000));
     std::thread::sleep(Duration::from_secs(1));

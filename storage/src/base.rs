@@ -1,11 +1,14 @@
 //! A shard's base: one redb file with everything that checkpoints have flushed.
 //!
-//! Five tables: `versions` (see [`crate::version`]), `metadata` (what [`crate::Record::Metadata`] wrote last), `tagged` (how many tagged versions of each
-//! transaction are in `versions`), `stale` (keys that have versions which no snapshot needs once the oldest snapshot has passed a timestamp) and
-//! `state` (the applied log position and some other numbers). They change together, in the transactions of a flush.
+//! Five tables: `versions` (see [`crate::version`]), `metadata` (what [`crate::Record::Metadata`]
+//! wrote last), `tagged` (how many tagged versions of each transaction are in `versions`), `stale`
+//! (keys that have versions which no snapshot needs once the oldest snapshot has passed a
+//! timestamp) and `state` (the applied log position and some other numbers). They change together,
+//! in the transactions of a flush.
 //!
-//! Readers share one read transaction per published [`BaseView`], and the columns that they made of it ([`crate::column_cache`]). A view keeps its
-//! file open, also when the base has been reopened or rewritten since. [`page_file`] has the layout on disk.
+//! Readers share one read transaction per published [`BaseView`], and the columns that they made of
+//! it ([`crate::column_cache`]). A view keeps its file open, also when the base has been reopened
+//! or rewritten since. [`page_file`] has the layout on disk.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -13,7 +16,10 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::Mutex;
-use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition, WriteTransaction};
+use redb::{
+    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition,
+    WriteTransaction,
+};
 
 use crate::column_cache::{Blocks, ColumnCache, Survivors};
 use crate::error::StorageError;
@@ -32,8 +38,10 @@ use page_file::PageFile;
 pub(crate) use run::{RUN_BYTES, Run};
 pub(crate) use unwind::guarded;
 
-pub(crate) const VERSIONS: TableDefinition<'static, VersionKey, &'static [u8]> = TableDefinition::new("versions");
-pub(crate) const METADATA: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("metadata");
+pub(crate) const VERSIONS: TableDefinition<'static, VersionKey, &'static [u8]> =
+    TableDefinition::new("versions");
+pub(crate) const METADATA: TableDefinition<'static, &'static [u8], &'static [u8]> =
+    TableDefinition::new("metadata");
 pub(crate) const TAGGED: TableDefinition<'static, u64, u64> = TableDefinition::new("tagged");
 pub(crate) const STALE: TableDefinition<'static, &'static [u8], ()> = TableDefinition::new("stale");
 pub(crate) const STATE: TableDefinition<'static, &'static str, u64> = TableDefinition::new("state");
@@ -55,7 +63,8 @@ pub(crate) struct Base {
     pub(crate) shard: ShardId,
     pub(crate) path: Arc<Path>,
     instance: Arc<Instance>,
-    /// Earlier openings of the same file. This one does not know their readers, so it must not write while there are any.
+    /// Earlier openings of the same file. This one does not know their readers, so it must not
+    /// write while there are any.
     superseded: Vec<Weak<Instance>>,
     columns: Arc<ColumnCache>,
     /// Those of the newest state; none while that changes.
@@ -91,7 +100,10 @@ pub(crate) struct BaseView {
 
 impl std::fmt::Debug for BaseView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BaseView").field("path", &self.path).field("newest", &self.newest).finish_non_exhaustive()
+        f.debug_struct("BaseView")
+            .field("path", &self.path)
+            .field("newest", &self.newest)
+            .finish_non_exhaustive()
     }
 }
 
@@ -110,14 +122,24 @@ pub(crate) type Metadata = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl Base {
     fn new(shard: ShardId, instance: Instance, columns: &Arc<ColumnCache>) -> Self {
-        let (path, blocks) = (Arc::clone(&instance.file.path), Mutex::new(Arc::new(Blocks::new(columns))));
-        Self { shard, path, instance: Arc::new(instance), superseded: Vec::new(), columns: Arc::clone(columns), blocks }
+        let (path, blocks) =
+            (Arc::clone(&instance.file.path), Mutex::new(Arc::new(Blocks::new(columns))));
+        Self {
+            shard,
+            path,
+            instance: Arc::new(instance),
+            superseded: Vec::new(),
+            columns: Arc::clone(columns),
+            blocks,
+        }
     }
 
-    /// Goes on with another opening of the same file. A commit that had failed may be part of it, so no columns are kept.
+    /// Goes on with another opening of the same file. A commit that had failed may be part of it,
+    /// so no columns are kept.
     fn supersede(&mut self, instance: Instance) {
         self.superseded.retain(|instance| instance.strong_count() > 0);
-        self.superseded.push(Arc::downgrade(&std::mem::replace(&mut self.instance, Arc::new(instance))));
+        self.superseded
+            .push(Arc::downgrade(&std::mem::replace(&mut self.instance, Arc::new(instance))));
         drop(self.take_blocks());
     }
 
@@ -154,9 +176,14 @@ impl Base {
 
     /// Begins a durable transaction, after which the file opens fast even after a crash.
     pub(crate) fn begin(&self) -> Result<WriteTransaction, StorageError> {
-        assert!(!self.has_earlier_readers(), "pages that readers of {} need could be overwritten", self.path.display());
+        assert!(
+            !self.has_earlier_readers(),
+            "pages that readers of {} need could be overwritten",
+            self.path.display()
+        );
         self.check()?;
-        let mut transaction = self.instance.database.begin_write().map_err(StorageError::base(&self.path))?;
+        let mut transaction =
+            self.instance.database.begin_write().map_err(StorageError::base(&self.path))?;
         transaction.set_durability(Durability::Immediate).expect("no savepoint forbids it");
         transaction.set_quick_repair(true);
         Ok(transaction)
@@ -175,7 +202,8 @@ impl Base {
     pub(crate) fn view(&self) -> Result<BaseView, StorageError> {
         let (path, newest) = (&*self.path, self.state()?.newest);
         guarded(|| {
-            let transaction = self.instance.database.begin_read().map_err(StorageError::base(path))?;
+            let transaction =
+                self.instance.database.begin_read().map_err(StorageError::base(path))?;
             let versions = transaction.open_table(VERSIONS).map_err(StorageError::base(path))?;
             let tagged = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
             let last_tagged_commit = OnceLock::new();
@@ -192,9 +220,11 @@ impl Base {
         })
     }
 
-    /// Begins a change of the rows: the columns that may outlive it. Until [`Self::keep_blocks`], new views begin without any.
+    /// Begins a change of the rows: the columns that may outlive it. Until [`Self::keep_blocks`],
+    /// new views begin without any.
     pub(crate) fn take_blocks(&self) -> Survivors {
-        std::mem::replace(&mut *self.blocks.lock(), Arc::new(Blocks::new(&self.columns))).survivors()
+        std::mem::replace(&mut *self.blocks.lock(), Arc::new(Blocks::new(&self.columns)))
+            .survivors()
     }
 
     /// Ends a change of the rows, once it is committed or given up.
@@ -209,28 +239,52 @@ impl Base {
         read: impl FnOnce(ReadOnlyTable<K, V>) -> Result<T, redb::StorageError>,
     ) -> Result<T, StorageError> {
         guarded(|| {
-            let transaction = self.instance.database.begin_read().map_err(StorageError::base(&self.path))?;
-            read(transaction.open_table(table).map_err(StorageError::base(&self.path))?).map_err(StorageError::base(&self.path))
+            let transaction =
+                self.instance.database.begin_read().map_err(StorageError::base(&self.path))?;
+            read(transaction.open_table(table).map_err(StorageError::base(&self.path))?)
+                .map_err(StorageError::base(&self.path))
         })
     }
 
     pub(crate) fn state(&self) -> Result<BaseState, StorageError> {
         self.read(STATE, |table| {
-            let number = |key: &'static str| table.get(key).map(|value| value.map_or(0, |value| value.value()));
-            let (applied, newest, oldest) = (LogPosition(number(APPLIED)?), Timestamp(number(NEWEST)?), Timestamp(number(OLDEST)?));
-            Ok(BaseState { applied, newest, oldest, removed: number(REMOVED)?, dropped: number(DROPPED)? })
+            let number = |key: &'static str| {
+                table.get(key).map(|value| value.map_or(0, |value| value.value()))
+            };
+            let (applied, newest, oldest) = (
+                LogPosition(number(APPLIED)?),
+                Timestamp(number(NEWEST)?),
+                Timestamp(number(OLDEST)?),
+            );
+            Ok(BaseState {
+                applied,
+                newest,
+                oldest,
+                removed: number(REMOVED)?,
+                dropped: number(DROPPED)?,
+            })
         })
     }
 
     pub(crate) fn metadata(&self) -> Result<Metadata, StorageError> {
         self.read(METADATA, |table| {
-            table.range::<&[u8]>(..)?.map(|entry| entry.map(|(key, value)| (key.value().to_vec(), value.value().to_vec()))).collect()
+            table
+                .range::<&[u8]>(..)?
+                .map(|entry| {
+                    entry.map(|(key, value)| (key.value().to_vec(), value.value().to_vec()))
+                })
+                .collect()
         })
     }
 
     /// The transactions that have tagged versions here.
     pub(crate) fn tagged(&self) -> Result<Vec<TransactionId>, StorageError> {
-        self.read(TAGGED, |table| table.range::<u64>(..)?.map(|entry| entry.map(|(id, _)| TransactionId(id.value()))).collect())
+        self.read(TAGGED, |table| {
+            table
+                .range::<u64>(..)?
+                .map(|entry| entry.map(|(id, _)| TransactionId(id.value())))
+                .collect()
+        })
     }
 
     /// Changes a number in [`STATE`].
@@ -241,7 +295,9 @@ impl Base {
         change: impl FnOnce(u64) -> u64,
     ) -> Result<(), StorageError> {
         let mut state = transaction.open_table(STATE).map_err(StorageError::base(&self.path))?;
-        let before = redb::ReadableTable::get(&state, key).map_err(StorageError::base(&self.path))?.map_or(0, |value| value.value());
+        let before = redb::ReadableTable::get(&state, key)
+            .map_err(StorageError::base(&self.path))?
+            .map_or(0, |value| value.value());
         let after = change(before);
         if after != before {
             state.insert(key, after).map_err(StorageError::base(&self.path))?;
@@ -250,12 +306,19 @@ impl Base {
     }
 }
 
-/// The bounds of a range of keys as base keys: all versions of `lo` up to and without all versions of `hi`.
-pub(crate) fn bounds(relation: RelationId, lo: &[u8], hi: Option<&[u8]>) -> (KeyBuffer, Bound<KeyBuffer>) {
+/// The bounds of a range of keys as base keys: all versions of `lo` up to and without all versions
+/// of `hi`.
+pub(crate) fn bounds(
+    relation: RelationId,
+    lo: &[u8],
+    hi: Option<&[u8]>,
+) -> (KeyBuffer, Bound<KeyBuffer>) {
     let lower = VersionKey::encode(relation, lo, Timestamp::MAX);
     let upper = match (hi, relation.0.checked_add(1)) {
         (Some(hi), _) => Bound::Excluded(VersionKey::encode(relation, hi, Timestamp::MAX)),
-        (None, Some(next)) => Bound::Excluded(VersionKey::encode(RelationId(next), &[], Timestamp::MAX)),
+        (None, Some(next)) => {
+            Bound::Excluded(VersionKey::encode(RelationId(next), &[], Timestamp::MAX))
+        }
         (None, None) => Bound::Unbounded,
     };
     (lower, upper)
@@ -268,9 +331,17 @@ impl BaseView {
     }
 
     /// Whether one of these transactions has tagged versions here.
-    pub(crate) fn has_any_tag(&self, transactions: impl Iterator<Item = TransactionId>) -> Result<bool, StorageError> {
+    pub(crate) fn has_any_tag(
+        &self,
+        transactions: impl Iterator<Item = TransactionId>,
+    ) -> Result<bool, StorageError> {
         for id in transactions {
-            if guarded(|| self.tagged.get(id.0).map(|count| count.is_some()).map_err(StorageError::base(&self.path)))? {
+            if guarded(|| {
+                self.tagged
+                    .get(id.0)
+                    .map(|count| count.is_some())
+                    .map_err(StorageError::base(&self.path))
+            })? {
                 return Ok(true);
             }
         }
@@ -278,26 +349,39 @@ impl BaseView {
     }
 
     /// No version has committed later; [`Timestamp::MAX`] unless all tagged ones have.
-    pub(crate) fn last_commit(&self, transactions: &TransactionTable) -> Result<Timestamp, StorageError> {
+    pub(crate) fn last_commit(
+        &self,
+        transactions: &TransactionTable,
+    ) -> Result<Timestamp, StorageError> {
         if let Some(last) = self.last_tagged_commit.get() {
             return Ok(self.newest.max(*last));
         }
         let mut last = Timestamp::MIN;
         for tagged in self.tagged.range::<u64>(..).map_err(StorageError::base(&self.path))?.rev() {
             let id = TransactionId(tagged.map_err(StorageError::base(&self.path))?.0.value());
-            let (Outcome::Committed(at), _) = transactions.outcome(id) else { return Ok(Timestamp::MAX) };
+            let (Outcome::Committed(at), _) = transactions.outcome(id) else {
+                return Ok(Timestamp::MAX);
+            };
             last = last.max(at);
         }
         Ok(self.newest.max(*self.last_tagged_commit.get_or_init(|| last)))
     }
 
     /// The size of the versions in a range of keys; counting stops at `limit`.
-    pub(crate) fn bytes_in(&self, relation: RelationId, lo: &[u8], hi: Option<&[u8]>, limit: usize) -> Result<usize, StorageError> {
+    pub(crate) fn bytes_in(
+        &self,
+        relation: RelationId,
+        lo: &[u8],
+        hi: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<usize, StorageError> {
         let (lower, upper) = bounds(relation, lo, hi);
         guarded(|| {
             let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
             let mut bytes = 0;
-            for version in self.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&self.path))? {
+            for version in
+                self.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&self.path))?
+            {
                 let (key, content) = version.map_err(StorageError::base(&self.path))?;
                 bytes += key.value().len() + content.value().len();
                 if bytes >= limit {

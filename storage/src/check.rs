@@ -1,7 +1,8 @@
 //! Verifying a data directory without changing it.
 //!
-//! Every page that a base uses and every frame of the log is read. Free pages, the zeros after the log's end and `RESERVE` are not looked at: nothing
-//! ever reads them. A torn tail after the synced end of the log is what a crash leaves, and no problem.
+//! Every page that a base uses and every frame of the log is read. Free pages, the zeros after the
+//! log's end and `RESERVE` are not looked at: nothing ever reads them. A torn tail after the synced
+//! end of the log is what a crash leaves, and no problem.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,8 +20,8 @@ use crate::log::LogFiles;
 use crate::record::Record;
 use crate::witness::{Mark, Witness};
 
-/// Verifies the directory of a group that was stopped or killed, in any format that this version opens. Returns what is wrong with it: the first problem
-/// of each file, and of the log as a whole.
+/// Verifies the directory of a group that was stopped or killed, in any format that this version
+/// opens. Returns what is wrong with it: the first problem of each file, and of the log as a whole.
 ///
 /// # Errors
 ///
@@ -66,10 +67,16 @@ pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) ->
         && let Some(witness) = findings.note(Witness::open(&**disk, directory, identity.id))
     {
         findings.note(witness.check_slots());
-        let is_of_same_age = state.as_ref().is_none_or(|state| findings.note(witness.check_against(state)).is_some());
+        let is_of_same_age = state
+            .as_ref()
+            .is_none_or(|state| findings.note(witness.check_against(state)).is_some());
         mark = is_of_same_age.then(|| witness.mark());
     }
-    let bases = BaseFiles::offline(Arc::clone(disk), directory, format.identity().map_or(0, |identity| identity.id));
+    let bases = BaseFiles::offline(
+        Arc::clone(disk),
+        directory,
+        format.identity().map_or(0, |identity| identity.id),
+    );
     let listed = findings.note(bases.list()).unwrap_or_default();
     let mut applied = Applied::new();
     for (shard, sequence_min) in state.clone().unwrap_or_default().expected_bases(listed) {
@@ -86,7 +93,12 @@ pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) ->
     findings
 }
 
-fn inspect_base(bases: &BaseFiles, format: Format, shard: ShardId, sequence_min: u64) -> Result<LogPosition, StorageError> {
+fn inspect_base(
+    bases: &BaseFiles,
+    format: Format,
+    shard: ShardId,
+    sequence_min: u64,
+) -> Result<LogPosition, StorageError> {
     let is_format_1 = match format {
         Format::First => true,
         Format::Incomplete(_) => bases.is_format_1(shard)?,
@@ -106,25 +118,41 @@ struct Log<'a> {
 }
 
 impl Log<'_> {
-    /// Reads all frames, and returns their end. Rows before the checkpoint's position must be in the bases: in format 1, nothing else shows that a base is
-    /// missing or outdated.
-    fn inspect(&self, checkpoint: Option<LogPosition>, bases: &BaseFiles, applied: &Applied) -> Result<LogPosition, StorageError> {
-        let (directory, seal) = (self.directory.join(directory::LOG), self.identity.map(Identity::seal).unwrap_or_default());
+    /// Reads all frames, and returns their end. Rows before the checkpoint's position must be in
+    /// the bases: in format 1, nothing else shows that a base is missing or outdated.
+    fn inspect(
+        &self,
+        checkpoint: Option<LogPosition>,
+        bases: &BaseFiles,
+        applied: &Applied,
+    ) -> Result<LogPosition, StorageError> {
+        let (directory, seal) = (
+            self.directory.join(directory::LOG),
+            self.identity.map(Identity::seal).unwrap_or_default(),
+        );
         let files = LogFiles::open(Arc::clone(self.disk), &directory, seal, self.mark)?;
         let checkpoint = checkpoint.unwrap_or(files.start());
-        let synced_end = [checkpoint.0, seal.from.0, self.mark.map_or(0, |mark| mark.synced_end)].into_iter().max().unwrap_or(0);
+        let synced_end = [checkpoint.0, seal.from.0, self.mark.map_or(0, |mark| mark.synced_end)]
+            .into_iter()
+            .max()
+            .unwrap_or(0);
         if synced_end == 0 && files.is_empty() {
             // The first opening was interrupted.
             return Ok(LogPosition(0));
         }
         let tail = files.replay(files.start().min(checkpoint), synced_end, &mut |end, frame| {
-            for (shard, record) in frame.iter().filter(|_| end <= checkpoint && self.identity.is_none()) {
+            for (shard, record) in
+                frame.iter().filter(|_| end <= checkpoint && self.identity.is_none())
+            {
                 let path = || bases.path(*shard).to_path_buf();
                 match (record, applied.get(shard)) {
                     (Record::Prepare { .. } | Record::Decide { .. } | Record::Undo { .. }, _) => {}
                     (_, None) => return Err(StorageError::Missing { path: path() }),
                     (_, Some(Some(applied))) if *applied < end => {
-                        return Err(StorageError::outdated(&path(), "it lacks rows of the last checkpoint"));
+                        return Err(StorageError::outdated(
+                            &path(),
+                            "it lacks rows of the last checkpoint",
+                        ));
                     }
                     (_, Some(_)) => {}
                 }
@@ -136,7 +164,11 @@ impl Log<'_> {
 }
 
 /// Fails if the base at `path` has applied more of the log than there is.
-pub(crate) fn check_not_ahead(path: &Path, applied: LogPosition, log_end: LogPosition) -> Result<(), StorageError> {
+pub(crate) fn check_not_ahead(
+    path: &Path,
+    applied: LogPosition,
+    log_end: LogPosition,
+) -> Result<(), StorageError> {
     if applied <= log_end {
         return Ok(());
     }

@@ -123,29 +123,50 @@ impl CheckpointState {
         for _ in 0..reader.count()? {
             let id = TransactionId(reader.u64()?);
             let undone = if has_undone { decode_undone(&mut reader)? } else { Undone::default() };
-            state.transactions.push((id, Entry { state: decode_state(&mut reader, has_participants)?, undone }));
+            state
+                .transactions
+                .push((id, Entry { state: decode_state(&mut reader, has_participants)?, undone }));
         }
         reader.at_end().then_some(state)
     }
 
-    /// Reads the file of a data directory, which must be of that format. Before the current format there may be none: that is the state of an empty engine.
-    pub(crate) fn load(disk: &dyn Disk, directory: &Path, format: Format) -> Result<Self, StorageError> {
+    /// Reads the file of a data directory, which must be of that format. Before the current format
+    /// there may be none: that is the state of an empty engine.
+    pub(crate) fn load(
+        disk: &dyn Disk,
+        directory: &Path,
+        format: Format,
+    ) -> Result<Self, StorageError> {
         let path = directory.join(FILE);
         let state = match disk.read(&path) {
-            Ok(bytes) => Self::decode(&bytes).ok_or_else(|| StorageError::corrupt(&path, 0, "not what a checkpoint wrote"))?,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !matches!(format, Format::Current(_)) => Self::default(),
+            Ok(bytes) => Self::decode(&bytes)
+                .ok_or_else(|| StorageError::corrupt(&path, 0, "not what a checkpoint wrote"))?,
+            Err(error)
+                if error.kind() == std::io::ErrorKind::NotFound
+                    && !matches!(format, Format::Current(_)) =>
+            {
+                Self::default()
+            }
             Err(error) => return Err(StorageError::required("read", &path)(error)),
         };
         match (format, state.directory) {
             (Format::First | Format::Incomplete(_), 0) => Ok(state),
-            (Format::First, _) => Err(StorageError::outdated(&directory.join(FORMAT), format!("it has format 1, but {FILE} has format 2"))),
+            (Format::First, _) => Err(StorageError::outdated(
+                &directory.join(FORMAT),
+                format!("it has format 1, but {FILE} has format 2"),
+            )),
             (Format::Current(_), 0) => Err(StorageError::outdated(&path, "it has format 1")),
-            (Format::Incomplete(identity) | Format::Current(identity), id) if id == identity.id => Ok(state),
-            (Format::Incomplete(_) | Format::Current(_), _) => Err(StorageError::of_another_directory(&path)),
+            (Format::Incomplete(identity) | Format::Current(identity), id) if id == identity.id => {
+                Ok(state)
+            }
+            (Format::Incomplete(_) | Format::Current(_), _) => {
+                Err(StorageError::of_another_directory(&path))
+            }
         }
     }
 
-    /// The shards that have a base or must have one, each with the least sequence number that it may have.
+    /// The shards that have a base or must have one, each with the least sequence number that it
+    /// may have.
     pub(crate) fn expected_bases(&self, listed: Vec<ShardId>) -> BTreeMap<ShardId, u64> {
         listed.into_iter().map(|shard| (shard, 0)).chain(self.bases.clone()).collect()
     }
@@ -183,7 +204,15 @@ fn decode_state(reader: &mut Reader<'_>, has_participants: bool) -> Option<State
         }
         2 => {
             let (at, decided) = (Timestamp(reader.u64()?), LogPosition(reader.u64()?));
-            State::Committed { at, decided, participants: if has_participants { decode_groups(reader)? } else { Arc::default() } }
+            State::Committed {
+                at,
+                decided,
+                participants: if has_participants {
+                    decode_groups(reader)?
+                } else {
+                    Arc::default()
+                },
+            }
         }
         3 => State::Aborted { decided: LogPosition(reader.u64()?) },
         _ => return None,
@@ -198,7 +227,11 @@ mod tests {
     fn states_round_trip_and_damage_is_seen() {
         let mut undone = Undone::default();
         for (after, at) in [(3, 5), (7, 9)] {
-            undone.add(Span { after: Timestamp(after), at: Timestamp(at), noted: LogPosition(60 + at) });
+            undone.add(Span {
+                after: Timestamp(after),
+                at: Timestamp(at),
+                noted: LogPosition(60 + at),
+            });
         }
         let state = CheckpointState {
             directory: 9,
@@ -209,11 +242,21 @@ mod tests {
             oldest_snapshot: Timestamp(5),
             transactions: vec![
                 (TransactionId(1), Entry::new(State::Open)),
-                (TransactionId(2), Entry::new(State::Prepared { at: Timestamp(9), participants: vec![GroupId(1), GroupId(7)].into() })),
+                (
+                    TransactionId(2),
+                    Entry::new(State::Prepared {
+                        at: Timestamp(9),
+                        participants: vec![GroupId(1), GroupId(7)].into(),
+                    }),
+                ),
                 (
                     TransactionId(3),
                     Entry {
-                        state: State::Committed { at: Timestamp(11), decided: LogPosition(70), participants: vec![GroupId(2)].into() },
+                        state: State::Committed {
+                            at: Timestamp(11),
+                            decided: LogPosition(70),
+                            participants: vec![GroupId(2)].into(),
+                        },
                         undone,
                     },
                 ),

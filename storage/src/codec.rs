@@ -10,10 +10,12 @@
 //! | 8 | position of the frame in the log |
 //! | 4 | how many bytes before the frame were not yet durable when it was written |
 //!
-//! The last field tells a torn tail from corruption: a damaged frame followed by a whole one is a torn tail as long as the whole one was
-//! written before the damaged one was synced (the disk may persist pages in any order), and corruption otherwise.
+//! The last field tells a torn tail from corruption: a damaged frame followed by a whole one is a
+//! torn tail as long as the whole one was written before the damaged one was synced (the disk may
+//! persist pages in any order), and corruption otherwise.
 //!
-//! The body is, for each record, the shard, two reserved numbers (both 0), a kind and the record's fields. Integers are little-endian base-128 varints, byte strings have their length before them.
+//! The body is, for each record, the shard, two reserved numbers (both 0), a kind and the record's
+//! fields. Integers are little-endian base-128 varints, byte strings have their length before them.
 
 use bytes::Bytes;
 use common::ids::{GroupId, LogPosition, RelationId, ShardId, Timestamp, TransactionId};
@@ -35,8 +37,9 @@ const DROP_RANGE: u8 = 6;
 const UNDO: u8 = 7;
 const OPAQUE: u8 = 8;
 
-/// Ties frames to their data directory: the CRC of a frame at or after `from` starts from `key`, so that a segment of another directory has no valid
-/// frame. Frames before `from` were written in format 1, and their CRC starts from 0.
+/// Ties frames to their data directory: the CRC of a frame at or after `from` starts from `key`, so
+/// that a segment of another directory has no valid frame. Frames before `from` were written in
+/// format 1, and their CRC starts from 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Seal {
     pub(crate) key: u32,
@@ -46,7 +49,8 @@ pub(crate) struct Seal {
 impl Seal {
     /// The CRC of a frame, header and body.
     fn crc(self, position: LogPosition, frame: &[u8]) -> u32 {
-        let mut hasher = crc32fast::Hasher::new_with_initial(if position < self.from { 0 } else { self.key });
+        let mut hasher =
+            crc32fast::Hasher::new_with_initial(if position < self.from { 0 } else { self.key });
         hasher.update(&frame[12..]);
         hasher.finalize()
     }
@@ -66,14 +70,21 @@ impl Header {
     /// Reads a header; `None` when these bytes are none.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; HEADER] = bytes.get(..HEADER)?.try_into().ok()?;
-        let word = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+        let word = |at: usize| {
+            u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
+        };
         let body = word(4) as usize;
         if bytes[..4] != MAGIC || body > MAX_BODY {
             return None;
         }
         let position = u64::from(word(12)) | u64::from(word(16)) << 32;
         let durable = position.checked_sub(u64::from(word(20)))?;
-        Some(Self { body, position: LogPosition(position), durable: LogPosition(durable), crc: word(8) })
+        Some(Self {
+            body,
+            position: LogPosition(position),
+            durable: LogPosition(durable),
+            crc: word(8),
+        })
     }
 
     /// Whether the frame is the one that was written; `frame` is header and body.
@@ -94,11 +105,14 @@ pub(crate) const FIRST_BYTE: u8 = MAGIC[0];
 pub fn body_bound(frame: &Frame) -> usize {
     const NUMBER: usize = 10;
     let change = |change: &Change| {
-        let values = change.value.as_ref().map_or(0, Bytes::len) + change.before.as_ref().map_or(0, Bytes::len);
+        let values = change.value.as_ref().map_or(0, Bytes::len)
+            + change.before.as_ref().map_or(0, Bytes::len);
         5 * NUMBER + change.key.len() + values
     };
     let record = |record: &Record| match record {
-        Record::Write { changes, .. } | Record::Provisional { changes, .. } => changes.iter().map(change).sum(),
+        Record::Write { changes, .. } | Record::Provisional { changes, .. } => {
+            changes.iter().map(change).sum()
+        }
         Record::Prepare { participants, .. } => participants.len() * NUMBER,
         Record::Decide { .. } | Record::Undo { .. } => 0,
         Record::Opaque(bytes) => bytes.len(),
@@ -109,7 +123,13 @@ pub fn body_bound(frame: &Frame) -> usize {
 }
 
 /// Appends a frame to `out`. Its [`body_bound`] is at most [`MAX_BODY`].
-pub(crate) fn encode_frame(frame: &Frame, position: LogPosition, durable: LogPosition, seal: Seal, out: &mut Vec<u8>) {
+pub(crate) fn encode_frame(
+    frame: &Frame,
+    position: LogPosition,
+    durable: LogPosition,
+    seal: Seal,
+    out: &mut Vec<u8>,
+) {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER]);
     encode_body(frame, out);
@@ -126,7 +146,12 @@ pub fn encode_body(frame: &Frame, out: &mut Vec<u8>) {
 }
 
 /// Fills in the first [`HEADER`] bytes of a frame whose body follows them.
-pub(crate) fn write_header(out: &mut [u8], position: LogPosition, durable: LogPosition, seal: Seal) {
+pub(crate) fn write_header(
+    out: &mut [u8],
+    position: LogPosition,
+    durable: LogPosition,
+    seal: Seal,
+) {
     let length = u32::try_from(out.len() - HEADER).expect("bounded by MAX_BODY");
     let unsynced = u32::try_from(position.0 - durable.0).expect("the log syncs long before");
     out[..4].copy_from_slice(&MAGIC);
@@ -221,7 +246,8 @@ fn put_option<T>(out: &mut Vec<u8>, value: Option<&T>, put: impl FnOnce(&mut Vec
     }
 }
 
-/// Reads the fields of an encoded body one after the other. `None` from any method: the bytes are not what was written.
+/// Reads the fields of an encoded body one after the other. `None` from any method: the bytes are
+/// not what was written.
 pub(crate) struct Reader<'a> {
     all: &'a Bytes,
     at: usize,
@@ -271,7 +297,10 @@ impl<'a> Reader<'a> {
         Some(bytes)
     }
 
-    pub(crate) fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
+    pub(crate) fn option<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Option<T>,
+    ) -> Option<Option<T>> {
         match self.byte()? {
             0 => Some(None),
             1 => read(self).map(Some),
@@ -279,7 +308,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A count of things that take at least one byte each, so that no allocation can exceed the body's size.
+    /// A count of things that take at least one byte each, so that no allocation can exceed the
+    /// body's size.
     pub(crate) fn count(&mut self) -> Option<usize> {
         usize::try_from(self.u64()?).ok().filter(|count| *count <= self.all.len() - self.at)
     }
@@ -308,16 +338,26 @@ fn decode_record(reader: &mut Reader<'_>) -> Option<Record> {
         PREPARE => {
             let (transaction, at) = (TransactionId(reader.u64()?), Timestamp(reader.u64()?));
             let count = reader.count()?;
-            let participants = (0..count).map(|_| reader.u32().map(GroupId)).collect::<Option<_>>()?;
+            let participants =
+                (0..count).map(|_| reader.u32().map(GroupId)).collect::<Option<_>>()?;
             Record::Prepare { transaction, at, participants }
         }
-        DECIDE => {
-            Record::Decide { transaction: TransactionId(reader.u64()?), outcome: reader.option(|reader| reader.u64().map(Timestamp))? }
-        }
-        UNDO => Record::Undo { transaction: TransactionId(reader.u64()?), after: Timestamp(reader.u64()?), at: Timestamp(reader.u64()?) },
+        DECIDE => Record::Decide {
+            transaction: TransactionId(reader.u64()?),
+            outcome: reader.option(|reader| reader.u64().map(Timestamp))?,
+        },
+        UNDO => Record::Undo {
+            transaction: TransactionId(reader.u64()?),
+            after: Timestamp(reader.u64()?),
+            at: Timestamp(reader.u64()?),
+        },
         METADATA => Record::Metadata { key: reader.bytes()?, value: reader.option(Reader::bytes)? },
         OPAQUE => Record::Opaque(reader.bytes()?),
-        DROP_RANGE => Record::DropRange { relation: RelationId(reader.u32()?), lo: reader.bytes()?, hi: reader.option(Reader::bytes)? },
+        DROP_RANGE => Record::DropRange {
+            relation: RelationId(reader.u32()?),
+            lo: reader.bytes()?,
+            hi: reader.option(Reader::bytes)?,
+        },
         _ => return None,
     })
 }
@@ -349,9 +389,15 @@ mod tests {
     }
 
     fn changes() -> impl Strategy<Value = Vec<Change>> {
-        let change = (any::<u32>(), bytes(), proptest::option::of(bytes()), proptest::option::of(bytes()));
+        let change =
+            (any::<u32>(), bytes(), proptest::option::of(bytes()), proptest::option::of(bytes()));
         proptest::collection::vec(
-            change.prop_map(|(relation, key, value, before)| Change { relation: RelationId(relation), key, value, before }),
+            change.prop_map(|(relation, key, value, before)| Change {
+                relation: RelationId(relation),
+                key,
+                value,
+                before,
+            }),
             0..5,
         )
     }
@@ -361,17 +407,29 @@ mod tests {
         let time = || any::<u64>().prop_map(Timestamp);
         prop_oneof![
             (time(), changes()).prop_map(|(at, changes)| Record::Write { at, changes }),
-            (id(), time(), changes()).prop_map(|(transaction, at, changes)| Record::Provisional { transaction, at, changes }),
-            (id(), time(), proptest::collection::vec(any::<u32>().prop_map(GroupId), 0..4))
-                .prop_map(|(transaction, at, participants)| Record::Prepare { transaction, at, participants }),
-            (id(), proptest::option::of(time())).prop_map(|(transaction, outcome)| Record::Decide { transaction, outcome }),
-            (id(), time(), time()).prop_map(|(transaction, after, at)| Record::Undo { transaction, after, at }),
-            (bytes(), proptest::option::of(bytes())).prop_map(|(key, value)| Record::Metadata { key, value }),
-            (any::<u32>(), bytes(), proptest::option::of(bytes())).prop_map(|(relation, lo, hi)| Record::DropRange {
-                relation: RelationId(relation),
-                lo,
-                hi
+            (id(), time(), changes()).prop_map(|(transaction, at, changes)| Record::Provisional {
+                transaction,
+                at,
+                changes
             }),
+            (id(), time(), proptest::collection::vec(any::<u32>().prop_map(GroupId), 0..4))
+                .prop_map(|(transaction, at, participants)| Record::Prepare {
+                    transaction,
+                    at,
+                    participants
+                }),
+            (id(), proptest::option::of(time()))
+                .prop_map(|(transaction, outcome)| Record::Decide { transaction, outcome }),
+            (id(), time(), time()).prop_map(|(transaction, after, at)| Record::Undo {
+                transaction,
+                after,
+                at
+            }),
+            (bytes(), proptest::option::of(bytes()))
+                .prop_map(|(key, value)| Record::Metadata { key, value }),
+            (any::<u32>(), bytes(), proptest::option::of(bytes())).prop_map(
+                |(relation, lo, hi)| Record::DropRange { relation: RelationId(relation), lo, hi }
+            ),
         ]
     }
 

@@ -1,20 +1,26 @@
 //! Columns of the base, kept in memory for scans.
 //!
-//! A base keeps rows; a scan that has turned a stretch of them into columns leaves these behind as a [`Block`], and the next scan takes them as
-//! they are, without a copy. A block has what every reader with a recent enough snapshot finds in the base between two keys: of each key the
-//! newest version, unless that is a deletion. It is made only of stretches where each tagged version is committed, so no decision of a transaction changes it;
-//! a reader whose snapshot is older than the block's newest version reads the rows.
+//! A base keeps rows; a scan that has turned a stretch of them into columns leaves these behind as
+//! a [`Block`], and the next scan takes them as they are, without a copy. A block has what every
+//! reader with a recent enough snapshot finds in the base between two keys: of each key the newest
+//! version, unless that is a deletion. It is made only of stretches where each tagged version is
+//! committed, so no decision of a transaction changes it; a reader whose snapshot is older than the
+//! block's newest version reads the rows.
 //!
 //! # Which blocks are valid
 //!
-//! Each published state of a base ([`crate::base::BaseView`]) has its own set of blocks ([`Blocks`]), and a reader adds to the set of the state that it
-//! reads: what it adds is true of that state for ever. A fold takes the blocks over into the set of the next state, but for those in whose range
-//! it wrote ([`Survivors`]). Rows in memtables are no part of blocks; a scan merges them in.
+//! Each published state of a base ([`crate::base::BaseView`]) has its own set of blocks
+//! ([`Blocks`]), and a reader adds to the set of the state that it reads: what it adds is true of
+//! that state for ever. A fold takes the blocks over into the set of the next state, but for those
+//! in whose range it wrote ([`Survivors`]). Rows in memtables are no part of blocks; a scan merges
+//! them in.
 //!
 //! # How much is kept
 //!
-//! All blocks of an engine share one limit ([`ColumnCache`]), and beyond it borrow [spare memory](common::spare_memory). When there is none, blocks that were not used for long give up their columns; if
-//! there are none, new columns are not kept, so that a scan of a table that is larger than the cache finds at least a part of it the next time.
+//! All blocks of an engine share one limit ([`ColumnCache`]), and beyond it borrow [spare
+//! memory](common::spare_memory). When there is none, blocks that were not used for long give up
+//! their columns; if there are none, new columns are not kept, so that a scan of a table that is
+//! larger than the cache finds at least a part of it the next time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +35,8 @@ use parking_lot::Mutex;
 
 use crate::columns::{RowColumn, RowLayout};
 
-/// A block is idle when it was not used while the cache was asked for room this many times as often as it has blocks.
+/// A block is idle when it was not used while the cache was asked for room this many times as often
+/// as it has blocks.
 const IDLE_ROUNDS: u64 = 4;
 /// Blocks that are looked at for room at a time.
 const LOOKED_AT_MAX: usize = 64;
@@ -65,8 +72,14 @@ impl Borrower for ColumnCache {
 
 impl ColumnCache {
     pub(crate) fn new(bytes_max: usize, block_rows: usize, spare: &'static Spare) -> Arc<Self> {
-        let cache =
-            Arc::new(Self { bytes_max, bytes: Mutex::new(0), spare, block_rows, clock: AtomicU64::new(0), blocks: Mutex::default() });
+        let cache = Arc::new(Self {
+            bytes_max,
+            bytes: Mutex::new(0),
+            spare,
+            block_rows,
+            clock: AtomicU64::new(0),
+            blocks: Mutex::default(),
+        });
         spare.register(Arc::downgrade(&cache) as _);
         cache
     }
@@ -165,7 +178,9 @@ impl Contents {
             let (ty, missing) = match *column {
                 RowColumn::Key => continue,
                 RowColumn::Version | RowColumn::Xmin => (None, Datum::Null),
-                RowColumn::Stored(place) => (Some(layout.reading(place).0), layout.reading(place).1.clone()),
+                RowColumn::Stored(place) => {
+                    (Some(layout.reading(place).0), layout.reading(place).1.clone())
+                }
             };
             self.columns.retain(|kept| kept.column != *column);
             self.columns.push(Kept { column: *column, ty, missing, values });
@@ -179,7 +194,9 @@ impl Contents {
         }
         let kept = self.columns.iter().find(|kept| kept.column == column)?;
         let is_same = match column {
-            RowColumn::Stored(place) => (kept.ty, &kept.missing) == (Some(layout.reading(place).0), layout.reading(place).1),
+            RowColumn::Stored(place) => {
+                (kept.ty, &kept.missing) == (Some(layout.reading(place).0), layout.reading(place).1)
+            }
             RowColumn::Key | RowColumn::Version | RowColumn::Xmin => true,
         };
         is_same.then(|| Arc::clone(&kept.values))
@@ -207,12 +224,14 @@ impl Contents {
     }
 
     fn bytes(&self) -> usize {
-        let columns: usize = self.columns.iter().map(|kept| kept.values.get_array_memory_size()).sum();
+        let columns: usize =
+            self.columns.iter().map(|kept| kept.values.get_array_memory_size()).sum();
         BLOCK_OVERHEAD + self.keys.get_array_memory_size() + columns
     }
 }
 
-/// Columns of a stretch of the base, from `lo` up to and without `hi`; without `hi` to the relation's end.
+/// Columns of a stretch of the base, from `lo` up to and without `hi`; without `hi` to the
+/// relation's end.
 #[derive(Debug)]
 pub(crate) struct Block {
     cache: Arc<ColumnCache>,
@@ -241,7 +260,8 @@ impl Block {
             return;
         }
         let mut held = self.held.lock();
-        // What was admitted and what is there may not add up any more when another reader was faster.
+        // What was admitted and what is there may not add up any more when another reader was
+        // faster.
         let taken = held.1 + more;
         if taken < bytes {
             self.cache.give(more);
@@ -257,11 +277,15 @@ impl Block {
     }
 
     fn contains(&self, relation: RelationId, key: &[u8]) -> bool {
-        self.relation == relation && *self.lo <= *key && self.hi.as_ref().is_none_or(|hi| key < &**hi)
+        self.relation == relation
+            && *self.lo <= *key
+            && self.hi.as_ref().is_none_or(|hi| key < &**hi)
     }
 
     fn overlaps(&self, relation: RelationId, lo: &[u8], hi: Option<&[u8]>) -> bool {
-        self.relation == relation && hi.is_none_or(|hi| *self.lo < *hi) && self.hi.as_ref().is_none_or(|end| lo < &**end)
+        self.relation == relation
+            && hi.is_none_or(|hi| *self.lo < *hi)
+            && self.hi.as_ref().is_none_or(|end| lo < &**end)
     }
 }
 
@@ -311,7 +335,13 @@ impl Blocks {
     }
 
     /// Keeps a new block, if there is room and no other reader was faster.
-    pub(crate) fn insert(&self, relation: RelationId, lo: &[u8], hi: Option<&[u8]>, contents: &Arc<Contents>) {
+    pub(crate) fn insert(
+        &self,
+        relation: RelationId,
+        lo: &[u8],
+        hi: Option<&[u8]>,
+        contents: &Arc<Contents>,
+    ) {
         let block = Arc::new(Block {
             cache: Arc::clone(&self.cache),
             relation,
@@ -356,7 +386,8 @@ pub(crate) struct Survivors(Vec<(Arc<Block>, bool)>);
 impl Survivors {
     /// A key's row changes.
     pub(crate) fn touch(&mut self, relation: RelationId, key: &[u8]) {
-        let behind = self.0.partition_point(|(block, _)| (block.relation, &*block.lo) <= (relation, key));
+        let behind =
+            self.0.partition_point(|(block, _)| (block.relation, &*block.lo) <= (relation, key));
         if let Some((block, survives)) = behind.checked_sub(1).and_then(|at| self.0.get_mut(at))
             && block.contains(relation, key)
         {
@@ -379,7 +410,8 @@ mod tests {
     #[test]
     fn spare_memory_is_borrowed_and_given_back() {
         static SPARE: Spare = Spare::new();
-        let contents = Arc::new(Contents::new(BinaryArray::from_iter_values([[0; 1_000]]), Timestamp::MIN));
+        let contents =
+            Arc::new(Contents::new(BinaryArray::from_iter_values([[0; 1_000]]), Timestamp::MIN));
         let (size, cache) = (contents.bytes(), ColumnCache::new(2 * contents.bytes(), 1, &SPARE));
         let blocks = Blocks::new(&cache);
         SPARE.offer(3 * size);

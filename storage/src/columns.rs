@@ -42,7 +42,8 @@ impl RowLayout {
         Self { types: self.types.clone(), missing: self.missing.clone(), columns }
     }
 
-    /// What decides how a stored column reads: its type, and what stands for it in rows that are too short.
+    /// What decides how a stored column reads: its type, and what stands for it in rows that are
+    /// too short.
     pub(crate) fn reading(&self, place: usize) -> (SqlType, &Datum) {
         (self.types[place], self.missing.get(place).unwrap_or(&Datum::Null))
     }
@@ -61,7 +62,10 @@ pub struct RowColumns {
 
 impl std::fmt::Debug for RowColumns {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RowColumns").field("columns", &self.columns).field("rows", &self.stored.len()).finish_non_exhaustive()
+        f.debug_struct("RowColumns")
+            .field("columns", &self.columns)
+            .field("rows", &self.stored.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -70,15 +74,22 @@ impl RowColumns {
     pub fn new(layout: &RowLayout) -> Self {
         let (mut projection, mut fields) = (Vec::new(), Vec::new());
         let mut place_of = |column: &RowColumn| match *column {
-            RowColumn::Stored(stored) => projection.iter().position(|p| *p == stored).unwrap_or_else(|| {
-                projection.push(stored);
-                fields.push(Field::new(stored.to_string(), layout.types[stored].arrow(), true));
-                projection.len() - 1
-            }),
+            RowColumn::Stored(stored) => {
+                projection.iter().position(|p| *p == stored).unwrap_or_else(|| {
+                    projection.push(stored);
+                    fields.push(Field::new(stored.to_string(), layout.types[stored].arrow(), true));
+                    projection.len() - 1
+                })
+            }
             RowColumn::Key | RowColumn::Version | RowColumn::Xmin => 0,
         };
         let places = layout.columns.iter().map(&mut place_of).collect();
-        let stored = BatchBuilder::new((&layout.types, &layout.missing), &projection, Arc::new(Schema::new(fields)), FIRST_ROWS);
+        let stored = BatchBuilder::new(
+            (&layout.types, &layout.missing),
+            &projection,
+            Arc::new(Schema::new(fields)),
+            FIRST_ROWS,
+        );
         let keys = layout.columns.contains(&RowColumn::Key).then(BinaryBuilder::new);
         let versions = layout.columns.contains(&RowColumn::Version).then(UInt64Builder::new);
         let xmins = layout.columns.contains(&RowColumn::Xmin).then(UInt32Builder::new);
@@ -108,10 +119,14 @@ impl RowColumns {
 
     /// The columns, and how many rows they have; the builder is empty then.
     pub fn finish(&mut self) -> Result<(Vec<ArrayRef>, usize), RowError> {
-        let stored = self.stored.finish().map_err(|_| RowError::Malformed("columns do not fit together"))?;
-        let keys: Option<ArrayRef> = self.keys.as_mut().map(|keys| Arc::new(keys.finish()) as ArrayRef);
-        let versions: Option<ArrayRef> = self.versions.as_mut().map(|versions| Arc::new(versions.finish()) as ArrayRef);
-        let xmins: Option<ArrayRef> = self.xmins.as_mut().map(|xmins| Arc::new(xmins.finish()) as ArrayRef);
+        let stored =
+            self.stored.finish().map_err(|_| RowError::Malformed("columns do not fit together"))?;
+        let keys: Option<ArrayRef> =
+            self.keys.as_mut().map(|keys| Arc::new(keys.finish()) as ArrayRef);
+        let versions: Option<ArrayRef> =
+            self.versions.as_mut().map(|versions| Arc::new(versions.finish()) as ArrayRef);
+        let xmins: Option<ArrayRef> =
+            self.xmins.as_mut().map(|xmins| Arc::new(xmins.finish()) as ArrayRef);
         let column = |(column, place): (&RowColumn, &usize)| match column {
             RowColumn::Stored(_) => Arc::clone(stored.column(*place)),
             RowColumn::Key => keys.clone().expect("made with the columns"),

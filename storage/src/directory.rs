@@ -33,7 +33,8 @@ pub(crate) const FORMAT: &str = "FORMAT";
 pub(crate) const LOG: &str = "log";
 pub(crate) const BASE: &str = "base";
 const LOCK: &str = "LOCK";
-/// What an empty directory may hold: what a crash in the first opening leaves, and what a fresh file system has.
+/// What an empty directory may hold: what a crash in the first opening leaves, and what a fresh
+/// file system has.
 const IGNORED: [&str; 3] = [LOCK, "FORMAT.new", "lost+found"];
 
 const FORMAT_1: &str = "partita data directory, format 1\n";
@@ -85,7 +86,10 @@ impl Format {
         if !names.iter().any(|name| name == FORMAT) {
             return match names.iter().all(|name| IGNORED.contains(&name.as_str())) {
                 true => Ok(None),
-                false if names.iter().any(|name| name == LOCK) && names.iter().any(|name| name == BASE) => {
+                false
+                    if names.iter().any(|name| name == LOCK)
+                        && names.iter().any(|name| name == BASE) =>
+                {
                     Err(StorageError::Missing { path })
                 }
                 false => Err(StorageError::NotOurs { path: directory.to_path_buf() }),
@@ -98,7 +102,11 @@ impl Format {
             }
             let shown = String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]);
             let found = shown.lines().next().unwrap_or_default().to_owned();
-            StorageError::Format { path: directory.to_path_buf(), found, expected: FORMAT_2.trim_end().to_owned() }
+            StorageError::Format {
+                path: directory.to_path_buf(),
+                found,
+                expected: FORMAT_2.trim_end().to_owned(),
+            }
         })
     }
 
@@ -120,7 +128,10 @@ impl Format {
             Self::Incomplete(identity) => (identity, INCOMPLETE),
             Self::Current(identity) => (identity, READY),
         };
-        let lines = format!("{FORMAT_2}directory {:016x}\nlog {:016x}\n{stage}\n", identity.id, identity.log_from.0);
+        let lines = format!(
+            "{FORMAT_2}directory {:016x}\nlog {:016x}\n{stage}\n",
+            identity.id, identity.log_from.0
+        );
         format!("{lines}crc {:08x}\n", crc32fast::hash(lines.as_bytes()))
     }
 
@@ -130,20 +141,31 @@ impl Format {
             return Some(Self::First);
         }
         let mut lines = text.strip_prefix(FORMAT_2)?.lines();
-        let mut number = |name: &str| u64::from_str_radix(lines.next()?.strip_prefix(name)?, 16).ok();
-        let identity = Identity { id: number("directory ")?, log_from: LogPosition(number("log ")?) };
-        [Self::Current(identity), Self::Incomplete(identity)].into_iter().find(|format| format.encode() == text)
+        let mut number =
+            |name: &str| u64::from_str_radix(lines.next()?.strip_prefix(name)?, 16).ok();
+        let identity =
+            Identity { id: number("directory ")?, log_from: LogPosition(number("log ")?) };
+        [Self::Current(identity), Self::Incomplete(identity)]
+            .into_iter()
+            .find(|format| format.encode() == text)
     }
 }
 
 /// Keeps other processes out of the directory.
 pub(crate) fn lock(disk: &dyn Disk, directory: &Path) -> Result<DirectoryLock, StorageError> {
     let path = directory.join(LOCK);
-    disk.lock(&path).map_err(StorageError::io("lock", &path))?.ok_or_else(|| StorageError::InUse { path: directory.to_path_buf() })
+    disk.lock(&path)
+        .map_err(StorageError::io("lock", &path))?
+        .ok_or_else(|| StorageError::InUse { path: directory.to_path_buf() })
 }
 
 /// Replaces a small file so that there is always the old one or the new one.
-pub(crate) fn write_file(disk: &dyn Disk, directory: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
+pub(crate) fn write_file(
+    disk: &dyn Disk,
+    directory: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> Result<(), StorageError> {
     let (new, path) = (directory.join(format!("{name}.new")), directory.join(name));
     let file = disk.create(&new).map_err(StorageError::io("create", &new))?;
     file.write_at(bytes, 0).map_err(StorageError::io("write", &new))?;
@@ -173,7 +195,8 @@ pub(crate) fn discard(disk: &dyn Disk, path: &Path) {
     }
 }
 
-/// A record of fixed size: magic (4 bytes), CRC-32 of the rest (4), little-endian 64-bit numbers, and `tail`.
+/// A record of fixed size: magic (4 bytes), CRC-32 of the rest (4), little-endian 64-bit numbers,
+/// and `tail`.
 pub(crate) fn encode_record(magic: [u8; 4], numbers: &[u64], tail: &[u8]) -> Vec<u8> {
     let mut body: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
     body.extend_from_slice(tail);
@@ -181,7 +204,10 @@ pub(crate) fn encode_record(magic: [u8; 4], numbers: &[u64], tail: &[u8]) -> Vec
 }
 
 /// The numbers and the tail of what [`encode_record`] wrote.
-pub(crate) fn decode_record<const N: usize>(magic: [u8; 4], bytes: &[u8]) -> Option<([u64; N], &[u8])> {
+pub(crate) fn decode_record<const N: usize>(
+    magic: [u8; 4],
+    bytes: &[u8],
+) -> Option<([u64; N], &[u8])> {
     let (crc, mut rest) = bytes.strip_prefix(&magic)?.split_first_chunk::<4>()?;
     if crc32fast::hash(rest) != u32::from_le_bytes(*crc) {
         return None;

@@ -1,7 +1,7 @@
 //! The disk as the engine sees it, so that tests can make it fail.
 //!
-//! Everything that the log and the base write goes through a [`Disk`]. A write is durable only after `sync_data` of its file; a file's name only
-//! after `sync_dir` of its directory.
+//! Everything that the log and the base write goes through a [`Disk`]. A write is durable only
+//! after `sync_data` of its file; a file's name only after `sync_dir` of its directory.
 
 use std::fmt::Debug;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
@@ -43,7 +43,9 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Writes `len` zeros.
     fn write_zeros(&self, offset: u64, len: u64) -> io::Result<()> {
         let zeros = vec![0; len.min(ZEROS_BYTES) as usize];
-        (0..len).step_by(ZEROS_BYTES as usize).try_for_each(|at| self.write_at(&zeros[..(len - at).min(ZEROS_BYTES) as usize], offset + at))
+        (0..len).step_by(ZEROS_BYTES as usize).try_for_each(|at| {
+            self.write_at(&zeros[..(len - at).min(ZEROS_BYTES) as usize], offset + at)
+        })
     }
     /// The disk space that the file takes: less than its length if it has holes.
     fn allocated(&self) -> io::Result<u64> {
@@ -87,7 +89,8 @@ pub trait Disk: Send + Sync + Debug {
 
     /// Makes the names in a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes an empty file, if it is not there, and locks it against other processes; `None` when another one has it.
+    /// Makes an empty file, if it is not there, and locks it against other processes; `None` when
+    /// another one has it.
     fn lock(&self, path: &Path) -> io::Result<Option<DirectoryLock>>;
     /// The size of the file system that a directory is in, if that is known.
     fn space(&self, _directory: &Path) -> Option<DiskSpace> {
@@ -138,7 +141,12 @@ impl DiskFile for File {
     #[cfg(target_os = "linux")]
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
         use rustix::fs::FallocateFlags;
-        Ok(rustix::fs::fallocate(self, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len)?)
+        Ok(rustix::fs::fallocate(
+            self,
+            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+            offset,
+            len,
+        )?)
     }
 }
 
@@ -148,7 +156,15 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?))
+        Ok(Arc::new(
+            OpenOptions::new()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(FILE_MODE)
+                .open(path)?,
+        ))
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
@@ -177,7 +193,9 @@ impl Disk for RealDisk {
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+        fs::remove_dir_all(path).or_else(|error| {
+            if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
+        })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -185,7 +203,13 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<DirectoryLock>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(path)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(FILE_MODE)
+            .open(path)?;
         held(file.try_lock(), file)
     }
 

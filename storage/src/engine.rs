@@ -1,11 +1,14 @@
 //! The engine: a directory with a log and bases, opened by one process at a time.
 //!
-//! The module `directory` lists its files. This folder has the code that works on the engine's shared state: `recovery` builds it at opening,
-//! `checkpoint` flushes the memtables, `compaction` returns disk space, and `background` schedules those two. `options` has the settings.
+//! The module `directory` lists its files. This folder has the code that works on the engine's
+//! shared state: `recovery` builds it at opening, `checkpoint` flushes the memtables, `compaction`
+//! returns disk space, and `background` schedules those two. `options` has the settings.
 //!
-//! One mutex serialises the writing and applying of frames. Durable frames are synced between the two, without that mutex but under one of their own, so
-//! that provisional writes go on meanwhile. Checkpoints run on a thread of the engine's own and hold both mutexes only to freeze the memtables, when
-//! everything that is written is applied. Memory is bounded: appends wait while a checkpoint is behind by more than twice the configured size, and fail when checkpoints fail.
+//! One mutex serialises the writing and applying of frames. Durable frames are synced between the
+//! two, without that mutex but under one of their own, so that provisional writes go on meanwhile.
+//! Checkpoints run on a thread of the engine's own and hold both mutexes only to freeze the
+//! memtables, when everything that is written is applied. Memory is bounded: appends wait while a
+//! checkpoint is behind by more than twice the configured size, and fail when checkpoints fail.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -55,7 +58,8 @@ pub struct RecoveredTransaction {
     pub id: TransactionId,
     /// Open or prepared.
     pub state: TransactionState,
-    /// What a prepared one has written, each key once, in order; empty for an open one, which can only be aborted.
+    /// What a prepared one has written, each key once, in order; empty for an open one, which can
+    /// only be aborted.
     pub keys: Vec<(ShardId, RelationId, Bytes)>,
 }
 
@@ -83,7 +87,8 @@ pub(crate) struct Shard {
     pub(crate) metadata: RwLock<BTreeMap<Bytes, Bytes>>,
 }
 
-/// Everything that the engine and its thread share. Locks are taken in the order checkpointer, syncing, append, control.
+/// Everything that the engine and its thread share. Locks are taken in the order checkpointer,
+/// syncing, append, control.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) directory: PathBuf,
@@ -126,12 +131,14 @@ pub(crate) struct Shared {
 impl Shared {
     /// The shard of that id.
     fn shard(&self, id: ShardId) -> Result<&Shard, StorageError> {
-        self.shards
-            .get(id.0 as usize)
-            .ok_or(StorageError::NoSuchShard { shard: id, shards: u32::try_from(self.shards.len()).unwrap_or(u32::MAX) })
+        self.shards.get(id.0 as usize).ok_or(StorageError::NoSuchShard {
+            shard: id,
+            shards: u32::try_from(self.shards.len()).unwrap_or(u32::MAX),
+        })
     }
 
-    /// Applies a record of the frame that ends at `end` to memory. `has` says that the shard's base has it already.
+    /// Applies a record of the frame that ends at `end` to memory. `has` says that the shard's base
+    /// has it already.
     pub(crate) fn apply(&self, shard: &Shard, record: &Record, end: LogPosition, has: bool) {
         self.transactions.apply(record, end);
         let newest = match record {
@@ -139,7 +146,9 @@ impl Shared {
             Record::Provisional { transaction, at, .. }
             | Record::Prepare { transaction, at, .. }
             | Record::Undo { transaction, at, .. } => at.0.max(transaction.0),
-            Record::Decide { transaction, outcome } => outcome.map_or(0, |at| at.0).max(transaction.0),
+            Record::Decide { transaction, outcome } => {
+                outcome.map_or(0, |at| at.0).max(transaction.0)
+            }
             Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => 0,
         };
         self.last_timestamp.fetch_max(newest, Ordering::AcqRel);
@@ -149,20 +158,31 @@ impl Shared {
         let layers = shard.layers.load();
         let grown = match record {
             Record::Write { at, changes } => layers.active.write(*at, None, changes),
-            Record::Provisional { transaction, at, changes } => layers.active.write(*at, Some(*transaction), changes),
+            Record::Provisional { transaction, at, changes } => {
+                layers.active.write(*at, Some(*transaction), changes)
+            }
             Record::Metadata { key, value } => {
                 let mut metadata = shard.metadata.write();
                 match value {
-                    Some(value) => metadata.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)),
+                    Some(value) => {
+                        metadata.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))
+                    }
                     None => metadata.remove(key),
                 };
                 layers.active.metadata(key, value.as_ref())
             }
             Record::DropRange { relation, lo, hi } => {
                 let hi = hi.as_ref().map(|hi| Bytes::copy_from_slice(hi));
-                layers.active.drop_range(Dropped { relation: *relation, lo: Bytes::copy_from_slice(lo), hi })
+                layers.active.drop_range(Dropped {
+                    relation: *relation,
+                    lo: Bytes::copy_from_slice(lo),
+                    hi,
+                })
             }
-            Record::Prepare { .. } | Record::Decide { .. } | Record::Undo { .. } | Record::Opaque(_) => 0,
+            Record::Prepare { .. }
+            | Record::Decide { .. }
+            | Record::Undo { .. }
+            | Record::Opaque(_) => 0,
         };
         self.active_bytes.fetch_add(grown, Ordering::AcqRel);
     }
@@ -183,7 +203,9 @@ impl Engine {
         let shared = Arc::new(recovery::open(options)?);
         let start = |shared: Arc<Shared>| {
             let path = shared.directory.clone();
-            let thread = std::thread::Builder::new().name("checkpoint".to_owned()).spawn(move || shared.run());
+            let thread = std::thread::Builder::new()
+                .name("checkpoint".to_owned())
+                .spawn(move || shared.run());
             thread.map_err(StorageError::io("start the checkpoint thread of", &path))
         };
         let thread = if shared.has_thread { Some(start(Arc::clone(&shared))?) } else { None };
@@ -192,8 +214,9 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Appends frames: durable and visible on return. Returns the position after the last. After an error none of them is visible, and none ever will
-    /// be, unless it is [`StorageError::InDoubt`].
+    /// Appends frames: durable and visible on return. Returns the position after the last. After an
+    /// error none of them is visible, and none ever will be, unless it is
+    /// [`StorageError::InDoubt`].
     pub fn append(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
         let demand = self.admit(frames)?;
         let appended = self.append_and_sync(frames, demand);
@@ -201,7 +224,11 @@ impl Engine {
         appended
     }
 
-    fn append_and_sync(&self, frames: &[Frame], demand: Demand) -> Result<LogPosition, StorageError> {
+    fn append_and_sync(
+        &self,
+        frames: &[Frame],
+        demand: Demand,
+    ) -> Result<LogPosition, StorageError> {
         let shared = &*self.shared;
         let _syncing = shared.syncing.lock();
         let mut writer = self.usable(shared.append.lock())?;
@@ -218,24 +245,35 @@ impl Engine {
         self.apply(writer, frames, &ends)
     }
 
-    /// As [`Self::append`], but durable only with the next append: for provisional writes, which a crash may take.
+    /// As [`Self::append`], but durable only with the next append: for provisional writes, which a
+    /// crash may take.
     pub fn append_buffered(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
         let demand = self.admit(frames)?;
         self.append_by(self.shared.append.lock(), frames, demand)
     }
 
-    /// As [`Self::append_buffered`] for frames that are short, if that does not have to wait: otherwise nothing happens, and the answer is `None`.
+    /// As [`Self::append_buffered`] for frames that are short, if that does not have to wait:
+    /// otherwise nothing happens, and the answer is `None`.
     pub fn append_at_once(&self, frames: &[Frame]) -> Result<Option<LogPosition>, StorageError> {
         let shared = &*self.shared;
         let (demand, bytes) = self.weigh(frames)?;
-        if bytes > SHORT_BYTES || shared.wants_checkpoint() || shared.space.is_tight() || shared.must_wait(demand, bytes) {
+        if bytes > SHORT_BYTES
+            || shared.wants_checkpoint()
+            || shared.space.is_tight()
+            || shared.must_wait(demand, bytes)
+        {
             return Ok(None);
         }
         let Some(writer) = shared.append.try_lock_for(SHORT_WAIT) else { return Ok(None) };
         self.append_by(writer, frames, demand).map(Some)
     }
 
-    fn append_by(&self, writer: MutexGuard<'_, LogWriter>, frames: &[Frame], demand: Demand) -> Result<LogPosition, StorageError> {
+    fn append_by(
+        &self,
+        writer: MutexGuard<'_, LogWriter>,
+        frames: &[Frame],
+        demand: Demand,
+    ) -> Result<LogPosition, StorageError> {
         let appended = self.usable(writer).and_then(|mut writer| {
             let ends = writer.write(frames, demand)?;
             self.apply(writer, frames, &ends)
@@ -258,12 +296,24 @@ impl Engine {
         Ok((Demand::of(frames), frames.iter().map(codec::body_bound).sum()))
     }
 
-    fn usable<'a>(&self, writer: MutexGuard<'a, LogWriter>) -> Result<MutexGuard<'a, LogWriter>, StorageError> {
-        if self.shared.shut.load(Ordering::Acquire) { Err(StorageError::ShutDown) } else { Ok(writer) }
+    fn usable<'a>(
+        &self,
+        writer: MutexGuard<'a, LogWriter>,
+    ) -> Result<MutexGuard<'a, LogWriter>, StorageError> {
+        if self.shared.shut.load(Ordering::Acquire) {
+            Err(StorageError::ShutDown)
+        } else {
+            Ok(writer)
+        }
     }
 
     /// Makes frames that are written visible. Returns the position after the last.
-    fn apply(&self, writer: MutexGuard<'_, LogWriter>, frames: &[Frame], ends: &[LogPosition]) -> Result<LogPosition, StorageError> {
+    fn apply(
+        &self,
+        writer: MutexGuard<'_, LogWriter>,
+        frames: &[Frame],
+        ends: &[LogPosition],
+    ) -> Result<LogPosition, StorageError> {
         let shared = &*self.shared;
         for (frame, end) in frames.iter().zip(ends) {
             for (shard, record) in frame {
@@ -283,8 +333,13 @@ impl Engine {
         View { layers, transactions: Arc::clone(&self.shared.transactions) }
     }
 
-    /// Durable frames after `from`, each with the position of the next: at least one if there is any, up to `max_bytes`.
-    pub fn read_log(&self, from: LogPosition, max_bytes: usize) -> Result<Vec<(LogPosition, Frame)>, StorageError> {
+    /// Durable frames after `from`, each with the position of the next: at least one if there is
+    /// any, up to `max_bytes`.
+    pub fn read_log(
+        &self,
+        from: LogPosition,
+        max_bytes: usize,
+    ) -> Result<Vec<(LogPosition, Frame)>, StorageError> {
         self.shared.files.read(from, max_bytes)
     }
 
@@ -293,7 +348,8 @@ impl Engine {
         self.shared.files.readable_end()
     }
 
-    /// Keeps the frames at and after `from` for readers of the log. Everything that was there at opening is kept until this is called.
+    /// Keeps the frames at and after `from` for readers of the log. Everything that was there at
+    /// opening is kept until this is called.
     pub fn hold_log(&self, from: LogPosition) {
         self.shared.hold.store(from.0, Ordering::Release);
         self.shared.wake(|control| control.trim = true);
@@ -319,7 +375,9 @@ impl Engine {
         let Some(shard) = self.shared.shards.get(shard.0 as usize) else { return Vec::new() };
         let metadata = shard.metadata.read();
         let from = metadata.range(Bytes::copy_from_slice(prefix)..);
-        from.take_while(|(key, _)| key.starts_with(prefix)).map(|(key, value)| (key.clone(), value.clone())).collect()
+        from.take_while(|(key, _)| key.starts_with(prefix))
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
     }
 
     /// What the log says about a transaction.
@@ -327,8 +385,9 @@ impl Engine {
         self.shared.transactions.state(id)
     }
 
-    /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose [`Record::Decide`] cannot be appended now.
-    /// Nothing durable follows from it: the record is still to be appended.
+    /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose
+    /// [`Record::Decide`] cannot be appended now. Nothing durable follows from it: the record is
+    /// still to be appended.
     pub fn assume_decided(&self, id: TransactionId, outcome: Option<Timestamp>) {
         self.shared.last_timestamp.fetch_max(outcome.map_or(0, |at| at.0), Ordering::AcqRel);
         self.shared.transactions.assume_decided(id, outcome);
@@ -349,17 +408,20 @@ impl Engine {
         self.segment_bytes
     }
 
-    /// The highest timestamp in any record ever, and of any commit that is [assumed](Self::assume_decided).
+    /// The highest timestamp in any record ever, and of any commit that is
+    /// [assumed](Self::assume_decided).
     pub fn last_timestamp(&self) -> Timestamp {
         Timestamp(self.shared.last_timestamp.load(Ordering::Acquire))
     }
 
-    /// Says that no reader has, or will have, a snapshot below `at`: versions that only such ones see may go. It never moves back.
+    /// Says that no reader has, or will have, a snapshot below `at`: versions that only such ones
+    /// see may go. It never moves back.
     pub fn set_oldest_snapshot(&self, at: Timestamp) {
         self.shared.oldest_snapshot.fetch_max(at.0, Ordering::AcqRel);
     }
 
-    /// Below which timestamps all votes of each group have their decisions there: what is committed below them need not be remembered for them.
+    /// Below which timestamps all votes of each group have their decisions there: what is committed
+    /// below them need not be remembered for them.
     pub fn set_decided_up_to(&self, decided: HashMap<GroupId, Timestamp>) {
         *self.shared.decided_up_to.write() = decided;
     }
@@ -374,21 +436,26 @@ impl Engine {
         Timestamp(self.shared.oldest_snapshot.load(Ordering::Acquire))
     }
 
-    /// Flushes everything into the bases now, and returns the space of what was dropped. Blocks until that is done; reads and writes go on.
+    /// Flushes everything into the bases now, and returns the space of what was dropped. Blocks
+    /// until that is done; reads and writes go on.
     pub fn checkpoint(&self) -> Result<(), StorageError> {
         let flushed = self.shared.run_checkpoint();
         let tidied = self.shared.tidy();
         flushed.and(tidied).map(drop)
     }
 
-    /// As [`Self::checkpoint`], and then removes every version that no snapshot at or above [`Self::oldest_snapshot`] sees, and shrinks the files.
+    /// As [`Self::checkpoint`], and then removes every version that no snapshot at or above
+    /// [`Self::oldest_snapshot`] sees, and shrinks the files.
     pub fn compact(&self) -> Result<(), StorageError> {
         self.shared.compact()
     }
 
-    /// Has the memtables folded soon, unless they are small: a scan of the base costs less than one of memory.
+    /// Has the memtables folded soon, unless they are small: a scan of the base costs less than one
+    /// of memory.
     pub fn fold_soon(&self) {
-        if self.shared.active_bytes.load(Ordering::Acquire) > self.shared.memtable_bytes_max / WORTH_FOLDING {
+        if self.shared.active_bytes.load(Ordering::Acquire)
+            > self.shared.memtable_bytes_max / WORTH_FOLDING
+        {
             self.shared.wake(|control| control.wanted = true);
         }
     }
@@ -417,7 +484,8 @@ impl Engine {
     /// Sizes and counts.
     pub fn stats(&self) -> EngineStats {
         let shared = &*self.shared;
-        let memtable_bytes = shared.active_bytes.load(Ordering::Acquire) + shared.frozen_bytes.load(Ordering::Acquire);
+        let memtable_bytes = shared.active_bytes.load(Ordering::Acquire)
+            + shared.frozen_bytes.load(Ordering::Acquire);
         EngineStats {
             log_bytes: shared.files.bytes(),
             memtable_bytes: memtable_bytes as u64,

@@ -44,10 +44,12 @@ pub enum StorageError {
     /// The disk is full, or what is left on it is reserved for making room.
     #[error("could not write to \"{}\": No space left on device", path.display())]
     NoRoom { path: PathBuf },
-    /// An append failed, but its frames may be in the log after a restart. After any other error of an append they never are.
+    /// An append failed, but its frames may be in the log after a restart. After any other error of
+    /// an append they never are.
     #[error("the outcome of a write to the log is unknown: {cause}")]
     InDoubt { cause: Box<Self> },
-    /// An earlier write or sync failed: what is on the disk is unknown, so nothing more is written until the engine is opened again.
+    /// An earlier write or sync failed: what is on the disk is unknown, so nothing more is written
+    /// until the engine is opened again.
     #[error("the log cannot be written since an earlier failure: {cause}")]
     Poisoned { cause: String },
     /// Memory for new rows is full because checkpoints fail; `sqlstate` is that of the cause.
@@ -95,7 +97,10 @@ impl StorageError {
 
     /// For a file that has the identity of another data directory.
     pub(crate) fn of_another_directory(path: &Path) -> Self {
-        Self::Foreign { path: path.to_path_buf(), what: "it and the file FORMAT are of different data directories".to_owned() }
+        Self::Foreign {
+            path: path.to_path_buf(),
+            what: "it and the file FORMAT are of different data directories".to_owned(),
+        }
     }
 
     /// Wraps any of redb's errors. One of ours that has passed through redb is unwrapped.
@@ -128,7 +133,10 @@ impl StorageError {
 
 fn io_sqlstate(error: &io::Error) -> SqlState {
     match (error.kind(), Errno::from_io_error(error)) {
-        (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge, _) => SqlState::DISK_FULL,
+        (
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge,
+            _,
+        ) => SqlState::DISK_FULL,
         (_, Some(Errno::MFILE | Errno::NFILE)) => SqlState::INSUFFICIENT_RESOURCES,
         _ => SqlState::IO_ERROR,
     }
@@ -143,8 +151,13 @@ impl SqlError for StorageError {
             Self::Poisoned { .. } => SqlState::IO_ERROR,
             Self::CheckpointFailing { sqlstate, .. } => *sqlstate,
             Self::InUse { .. } => SqlState::OBJECT_IN_USE,
-            Self::NotOurs { .. } | Self::Format { .. } | Self::TooFewShards { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            Self::Corrupt { .. } | Self::Missing { .. } | Self::Outdated { .. } | Self::Foreign { .. } => SqlState::DATA_CORRUPTED,
+            Self::NotOurs { .. } | Self::Format { .. } | Self::TooFewShards { .. } => {
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+            }
+            Self::Corrupt { .. }
+            | Self::Missing { .. }
+            | Self::Outdated { .. }
+            | Self::Foreign { .. } => SqlState::DATA_CORRUPTED,
             Self::Base { source, .. } => match source.as_ref() {
                 redb::Error::ValueTooLarge(_) => SqlState::PROGRAM_LIMIT_EXCEEDED,
                 // redb never sees a failed write, so everything else is about what it has read.
@@ -152,17 +165,27 @@ impl SqlError for StorageError {
             },
             Self::ShutDown => SqlState::ADMIN_SHUTDOWN,
             Self::FrameTooLarge { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
-            Self::NoSuchShard { .. } | Self::LogRemoved { .. } | Self::NoSuchPosition { .. } => SqlState::INTERNAL_ERROR,
+            Self::NoSuchShard { .. } | Self::LogRemoved { .. } | Self::NoSuchPosition { .. } => {
+                SqlState::INTERNAL_ERROR
+            }
         }
     }
 
     fn hint(&self) -> Option<String> {
         match self {
-            Self::InUse { .. } => Some("Stop the other process, or start this one with another data directory.".to_owned()),
-            Self::NotOurs { .. } => Some("Give an empty directory, or one that was made by this software.".to_owned()),
+            Self::InUse { .. } => Some(
+                "Stop the other process, or start this one with another data directory.".to_owned(),
+            ),
+            Self::NotOurs { .. } => {
+                Some("Give an empty directory, or one that was made by this software.".to_owned())
+            }
             _ if self.is_disk_full() => Some("Check free disk space.".to_owned()),
-            _ if self.is_damage() => Some("Stop the node and run \"partita check\" on its data directory.".to_owned()),
-            Self::Poisoned { .. } | Self::InDoubt { .. } => Some("Look at the disk, then restart this worker.".to_owned()),
+            _ if self.is_damage() => {
+                Some("Stop the node and run \"partita check\" on its data directory.".to_owned())
+            }
+            Self::Poisoned { .. } | Self::InDoubt { .. } => {
+                Some("Look at the disk, then restart this worker.".to_owned())
+            }
             _ => None,
         }
     }

@@ -1,15 +1,19 @@
 //! Folding a frozen memtable into a base.
 //!
-//! For each key of the memtable the fold takes the key's versions from both, decides what any snapshot at or above the oldest one may still
-//! need, and writes the difference, in sorted transactions of a limited [size](room::Limits). New versions that are neighbours are written together, which
-//! fills the base's pages. Committed tagged versions lose their tag and move to their commit timestamp; aborted ones go; undecided ones keep the tag.
+//! For each key of the memtable the fold takes the key's versions from both, decides what any
+//! snapshot at or above the oldest one may still need, and writes the difference, in sorted
+//! transactions of a limited [size](room::Limits). New versions that are neighbours are written
+//! together, which fills the base's pages. Committed tagged versions lose their tag and move to
+//! their commit timestamp; aborted ones go; undecided ones keep the tag.
 //!
-//! A fold may be cut off after any of its transactions: the log position is written with the last one only, so recovery builds the memtable anew
-//! and folds it again over what is there already. For that each step gives the same result when it is done twice; in particular only decisions
+//! A fold may be cut off after any of its transactions: the log position is written with the last
+//! one only, so recovery builds the memtable anew and folds it again over what is there already.
+//! For that each step gives the same result when it is done twice; in particular only decisions
 //! that stand in the folded part of the log count.
 //!
-//! A key that keeps more than the snapshots will need for long (older versions, deletions, tags) is noted in the table `stale`, and visited again
-//! ([`sweep`]) once the oldest snapshot has passed it. The new rows of a large transaction are the exception: see [`loads`].
+//! A key that keeps more than the snapshots will need for long (older versions, deletions, tags) is
+//! noted in the table `stale`, and visited again ([`sweep`]) once the oldest snapshot has passed
+//! it. The new rows of a large transaction are the exception: see [`loads`].
 
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -18,7 +22,8 @@ use common::ids::{LogPosition, RelationId, Timestamp, TransactionId};
 use redb::{AccessGuard, Range, ReadableTable, Table, WriteTransaction};
 
 use crate::base::{
-    self, APPLIED, Base, BaseView, DROPPED, METADATA, NEWEST, OLDEST, REMOVED, RUN_BYTES, Run, STALE, TAGGED, VERSIONS, guarded,
+    self, APPLIED, Base, BaseView, DROPPED, METADATA, NEWEST, OLDEST, REMOVED, RUN_BYTES, Run,
+    STALE, TAGGED, VERSIONS, guarded,
 };
 use crate::column_cache::Survivors;
 use crate::error::StorageError;
@@ -44,7 +49,8 @@ pub(crate) struct Rules<'a> {
     /// No reader has an older snapshot.
     pub(crate) oldest: Timestamp,
     pub(crate) space: &'a Space,
-    /// The size at which the engine flushes its memtables; what a transaction keeps in memory is in proportion.
+    /// The size at which the engine flushes its memtables; what a transaction keeps in memory is in
+    /// proportion.
     pub(crate) memtable_bytes_max: usize,
 }
 
@@ -52,7 +58,12 @@ pub(crate) struct Rules<'a> {
 pub(crate) type Publish<'a> = &'a mut dyn FnMut(BaseView);
 
 /// Folds a memtable whose [drops](drop_ranges) are done, everything up to the rules' position.
-pub(crate) fn fold(base: &Base, memtable: &Memtable, rules: &Rules<'_>, publish: Publish<'_>) -> Result<(), StorageError> {
+pub(crate) fn fold(
+    base: &Base,
+    memtable: &Memtable,
+    rules: &Rules<'_>,
+    publish: Publish<'_>,
+) -> Result<(), StorageError> {
     let need = rules.admit(memtable)?;
     let mut rows = memtable.rows().peekable();
     loop {
@@ -67,8 +78,15 @@ pub(crate) fn fold(base: &Base, memtable: &Memtable, rules: &Rules<'_>, publish:
         while let Some(row) = rows.next() {
             let row = row.key();
             let content = row.content();
-            fresh.push(Version { written: row.at(), tag: content.tag, value: content.value.map(<[u8]>::to_vec), stored: false });
-            let ends = rows.peek().is_none_or(|next| (next.key().relation(), next.key().key()) != (row.relation(), row.key()));
+            fresh.push(Version {
+                written: row.at(),
+                tag: content.tag,
+                value: content.value.map(<[u8]>::to_vec),
+                stored: false,
+            });
+            let ends = rows.peek().is_none_or(|next| {
+                (next.key().relation(), next.key().key()) != (row.relation(), row.key())
+            });
             taken += 1;
             bytes += row.key().len() + content.value.map_or(0, <[u8]>::len);
             if ends {
@@ -94,12 +112,19 @@ pub(crate) fn fold(base: &Base, memtable: &Memtable, rules: &Rules<'_>, publish:
 }
 
 /// Writes what belongs to the last transaction.
-fn finish(base: &Base, transaction: &WriteTransaction, memtable: &Memtable, position: LogPosition) -> Result<(), StorageError> {
+fn finish(
+    base: &Base,
+    transaction: &WriteTransaction,
+    memtable: &Memtable,
+    position: LogPosition,
+) -> Result<(), StorageError> {
     let path = &*base.path;
     let mut metadata = transaction.open_table(METADATA).map_err(StorageError::base(path))?;
     for (key, value) in memtable.metadata_changes() {
         match value {
-            Some(value) => metadata.insert(&*key, &*value).map(drop).map_err(StorageError::base(path))?,
+            Some(value) => {
+                metadata.insert(&*key, &*value).map(drop).map_err(StorageError::base(path))?
+            }
             None => metadata.remove(&*key).map(drop).map_err(StorageError::base(path))?,
         }
     }
@@ -107,12 +132,19 @@ fn finish(base: &Base, transaction: &WriteTransaction, memtable: &Memtable, posi
 }
 
 /// Removes the versions of dropped ranges.
-pub(crate) fn drop_ranges(base: &Base, mut drops: &[Dropped], rules: &Rules<'_>, publish: Publish<'_>) -> Result<(), StorageError> {
+pub(crate) fn drop_ranges(
+    base: &Base,
+    mut drops: &[Dropped],
+    rules: &Rules<'_>,
+    publish: Publish<'_>,
+) -> Result<(), StorageError> {
     while !drops.is_empty() {
         let transaction = base.begin()?;
         let mut blocks = base.take_blocks();
-        let mut removal = Removal { rows_left: rules.limits().rows, bytes: 0, tags: TagChanges::new() };
-        let mut versions = transaction.open_table(VERSIONS).map_err(StorageError::base(&base.path))?;
+        let mut removal =
+            Removal { rows_left: rules.limits().rows, bytes: 0, tags: TagChanges::new() };
+        let mut versions =
+            transaction.open_table(VERSIONS).map_err(StorageError::base(&base.path))?;
         while let Some((dropped, rest)) = drops.split_first().filter(|_| removal.rows_left > 0) {
             removal.remove(&mut versions, dropped).map_err(StorageError::base(&base.path))?;
             blocks.touch_range(dropped.relation, &dropped.lo, dropped.hi.as_deref());
@@ -145,7 +177,11 @@ struct Removal {
 }
 
 impl Removal {
-    fn remove(&mut self, versions: &mut Table<'_, VersionKey, &'static [u8]>, dropped: &Dropped) -> Result<(), redb::StorageError> {
+    fn remove(
+        &mut self,
+        versions: &mut Table<'_, VersionKey, &'static [u8]>,
+        dropped: &Dropped,
+    ) -> Result<(), redb::StorageError> {
         if dropped.is_empty() {
             return Ok(());
         }
@@ -156,7 +192,9 @@ impl Removal {
             let (key, content) = version?;
             self.rows_left -= 1;
             self.bytes += (key.value().len() + content.value().len()) as u64;
-            if let Some(transaction) = Content::decode(content.value()).and_then(|content| content.tag) {
+            if let Some(transaction) =
+                Content::decode(content.value()).and_then(|content| content.tag)
+            {
                 *self.tags.entry(transaction).or_default() -= 1;
             }
         }
@@ -165,7 +203,11 @@ impl Removal {
 }
 
 /// Visits stale keys that the oldest snapshot has passed. Says whether there may be more.
-pub(crate) fn sweep(base: &Base, rules: &Rules<'_>, publish: Publish<'_>) -> Result<bool, StorageError> {
+pub(crate) fn sweep(
+    base: &Base,
+    rules: &Rules<'_>,
+    publish: Publish<'_>,
+) -> Result<bool, StorageError> {
     let path = &*base.path;
     let keys_max = rules.limits().rows;
     let transaction = base.begin()?;
@@ -173,10 +215,17 @@ pub(crate) fn sweep(base: &Base, rules: &Rules<'_>, publish: Publish<'_>) -> Res
     {
         let mut stale = transaction.open_table(STALE).map_err(StorageError::base(path))?;
         let end = rules.oldest.0.saturating_add(1).to_be_bytes();
-        let mut passed = stale.extract_from_if::<&[u8], _>(..&end[..], |_, ()| true).map_err(StorageError::base(path))?;
+        let mut passed = stale
+            .extract_from_if::<&[u8], _>(..&end[..], |_, ()| true)
+            .map_err(StorageError::base(path))?;
         for entry in passed.by_ref().take(keys_max) {
             let (key, _) = entry.map_err(StorageError::base(path))?;
-            keys.push(key.value().get(8..).ok_or_else(|| StorageError::malformed(path, "a stale key without timestamp"))?.to_vec());
+            keys.push(
+                key.value()
+                    .get(8..)
+                    .ok_or_else(|| StorageError::malformed(path, "a stale key without timestamp"))?
+                    .to_vec(),
+            );
         }
         passed.close().map_err(StorageError::base(path))?;
     }
@@ -193,7 +242,9 @@ pub(crate) fn sweep(base: &Base, rules: &Rules<'_>, publish: Publish<'_>) -> Res
     let mut blocks = base.take_blocks();
     let mut merge = Merge::new(base, &view, &transaction, rules, &mut blocks)?;
     for key in keys {
-        let (relation, key) = key.split_first_chunk::<4>().ok_or_else(|| StorageError::malformed(path, "a stale key without relation"))?;
+        let (relation, key) = key
+            .split_first_chunk::<4>()
+            .ok_or_else(|| StorageError::malformed(path, "a stale key without relation"))?;
         merge.key(RelationId(u32::from_be_bytes(*relation)), key, &mut Vec::new())?;
     }
     merge.finish(&transaction)?;
@@ -204,11 +255,16 @@ pub(crate) fn sweep(base: &Base, rules: &Rules<'_>, publish: Publish<'_>) -> Res
     Ok(more)
 }
 
-fn store_tags(base: &Base, transaction: &WriteTransaction, tags: &TagChanges) -> Result<(), StorageError> {
+fn store_tags(
+    base: &Base,
+    transaction: &WriteTransaction,
+    tags: &TagChanges,
+) -> Result<(), StorageError> {
     let path = &*base.path;
     let mut table = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
     for (id, change) in tags.iter().filter(|(_, change)| **change != 0) {
-        let before = table.get(id.0).map_err(StorageError::base(path))?.map_or(0, |count| count.value());
+        let before =
+            table.get(id.0).map_err(StorageError::base(path))?.map_or(0, |count| count.value());
         match before.saturating_add_signed(*change) {
             0 => table.remove(id.0).map(drop).map_err(StorageError::base(path))?,
             count => table.insert(id.0, count).map(drop).map_err(StorageError::base(path))?,
@@ -244,12 +300,18 @@ impl Rules<'_> {
             return Fate::Committed(written);
         };
         let Some(entry) = self.transactions.entry(transaction) else { return Fate::Undecided };
-        let is_undone = entry.undone.span_of(written).is_some_and(|span| span.noted <= self.position);
+        let is_undone =
+            entry.undone.span_of(written).is_some_and(|span| span.noted <= self.position);
         match entry.state {
             State::Aborted { decided } if decided <= self.position => Fate::Aborted,
-            State::Open | State::Prepared { .. } | State::Committed { .. } if is_undone => Fate::Aborted,
+            State::Open | State::Prepared { .. } | State::Committed { .. } if is_undone => {
+                Fate::Aborted
+            }
             State::Committed { at, decided, .. } if decided <= self.position => Fate::Committed(at),
-            State::Open | State::Prepared { .. } | State::Committed { .. } | State::Aborted { .. } => Fate::Undecided,
+            State::Open
+            | State::Prepared { .. }
+            | State::Committed { .. }
+            | State::Aborted { .. } => Fate::Undecided,
         }
     }
 }
@@ -300,11 +362,17 @@ impl<'a> Merge<'a> {
     }
 
     /// Merges a key's fresh versions (newest first; emptied) with the stored ones.
-    fn key(&mut self, relation: RelationId, key: &[u8], fresh: &mut Vec<Version>) -> Result<(), StorageError> {
+    fn key(
+        &mut self,
+        relation: RelationId,
+        key: &[u8],
+        fresh: &mut Vec<Version>,
+    ) -> Result<(), StorageError> {
         // After a failed write, everything else that the transaction writes would stay in memory.
         self.base.check()?;
         guarded(|| self.stored.versions_of(relation, key, fresh))?;
-        // What else changes is in no block: versions that no snapshot needs, and those that are not decided. Losing its tag changes no row.
+        // What else changes is in no block: versions that no snapshot needs, and those that are not
+        // decided. Losing its tag changes no row.
         if fresh.iter().any(|version| !version.stored) {
             self.blocks.touch(relation, key);
         }
@@ -322,7 +390,9 @@ impl<'a> Merge<'a> {
                 Fate::Aborted => None,
                 Fate::Undecided => Some((version.written, version.tag)),
                 Fate::Committed(at) => {
-                    let needed = floor.as_ref().is_none_or(|floor| index < floor.index || (index == floor.index && floor.needed));
+                    let needed = floor.as_ref().is_none_or(|floor| {
+                        index < floor.index || (index == floor.index && floor.needed)
+                    });
                     let repeated = last_committed.replace(at) == Some(at);
                     (needed && !repeated).then_some((at, None))
                 }
@@ -330,11 +400,18 @@ impl<'a> Merge<'a> {
             if let Some((at, tag)) = target {
                 kept.add(at, tag, version.value.is_none());
             }
-            let overwritten = shadowed && before.is_some_and(|(_, target)| target == Some(version.written));
+            let overwritten =
+                shadowed && before.is_some_and(|(_, target)| target == Some(version.written));
             self.store(relation, key, version, target, overwritten)?;
-            before = Some((version.written, target.map(|(at, _)| at).or(before.filter(|_| shadowed).and_then(|(_, target)| target))));
+            before = Some((
+                version.written,
+                target
+                    .map(|(at, _)| at)
+                    .or(before.filter(|_| shadowed).and_then(|(_, target)| target)),
+            ));
         }
-        let is_loaded = kept.new_row_of().is_some_and(|transaction| self.loads.add(transaction, relation));
+        let is_loaded =
+            kept.new_row_of().is_some_and(|transaction| self.loads.add(transaction, relation));
         if let Some(newest) = kept.stale_from().filter(|_| !is_loaded) {
             self.note_stale(relation, key, newest, kept.tag.is_some())?;
         }
@@ -346,12 +423,16 @@ impl<'a> Merge<'a> {
     fn floor(&self, versions: &[Version]) -> Option<Floor> {
         let is_floor = |version: &Version| matches!(self.rules.fate(version), Fate::Committed(at) if at <= self.rules.oldest);
         let index = versions.iter().position(is_floor)?;
-        // A deletion with nothing behind it says nothing. An undecided version behind it cannot be, but would need it.
-        let behind = versions[index + 1..].iter().any(|version| matches!(self.rules.fate(version), Fate::Undecided));
+        // A deletion with nothing behind it says nothing. An undecided version behind it cannot be,
+        // but would need it.
+        let behind = versions[index + 1..]
+            .iter()
+            .any(|version| matches!(self.rules.fate(version), Fate::Undecided));
         Some(Floor { index, needed: versions[index].value.is_some() || behind })
     }
 
-    /// Writes one version as `target` says, and removes it from where it was (unless another was written over it).
+    /// Writes one version as `target` says, and removes it from where it was (unless another was
+    /// written over it).
     fn store(
         &mut self,
         relation: RelationId,
@@ -370,7 +451,8 @@ impl<'a> Merge<'a> {
                 let place = VersionKey::encode(relation, key, version.written);
                 self.versions.remove(&*place).map_err(StorageError::base(path))?;
                 if target.is_none() {
-                    self.removed += (place.len() + version.value.as_ref().map_or(0, Vec::len)) as u64;
+                    self.removed +=
+                        (place.len() + version.value.as_ref().map_or(0, Vec::len)) as u64;
                 }
             }
             if stays && version.tag.is_none() {
@@ -387,20 +469,35 @@ impl<'a> Merge<'a> {
                     self.run.write(&mut self.versions).map_err(StorageError::base(path))?;
                     self.run_gap = self.stored.steps;
                 }
-                self.run.push(&VersionKey::encode(relation, key, at), Content { tag, value: version.value.as_deref() });
+                self.run.push(
+                    &VersionKey::encode(relation, key, at),
+                    Content { tag, value: version.value.as_deref() },
+                );
             }
         }
         Ok(())
     }
 
-    fn note_stale(&mut self, relation: RelationId, key: &[u8], newest: Timestamp, tagged: bool) -> Result<(), StorageError> {
+    fn note_stale(
+        &mut self,
+        relation: RelationId,
+        key: &[u8],
+        newest: Timestamp,
+        tagged: bool,
+    ) -> Result<(), StorageError> {
         // What is undecided now is looked at again when the oldest snapshot has moved on.
-        let from = if tagged { newest.max(Timestamp(self.rules.oldest.0.saturating_add(1))) } else { newest };
+        let from = if tagged {
+            newest.max(Timestamp(self.rules.oldest.0.saturating_add(1)))
+        } else {
+            newest
+        };
         self.buffer.clear();
         self.buffer.extend_from_slice(&from.0.to_be_bytes());
         self.buffer.extend_from_slice(&relation.0.to_be_bytes());
         self.buffer.extend_from_slice(key);
-        self.stale.insert(self.buffer.as_slice(), ()).map_err(StorageError::base(&self.base.path))?;
+        self.stale
+            .insert(self.buffer.as_slice(), ())
+            .map_err(StorageError::base(&self.base.path))?;
         Ok(())
     }
 
@@ -447,7 +544,9 @@ impl Kept {
 
     /// If the key will need less in time: its newest timestamp.
     fn stale_from(&self) -> Option<Timestamp> {
-        self.newest.filter(|(_, deleted)| self.versions > 1 || *deleted || self.tag.is_some()).map(|(at, _)| at)
+        self.newest
+            .filter(|(_, deleted)| self.versions > 1 || *deleted || self.tag.is_some())
+            .map(|(at, _)| at)
     }
 }
 
@@ -463,7 +562,12 @@ struct Stored<'a> {
 
 impl Stored<'_> {
     /// Adds the versions of a key, newest first.
-    fn versions_of(&mut self, relation: RelationId, key: &[u8], out: &mut Vec<Version>) -> Result<(), StorageError> {
+    fn versions_of(
+        &mut self,
+        relation: RelationId,
+        key: &[u8],
+        out: &mut Vec<Version>,
+    ) -> Result<(), StorageError> {
         if self.empty {
             return Ok(());
         }
@@ -473,10 +577,16 @@ impl Stored<'_> {
             if VersionKey::relation(encoded) != relation || VersionKey::key(encoded) != key {
                 break;
             }
-            let content = Content::decode(content.value())
-                .ok_or_else(|| StorageError::malformed(&self.view.path, "a version with unknown content"))?;
+            let content = Content::decode(content.value()).ok_or_else(|| {
+                StorageError::malformed(&self.view.path, "a version with unknown content")
+            })?;
             let written = VersionKey::timestamp(encoded);
-            out.push(Version { written, tag: content.tag, value: content.value.map(<[u8]>::to_vec), stored: true });
+            out.push(Version {
+                written,
+                tag: content.tag,
+                value: content.value.map(<[u8]>::to_vec),
+                stored: true,
+            });
             self.step()?;
         }
         Ok(())
@@ -497,7 +607,12 @@ impl Stored<'_> {
             }
         }
         let place = VersionKey::encode(relation, key, Timestamp::MAX);
-        self.rows = Some(self.view.versions.range::<&[u8]>(&*place..).map_err(StorageError::base(&self.view.path))?);
+        self.rows = Some(
+            self.view
+                .versions
+                .range::<&[u8]>(&*place..)
+                .map_err(StorageError::base(&self.view.path))?,
+        );
         self.step()
     }
 

@@ -1,6 +1,7 @@
 //! Entry points for fuzzers. Each takes any bytes, and panics only on a bug.
 //!
-//! Random bytes never have a valid checksum, so each function also gives them one, to reach the decoder behind it.
+//! Random bytes never have a valid checksum, so each function also gives them one, to reach the
+//! decoder behind it.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,7 +21,8 @@ use crate::witness::{self, Mark};
 
 const SEAL: Seal = Seal { key: 1, from: LogPosition(0) };
 
-/// Reads the bytes as a segment of the log, and as the body of a frame. What is decoded must survive encoding and decoding.
+/// Reads the bytes as a segment of the log, and as the body of a frame. What is decoded must
+/// survive encoding and decoding.
 pub fn log_frames(bytes: &[u8]) {
     replay(bytes.to_vec());
     let mut segment = [&[0; HEADER], bytes].concat();
@@ -33,16 +35,22 @@ pub fn log_frames(bytes: &[u8]) {
     }
 }
 
-/// Reads the bytes as the file CHECKPOINT, and as its body in each version. What is decoded must survive encoding and decoding.
+/// Reads the bytes as the file CHECKPOINT, and as its body in each version. What is decoded must
+/// survive encoding and decoding.
 pub fn checkpoint(bytes: &[u8]) {
     let bodies = checkpoint_file::MAGICS.map(|magic| encode_record(magic, &[], bytes));
-    for state in bodies.iter().map(Vec::as_slice).chain([bytes]).filter_map(CheckpointState::decode) {
+    for state in bodies.iter().map(Vec::as_slice).chain([bytes]).filter_map(CheckpointState::decode)
+    {
         let again = CheckpointState::decode(&state.encode()).expect("what was encoded is decoded");
-        assert_eq!((again.position, &again.bases, again.transactions.len()), (state.position, &state.bases, state.transactions.len()));
+        assert_eq!(
+            (again.position, &again.bases, again.transactions.len()),
+            (state.position, &state.bases, state.transactions.len())
+        );
     }
 }
 
-/// Reads the bytes as the file FORMAT, a slot of the file SYNCED and the header of a base, and as the bodies of the last two.
+/// Reads the bytes as the file FORMAT, a slot of the file SYNCED and the header of a base, and as
+/// the bodies of the last two.
 pub fn file_headers(bytes: &[u8]) {
     if let Some(format) = Format::decode(bytes) {
         assert_eq!(format.encode().as_bytes(), bytes);
@@ -52,17 +60,31 @@ pub fn file_headers(bytes: &[u8]) {
         body.resize(len, 0);
         encode_record(magic, &[], &body)
     };
-    for mark in [Mark::decode(bytes), Mark::decode(&sealed(witness::MAGIC, witness::BODY_BYTES))].into_iter().flatten() {
+    for mark in [Mark::decode(bytes), Mark::decode(&sealed(witness::MAGIC, witness::BODY_BYTES))]
+        .into_iter()
+        .flatten()
+    {
         assert_eq!(Mark::decode(&mark.encode()), Some(mark));
     }
-    for found in [header::Header::decode(bytes), header::Header::decode(&sealed(header::MAGIC, header::BODY_BYTES))].into_iter().flatten() {
+    for found in [
+        header::Header::decode(bytes),
+        header::Header::decode(&sealed(header::MAGIC, header::BODY_BYTES)),
+    ]
+    .into_iter()
+    .flatten()
+    {
         assert_eq!(header::Header::decode(&found.encode()), Some(found));
     }
 }
 
 /// The frames that recovery finds in a last segment, up to any damage.
 fn replay(bytes: Vec<u8>) -> Vec<Frame> {
-    let segment = Segment { path: PathBuf::new(), first: 0, file: Arc::new(Fixed(Bytes::from(bytes))), seal: SEAL };
+    let segment = Segment {
+        path: PathBuf::new(),
+        first: 0,
+        file: Arc::new(Fixed(Bytes::from(bytes))),
+        seal: SEAL,
+    };
     let mut frames = Vec::new();
     drop(segment.replay_last(0, 0, &mut |_, frame| {
         frames.push(frame);
@@ -77,7 +99,10 @@ struct Fixed(Bytes);
 
 impl DiskFile for Fixed {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let mut rest = usize::try_from(offset).ok().and_then(|offset| self.0.get(offset..)).unwrap_or_default();
+        let mut rest = usize::try_from(offset)
+            .ok()
+            .and_then(|offset| self.0.get(offset..))
+            .unwrap_or_default();
         io::Read::read_exact(&mut rest, buffer)
     }
 

@@ -1,7 +1,9 @@
-//! Which keys a memtable may have: most reads look for keys that it has not, and searching a large memtable for nothing is dear.
+//! Which keys a memtable may have: most reads look for keys that it has not, and searching a large
+//! memtable for nothing is dear.
 //!
-//! A blocked Bloom filter: a key's hash chooses one word and four of its bits. Bits are only ever set, by the one writer, before the row
-//! is put in; so who must see a row sees its bits. False alarms cost a search (about one in two hundred at 500,000 keys), a miss is certain.
+//! A blocked Bloom filter: a key's hash chooses one word and four of its bits. Bits are only ever
+//! set, by the one writer, before the row is put in; so who must see a row sees its bits. False
+//! alarms cost a search (about one in two hundred at 500,000 keys), a miss is certain.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -66,7 +68,9 @@ mod tests {
             filter.add(RelationId(1), &key.to_be_bytes());
         }
         assert!((0..100_000_u32).all(|key| filter.may_have(RelationId(1), &key.to_be_bytes())));
-        let alarms = (0..100_000_u32).filter(|key| filter.may_have(RelationId(2), &key.to_be_bytes())).count();
+        let alarms = (0..100_000_u32)
+            .filter(|key| filter.may_have(RelationId(2), &key.to_be_bytes()))
+            .count();
         assert!(alarms < 1_000, "{alarms}");
     }
 }

@@ -2,38 +2,46 @@
 //!
 //! # The idea
 //!
-//! The log is the truth. A group's state changes only by [`Engine::append`]: frames go to the log, one `fdatasync` makes all of them durable, and
-//! then they are applied, in order, to their shards' memtables. A frame is atomic, even if it has records of several shards.
-//! A checkpoint folds a frozen memtable into the shard's redb file in
-//! large sorted transactions, with the applied log position in the same transaction, and then old segments go. A read merges memtables over base.
+//! The log is the truth. A group's state changes only by [`Engine::append`]: frames go to the log,
+//! one `fdatasync` makes all of them durable, and then they are applied, in order, to their shards'
+//! memtables. A frame is atomic, even if it has records of several shards. A checkpoint folds a
+//! frozen memtable into the shard's redb file in large sorted transactions, with the applied log
+//! position in the same transaction, and then old segments go. A read merges memtables over base.
 //!
-//! The engine of a replica is written by [`Engine::append_committed`] alone. All replicas of a group append the same frames, so a log position means
-//! the same in each of them.
+//! The engine of a replica is written by [`Engine::append_committed`] alone. All replicas of a
+//! group append the same frames, so a log position means the same in each of them.
 //!
 //! # Keys and versions
 //!
-//! A version's place is relation, key, timestamp (newer versions first). Keys may be prefixes of each other; memtable and base compare the parts one
-//! by one (see [`version`]), so keys stand as they are. A value says whether it is a row or a deletion, and whether it is *tagged*: written by a
-//! transaction that had not committed when it was written. A tagged version's outcome stands in the transaction table; its key's timestamp
-//! is the one of its writing, which is above every version that its key had then (the writer holds the row's lock), so versions of one key are in
+//! A version's place is relation, key, timestamp (newer versions first). Keys may be prefixes of
+//! each other; memtable and base compare the parts one by one (see [`version`]), so keys stand as
+//! they are. A value says whether it is a row or a deletion, and whether it is *tagged*: written by
+//! a transaction that had not committed when it was written. A tagged version's outcome stands in
+//! the transaction table; its key's timestamp is the one of its writing, which is above every
+//! version that its key had then (the writer holds the row's lock), so versions of one key are in
 //! commit order.
 //!
 //! # What readers see
 //!
-//! At snapshot `at`, with own writes `own`: the newest version that is committed at or below `at`; or a tagged version of the own transaction whose
-//! writing timestamp is at or below `own.up_to` (so that a statement does not see what it writes itself, and a snapshot that is older than the
-//! transaction's writes hides none of them). What [`Record::Undo`] has undone is no version at all. A tagged version of another transaction: committed, at its
-//! commit timestamp; aborted or open, skipped; prepared at or below `at`, the read answers [`ReadOutcome::Undecided`] and the caller waits; prepared above `at`, skipped.
+//! At snapshot `at`, with own writes `own`: the newest version that is committed at or below `at`;
+//! or a tagged version of the own transaction whose writing timestamp is at or below `own.up_to`
+//! (so that a statement does not see what it writes itself, and a snapshot that is older than the
+//! transaction's writes hides none of them). What [`Record::Undo`] has undone is no version at all.
+//! A tagged version of another transaction: committed, at its commit timestamp; aborted or open,
+//! skipped; prepared at or below `at`, the read answers [`ReadOutcome::Undecided`] and the caller
+//! waits; prepared above `at`, skipped.
 //!
 //! # Columns
 //!
-//! [`View::scan`] lends rows. [`View::scan_columns`] gives whole Arrow columns where it can: of stretches of the base, which it keeps in memory for the
-//! next scan (see [`column_cache`]), with the memtables' rows merged in.
+//! [`View::scan`] lends rows. [`View::scan_columns`] gives whole Arrow columns where it can: of
+//! stretches of the base, which it keeps in memory for the next scan (see [`column_cache`]), with
+//! the memtables' rows merged in.
 //!
 //! # Damage and lack of space
 //!
-//! Every byte that is read from a file has passed a checksum, and the files vouch for each other's identity and age (see `directory`). A full disk
-//! refuses new rows and nothing else, and the engine resumes by itself (see `space` and `engine::compaction`).
+//! Every byte that is read from a file has passed a checksum, and the files vouch for each other's
+//! identity and age (see `directory`). A full disk refuses new rows and nothing else, and the
+//! engine resumes by itself (see `space` and `engine::compaction`).
 //!
 //! # Map
 //!
@@ -85,4 +93,6 @@ pub use engine::{Engine, EngineOptions, EngineStats, RecoveredTransaction};
 pub use error::StorageError;
 pub use record::{Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};
-pub use view::{ColumnVisitor, Gap, History, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor};
+pub use view::{
+    ColumnVisitor, Gap, History, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor,
+};

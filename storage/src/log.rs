@@ -1,10 +1,12 @@
 //! The log: segment files of frames, written at one end, readable everywhere.
 //!
-//! A segment file is named after the position of its first byte (16 hexadecimal digits) and holds frames only, one after the other, then zeros. A frame
-//! never spans segments. A segment is complete and synced before the next one's name exists; so only the last one can have a torn tail, and only after
-//! the position that the [witness](crate::witness) knows as durable.
+//! A segment file is named after the position of its first byte (16 hexadecimal digits) and holds
+//! frames only, one after the other, then zeros. A frame never spans segments. A segment is
+//! complete and synced before the next one's name exists; so only the last one can have a torn
+//! tail, and only after the position that the [witness](crate::witness) knows as durable.
 //!
-//! [`LogWriter`] is the one writer (the engine's append mutex owns it), [`LogFiles`] what readers share.
+//! [`LogWriter`] is the one writer (the engine's append mutex owns it), [`LogFiles`] what readers
+//! share.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -87,13 +89,21 @@ pub(crate) fn create_if_empty(disk: &dyn Disk, directory: &Path) -> Result<(), S
 }
 
 impl LogFiles {
-    /// Opens the segments without changing anything. Those that the witness names must be there; format 1 has no witness.
-    pub(crate) fn open(disk: Arc<dyn Disk>, directory: &Path, seal: Seal, mark: Option<Mark>) -> Result<Self, StorageError> {
+    /// Opens the segments without changing anything. Those that the witness names must be there;
+    /// format 1 has no witness.
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        directory: &Path,
+        seal: Seal,
+        mark: Option<Mark>,
+    ) -> Result<Self, StorageError> {
         let mut segments = BTreeMap::new();
         let named = mark.iter().flat_map(|mark| [mark.first_segment, mark.last_segment]);
         let names = directory::list(&*disk, directory)?;
         let listed = names.iter().filter_map(|name| parse_segment_name(name));
-        for first in named.chain(listed).filter(|first| mark.is_none_or(|mark| *first >= mark.first_segment)) {
+        for first in
+            named.chain(listed).filter(|first| mark.is_none_or(|mark| *first >= mark.first_segment))
+        {
             let path = directory.join(segment_name(first));
             let file = disk.open(&path).map_err(StorageError::required("open", &path))?;
             segments.insert(first, Arc::new(Segment { path, first, file, seal }));
@@ -111,7 +121,9 @@ impl LogFiles {
     /// Removes what an interrupted creation or removal of segments has left.
     pub(crate) fn remove_leftovers(&self) -> Result<(), StorageError> {
         for name in directory::list(&*self.disk, &self.directory)? {
-            if name == NEW_SEGMENT || parse_segment_name(&name).is_some_and(|first| first < self.start().0) {
+            if name == NEW_SEGMENT
+                || parse_segment_name(&name).is_some_and(|first| first < self.start().0)
+            {
                 directory::discard(&*self.disk, &self.directory.join(name));
             }
         }
@@ -166,8 +178,13 @@ impl LogFiles {
         Some((Arc::clone(segment), next))
     }
 
-    /// Durable frames from `from` on, each with the position after it: at least one if there is any, then up to `max_bytes`.
-    pub(crate) fn read(&self, from: LogPosition, max_bytes: usize) -> Result<Vec<(LogPosition, Frame)>, StorageError> {
+    /// Durable frames from `from` on, each with the position after it: at least one if there is
+    /// any, then up to `max_bytes`.
+    pub(crate) fn read(
+        &self,
+        from: LogPosition,
+        max_bytes: usize,
+    ) -> Result<Vec<(LogPosition, Frame)>, StorageError> {
         let durable = self.readable_end().0;
         if from.0 > durable {
             return Err(StorageError::NoSuchPosition { from });
@@ -200,7 +217,8 @@ impl LogFiles {
         removed.values().for_each(|segment| directory::discard(&*self.disk, &segment.path));
     }
 
-    /// Makes durable what an earlier process may have left only in the system's cache: a second crash must not lose what is applied now.
+    /// Makes durable what an earlier process may have left only in the system's cache: a second
+    /// crash must not lose what is applied now.
     pub(crate) fn sync_last(&self) -> Result<(), StorageError> {
         self.segment(u64::MAX).map_or(Ok(()), |(segment, _)| segment.sync())?;
         directory::sync(&*self.disk, &self.directory)
@@ -209,19 +227,35 @@ impl LogFiles {
     /// Verifies the segments that end at or before `position`.
     pub(crate) fn verify_before(&self, position: LogPosition) -> Result<(), StorageError> {
         let mut at = self.start().0;
-        while let Some((segment, Some(next))) = self.segment(at).filter(|(_, next)| next.is_some_and(|next| next <= position.0)) {
+        while let Some((segment, Some(next))) =
+            self.segment(at).filter(|(_, next)| next.is_some_and(|next| next <= position.0))
+        {
             at = segment.replay_closed(at, next, &mut |_, _| Ok(()))?;
         }
         Ok(())
     }
 
-    /// Hands every frame from `from` on to `apply`, and changes nothing. The frames must reach `synced_end` at least.
-    pub(crate) fn replay(&self, from: LogPosition, synced_end: u64, apply: Apply<'_>) -> Result<Tail, StorageError> {
+    /// Hands every frame from `from` on to `apply`, and changes nothing. The frames must reach
+    /// `synced_end` at least.
+    pub(crate) fn replay(
+        &self,
+        from: LogPosition,
+        synced_end: u64,
+        apply: Apply<'_>,
+    ) -> Result<Tail, StorageError> {
         let mut position = from.0;
         loop {
             match self.segment(position) {
-                None => return Err(StorageError::corrupt(&self.directory, position, "the log's files from this position on are missing")),
-                Some((segment, Some(next))) => position = segment.replay_closed(position, next, apply)?,
+                None => {
+                    return Err(StorageError::corrupt(
+                        &self.directory,
+                        position,
+                        "the log's files from this position on are missing",
+                    ));
+                }
+                Some((segment, Some(next))) => {
+                    position = segment.replay_closed(position, next, apply)?
+                }
                 Some((segment, None)) => return segment.replay_last(position, synced_end, apply),
             }
         }
@@ -247,12 +281,15 @@ impl Segment {
         let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];
         match self.file.read_at(&mut bytes, position - self.first) {
             Ok(()) => Ok(Bytes::from(bytes)),
-            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Err(self.corrupt(position, "the file is too short")),
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+                Err(self.corrupt(position, "the file is too short"))
+            }
             Err(error) => Err(StorageError::io("read", &self.path)(error)),
         }
     }
 
-    /// Visits the valid frames from `position` on that end at or before `end`. Returns the position after the last.
+    /// Visits the valid frames from `position` on that end at or before `end`. Returns the position
+    /// after the last.
     fn walk(&self, mut position: u64, end: u64, visit: Visit<'_>) -> Result<u64, StorageError> {
         let mut chunk = Bytes::new();
         loop {
@@ -260,7 +297,9 @@ impl Segment {
             if chunk.len() < HEADER && (chunk.len() as u64) < left {
                 chunk = self.read(position, left.min(READ_BYTES))?;
             }
-            let Some(header) = Header::read(&chunk).filter(|header| header.position.0 == position && header.len() <= left) else {
+            let Some(header) = Header::read(&chunk)
+                .filter(|header| header.position.0 == position && header.len() <= left)
+            else {
                 return Ok(position);
             };
             if header.len() > chunk.len() as u64 {
@@ -270,7 +309,8 @@ impl Segment {
             if !header.verify(&bytes, self.seal) {
                 return Ok(position);
             }
-            let frame = codec::decode_body(&bytes.slice(HEADER..)).ok_or_else(|| self.corrupt(position, "a frame with unknown content"))?;
+            let frame = codec::decode_body(&bytes.slice(HEADER..))
+                .ok_or_else(|| self.corrupt(position, "a frame with unknown content"))?;
             position += header.len();
             if visit(LogPosition(position), frame)?.is_break() {
                 return Ok(position);
@@ -284,34 +324,63 @@ impl Segment {
         if file_end < position {
             return Err(self.corrupt(file_end, "the file is too short"));
         }
-        self.walk(position, file_end.min(limit), &mut |after, frame| apply(after, frame).map(ControlFlow::Continue))
+        self.walk(position, file_end.min(limit), &mut |after, frame| {
+            apply(after, frame).map(ControlFlow::Continue)
+        })
     }
 
     /// Replays a segment whose frames must reach the next one.
-    fn replay_closed(&self, position: u64, next: u64, apply: Apply<'_>) -> Result<u64, StorageError> {
+    fn replay_closed(
+        &self,
+        position: u64,
+        next: u64,
+        apply: Apply<'_>,
+    ) -> Result<u64, StorageError> {
         let end = self.replay(position, next, apply)?;
         if end < next {
             let (next, between) = (segment_name(next), segment_name(end));
-            return Err(self.corrupt(end, format!("no valid frame, though the log goes on in {next}; or {between} is missing")));
+            return Err(self.corrupt(
+                end,
+                format!(
+                    "no valid frame, though the log goes on in {next}; or {between} is missing"
+                ),
+            ));
         }
         Ok(end)
     }
 
     /// Replays the last segment, and tells a torn tail from damage.
-    pub(crate) fn replay_last(&self, position: u64, synced_end: u64, apply: Apply<'_>) -> Result<Tail, StorageError> {
+    pub(crate) fn replay_last(
+        &self,
+        position: u64,
+        synced_end: u64,
+        apply: Apply<'_>,
+    ) -> Result<Tail, StorageError> {
         let end = self.replay(position, u64::MAX, apply)?;
         if end < synced_end {
-            let what = format!("no valid frame, though the log was synced up to byte {}", synced_end - self.first);
+            let what = format!(
+                "no valid frame, though the log was synced up to byte {}",
+                synced_end - self.first
+            );
             return Err(self.corrupt(end, what));
         }
         let rest = self.read(end, self.file_end()? - end)?;
         for at in memchr::memchr_iter(FIRST_BYTE, &rest) {
-            let header = Header::read(&rest[at..]).filter(|header| header.position.0 == end + at as u64 && header.durable.0 > end);
+            let header = Header::read(&rest[at..])
+                .filter(|header| header.position.0 == end + at as u64 && header.durable.0 > end);
             if let Some(header) = header
-                && rest.get(at..at + HEADER + header.body).is_some_and(|frame| header.verify(frame, self.seal))
+                && rest
+                    .get(at..at + HEADER + header.body)
+                    .is_some_and(|frame| header.verify(frame, self.seal))
             {
                 let later = header.position.0 - self.first;
-                return Err(self.corrupt(end, format!("no valid frame, though one was durable when the frame at byte {later} was written")));
+                return Err(self.corrupt(
+                    end,
+                    format!(
+                        "no valid frame, though one was durable when the frame at byte {later} \
+                         was written"
+                    ),
+                ));
             }
         }
         Ok(Tail { end: LogPosition(end), is_torn: rest.iter().any(|byte| *byte != 0) })

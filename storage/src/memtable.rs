@@ -1,7 +1,8 @@
 //! What a shard was told since its last checkpoint: versions in memory, sorted.
 //!
-//! One writer (who holds the engine's append mutex) and any number of readers without locks. The bytes of rows that were written together are one
-//! allocation: for each its key, then its content. Relation, timestamp and key length stand beside them; see [`crate::version`] for the order.
+//! One writer (who holds the engine's append mutex) and any number of readers without locks. The
+//! bytes of rows that were written together are one allocation: for each its key, then its content.
+//! Relation, timestamp and key length stand beside them; see [`crate::version`] for the order.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -75,7 +76,10 @@ impl Place for (RelationId, &[u8], Timestamp) {
 
 #[inline]
 fn order(left: (RelationId, &[u8], Timestamp), right: (RelationId, &[u8], Timestamp)) -> Ordering {
-    left.0.cmp(&right.0).then_with(|| compare_keys(left.1, right.1)).then_with(|| right.2.cmp(&left.2))
+    left.0
+        .cmp(&right.0)
+        .then_with(|| compare_keys(left.1, right.1))
+        .then_with(|| right.2.cmp(&left.2))
 }
 
 macro_rules! ordered_by_place {
@@ -114,7 +118,8 @@ impl<'a> Borrow<dyn Place + 'a> for Row {
 /// A row in a memtable, as readers hold it.
 pub(crate) type Held<'a> = Entry<'a, Row, ()>;
 
-/// A range that was dropped while this memtable was the active one: older memtables and the base have nothing in it.
+/// A range that was dropped while this memtable was the active one: older memtables and the base
+/// have nothing in it.
 #[derive(Clone, Debug)]
 pub(crate) struct Dropped {
     pub(crate) relation: RelationId,
@@ -128,7 +133,9 @@ impl Dropped {
     }
 
     pub(crate) fn covers(&self, relation: RelationId, key: &[u8]) -> bool {
-        self.relation == relation && *self.lo <= *key && self.hi.as_ref().is_none_or(|hi| key < &**hi)
+        self.relation == relation
+            && *self.lo <= *key
+            && self.hi.as_ref().is_none_or(|hi| key < &**hi)
     }
 }
 
@@ -161,8 +168,15 @@ impl Memtable {
     }
 
     /// Adds versions written at `at`. Returns by how much the memory grew.
-    pub(crate) fn write(&self, at: Timestamp, tag: Option<TransactionId>, changes: &[Change]) -> usize {
-        let len = |change: &Change| change.key.len() + Content { tag, value: change.value.as_deref() }.encoded_len();
+    pub(crate) fn write(
+        &self,
+        at: Timestamp,
+        tag: Option<TransactionId>,
+        changes: &[Change],
+    ) -> usize {
+        let len = |change: &Change| {
+            change.key.len() + Content { tag, value: change.value.as_deref() }.encoded_len()
+        };
         let mut data = Vec::with_capacity(changes.iter().map(len).sum());
         for change in changes {
             data.extend_from_slice(&change.key);
@@ -171,7 +185,11 @@ impl Memtable {
         let mut data = Bytes::from(data);
         let mut grown = 0;
         for (index, change) in changes.iter().enumerate() {
-            let data = if index + 1 == changes.len() { std::mem::take(&mut data) } else { data.split_to(len(change)) };
+            let data = if index + 1 == changes.len() {
+                std::mem::take(&mut data)
+            } else {
+                data.split_to(len(change))
+            };
             let key_len = u32::try_from(change.key.len()).expect("a frame is shorter than 4 GiB");
             let row = Row { relation: change.relation, key_len, at, data };
             grown += row.size();
@@ -184,7 +202,8 @@ impl Memtable {
         grown
     }
 
-    /// Drops a range: rows here go, and whatever is older than this memtable is hidden. Returns by how much the memory grew.
+    /// Drops a range: rows here go, and whatever is older than this memtable is hidden. Returns by
+    /// how much the memory grew.
     pub(crate) fn drop_range(&self, dropped: Dropped) -> usize {
         // Hidden first: a reader must not see an older version come back.
         let mut drops = Vec::clone(&self.drops.load());
@@ -203,7 +222,8 @@ impl Memtable {
         ROW_OVERHEAD + dropped.lo.len() + dropped.hi.as_ref().map_or(0, Bytes::len)
     }
 
-    /// Adds everything that the next newer memtable has. Readers that hold both find each version twice, which changes no answer.
+    /// Adds everything that the next newer memtable has. Readers that hold both find each version
+    /// twice, which changes no answer.
     pub(crate) fn absorb(&self, newer: &Self) {
         for dropped in newer.drops().iter() {
             self.drop_range(dropped.clone());
@@ -221,9 +241,12 @@ impl Memtable {
         self.dropped_bytes.load(Atomic::Relaxed)
     }
 
-    /// Remembers a metadata change for the checkpoint. Returns by how much the memory grew, at most.
+    /// Remembers a metadata change for the checkpoint. Returns by how much the memory grew, at
+    /// most.
     pub(crate) fn metadata(&self, key: &Bytes, value: Option<&Bytes>) -> usize {
-        self.metadata.lock().insert(Bytes::copy_from_slice(key), value.map(|value| Bytes::copy_from_slice(value)));
+        self.metadata
+            .lock()
+            .insert(Bytes::copy_from_slice(key), value.map(|value| Bytes::copy_from_slice(value)));
         self.touched.store(true, Atomic::Release);
         ROW_OVERHEAD + key.len() + value.map_or(0, Bytes::len)
     }

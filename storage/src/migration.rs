@@ -1,12 +1,15 @@
 //! Bringing a directory to the current format: an empty one, or one of format 1.
 //!
-//! 1. A directory of format 1 is [checked](crate::check) without a change. If it is damaged, it stays as it is.
-//! 2. `FORMAT` becomes "format 2, incomplete", with a new identity. From here on a release that reads format 1 refuses the directory.
+//! 1. A directory of format 1 is [checked](crate::check) without a change. If it is damaged, it
+//!    stays as it is.
+//! 2. `FORMAT` becomes "format 2, incomplete", with a new identity. From here on a release that
+//!    reads format 1 refuses the directory.
 //! 3. Each base of format 1 is copied to a file with checksums, which takes its place.
 //! 4. `SYNCED` is written, then `CHECKPOINT`.
 //! 5. `FORMAT` becomes "format 2, ready".
 //!
-//! Each step ends with a rename, and the files say which steps are done, so the next opening resumes after an interruption. The log stays as it is.
+//! Each step ends with a rename, and the files say which steps are done, so the next opening
+//! resumes after an interruption. The log stays as it is.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +28,10 @@ use crate::log::{self, LogFiles};
 use crate::witness::{Mark, Witness};
 
 /// Does whatever steps are left, in a directory that is locked.
-pub(crate) fn make_current(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Identity, StorageError> {
+pub(crate) fn make_current(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+) -> Result<Identity, StorageError> {
     let identity = match Format::read(&**disk, directory)? {
         Some(Format::Current(identity)) => return Ok(identity),
         Some(Format::Incomplete(identity)) => identity,
@@ -45,25 +51,38 @@ pub(crate) fn make_current(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Ide
 }
 
 /// Checks a directory of format 1, and returns the durable end of its log.
-fn end_of_first_format(disk: &Arc<dyn Disk>, directory: &Path) -> Result<LogPosition, StorageError> {
+fn end_of_first_format(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+) -> Result<LogPosition, StorageError> {
     tracing::info!(directory = %directory.display(), "migrating from storage format 1 to format 2");
     let findings = check::inspect(disk, directory, Format::First);
     if let Some(problem) = findings.problems.into_iter().next() {
         return Err(problem);
     }
     if findings.log_end > LogPosition(0) {
-        LogFiles::open(Arc::clone(disk), &directory.join(directory::LOG), Seal::default(), None)?.sync_last()?;
+        LogFiles::open(Arc::clone(disk), &directory.join(directory::LOG), Seal::default(), None)?
+            .sync_last()?;
     }
     Ok(findings.log_end)
 }
 
-fn begin(disk: &Arc<dyn Disk>, directory: &Path, log_end: LogPosition) -> Result<Identity, StorageError> {
+fn begin(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+    log_end: LogPosition,
+) -> Result<Identity, StorageError> {
     let identity = Identity::new(directory, log_end);
     Format::Incomplete(identity).store(&**disk, directory).map(|()| identity)
 }
 
 /// Steps 3 and 4.
-fn convert(disk: &Arc<dyn Disk>, directory: &Path, identity: Identity, mut state: CheckpointState) -> Result<(), StorageError> {
+fn convert(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+    identity: Identity,
+    mut state: CheckpointState,
+) -> Result<(), StorageError> {
     let bases = BaseFiles::offline(Arc::clone(disk), directory, identity.id);
     bases.remove_leftovers()?;
     for shard in bases.list()? {
@@ -82,7 +101,13 @@ fn convert(disk: &Arc<dyn Disk>, directory: &Path, identity: Identity, mut state
     }
     let files = LogFiles::open(Arc::clone(disk), &log_directory, identity.seal(), None)?;
     let (first_segment, last_segment) = (files.start().0, files.last_segment());
-    let mark = Mark { directory: identity.id, first_segment, last_segment, synced_end: identity.log_from.0, ..Mark::default() };
+    let mark = Mark {
+        directory: identity.id,
+        first_segment,
+        last_segment,
+        synced_end: identity.log_from.0,
+        ..Mark::default()
+    };
     Witness::create(&**disk, directory, mark)?;
     CheckpointState { directory: identity.id, ..state }.store(&**disk, directory)
 }

@@ -25,16 +25,19 @@ pub enum Record {
     Write { at: Timestamp, changes: Vec<Change> },
     /// Rows of a transaction that has not committed: tagged versions. Opens the transaction.
     Provisional { transaction: TransactionId, at: Timestamp, changes: Vec<Change> },
-    /// The vote: the transaction commits here if everybody votes so. A decision that came before stands.
+    /// The vote: the transaction commits here if everybody votes so. A decision that came before
+    /// stands.
     Prepare { transaction: TransactionId, at: Timestamp, participants: Vec<GroupId> },
-    /// The end of a transaction: its commit timestamp, or `None` for abort. For an id that was never seen it forbids the vote.
-    /// The first decision stands.
+    /// The end of a transaction: its commit timestamp, or `None` for abort. For an id that was
+    /// never seen it forbids the vote. The first decision stands.
     Decide { transaction: TransactionId, outcome: Option<Timestamp> },
-    /// What an open transaction has written above `after` and below `at` was never written: its ROLLBACK TO.
+    /// What an open transaction has written above `after` and below `at` was never written: its
+    /// ROLLBACK TO.
     Undo { transaction: TransactionId, after: Timestamp, at: Timestamp },
     /// A value of the shard that is not versioned; `None` removes it.
     Metadata { key: Bytes, value: Option<Bytes> },
-    /// All versions of all keys in `lo..hi` (to the relation's end without `hi`) that the log has so far vanish, for every snapshot.
+    /// All versions of all keys in `lo..hi` (to the relation's end without `hi`) that the log has
+    /// so far vanish, for every snapshot.
     DropRange { relation: RelationId, lo: Bytes, hi: Option<Bytes> },
     /// Bytes for those who read the log; they change no state.
     Opaque(Bytes),

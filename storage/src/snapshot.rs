@@ -1,7 +1,9 @@
-//! Snapshots: a consistent copy of a running engine as a stream of chunks ([`export`]), and a new directory from such a stream ([`import`]).
+//! Snapshots: a consistent copy of a running engine as a stream of chunks ([`export`]), and a new
+//! directory from such a stream ([`import`]).
 //!
-//! A snapshot is the state of a checkpoint: every version that the bases have, write intents included, the transaction table, and the part of the
-//! log that is held for index feeds. The new directory has an identity of its own, and its log goes on at the same position.
+//! A snapshot is the state of a checkpoint: every version that the bases have, write intents
+//! included, the transaction table, and the part of the log that is held for index feeds. The new
+//! directory has an identity of its own, and its log goes on at the same position.
 //!
 //! | bytes of a chunk | what |
 //! |---|---|
@@ -30,7 +32,8 @@ enum Kind {
     Begin = 1,
     /// Nothing, and the body of a frame.
     Log,
-    /// The name of a number of a base's state, and its value (8 bytes, big-endian). It creates the base.
+    /// The name of a number of a base's state, and its value (8 bytes, big-endian). It creates the
+    /// base.
     State,
     Metadata,
     Versions,
@@ -78,12 +81,22 @@ type Pairs = Vec<(Bytes, Bytes)>;
 
 /// `None` for bytes that are not the next chunk. `crc` is as for [`Chunk::finish`].
 fn decode(chunk: &Bytes, crc: &mut u32) -> Option<(Kind, ShardId, Pairs)> {
-    let (body, found) = chunk.split_last_chunk().filter(|(body, found)| checksum(*crc, body) == u32::from_le_bytes(**found))?;
+    let (body, found) = chunk
+        .split_last_chunk()
+        .filter(|(body, found)| checksum(*crc, body) == u32::from_le_bytes(**found))?;
     *crc = u32::from_le_bytes(*found);
     let body = chunk.slice(..body.len());
     let mut reader = Reader::new(&body);
     let number = reader.byte()?;
-    let kinds = [Kind::Begin, Kind::Log, Kind::State, Kind::Metadata, Kind::Versions, Kind::Stale, Kind::End];
+    let kinds = [
+        Kind::Begin,
+        Kind::Log,
+        Kind::State,
+        Kind::Metadata,
+        Kind::Versions,
+        Kind::Stale,
+        Kind::End,
+    ];
     let kind = kinds.into_iter().find(|kind| *kind as u8 == number)?;
     let (shard, mut pairs) = (ShardId(reader.u32()?), Vec::new());
     while !reader.at_end() {

@@ -1,10 +1,13 @@
 //! Free disk space, and a reserve for when there is none.
 //!
-//! Rows are accepted only while the disk has room for them twice, in the log and in a base, since the log goes only after a checkpoint.
+//! Rows are accepted only while the disk has room for them twice, in the log and in a base, since
+//! the log goes only after a checkpoint.
 //!
-//! Making room takes room: a DROP needs a log frame and a checkpoint. The file `RESERVE` holds some space for that. When a write finds the disk full, the
-//! reserve is released and space is *low*: new rows are refused, while deletions, drops and checkpoints use what was released. Space stops being low as
-//! soon as the reserve can be taken again, which each refused append and the checkpoint thread try.
+//! Making room takes room: a DROP needs a log frame and a checkpoint. The file `RESERVE` holds some
+//! space for that. When a write finds the disk full, the reserve is released and space is *low*:
+//! new rows are refused, while deletions, drops and checkpoints use what was released. Space stops
+//! being low as soon as the reserve can be taken again, which each refused append and the
+//! checkpoint thread try.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,8 +38,14 @@ pub(crate) enum Demand {
 impl Demand {
     pub(crate) fn of(frames: &[Frame]) -> Self {
         let of_record = |record: &Record| match record {
-            Record::Write { changes, .. } | Record::Provisional { changes, .. } if !changes.is_empty() => {
-                if changes.iter().any(|change| change.value.is_some()) { Self::Rows } else { Self::Deletions }
+            Record::Write { changes, .. } | Record::Provisional { changes, .. }
+                if !changes.is_empty() =>
+            {
+                if changes.iter().any(|change| change.value.is_some()) {
+                    Self::Rows
+                } else {
+                    Self::Deletions
+                }
             }
             _ => Self::Control,
         };
@@ -61,11 +70,24 @@ pub(crate) struct Space {
 impl Space {
     /// Takes the reserve, or begins with low space.
     pub(crate) fn open(disk: Arc<dyn Disk>, directory: &Path) -> Self {
-        let reserve_bytes = disk.space(directory).map_or(0, |space| RESERVE_BYTES_MAX.min(space.capacity / CAPACITY_PART));
+        let reserve_bytes = disk
+            .space(directory)
+            .map_or(0, |space| RESERVE_BYTES_MAX.min(space.capacity / CAPACITY_PART));
         let file = disk.open(&directory.join(FILE)).ok();
-        let is_held = reserve_bytes == 0 || file.as_ref().is_some_and(|file| file.allocated().is_ok_and(|bytes| bytes >= reserve_bytes));
-        let (reserve, low, available) = (Mutex::new(file), AtomicBool::new(!is_held), AtomicU64::new(0));
-        let space = Self { disk, directory: directory.to_path_buf(), reserve, reserve_bytes, low, available };
+        let is_held = reserve_bytes == 0
+            || file
+                .as_ref()
+                .is_some_and(|file| file.allocated().is_ok_and(|bytes| bytes >= reserve_bytes));
+        let (reserve, low, available) =
+            (Mutex::new(file), AtomicBool::new(!is_held), AtomicU64::new(0));
+        let space = Self {
+            disk,
+            directory: directory.to_path_buf(),
+            reserve,
+            reserve_bytes,
+            low,
+            available,
+        };
         space.measure();
         space.recover();
         space
@@ -87,7 +109,8 @@ impl Space {
         self.low.load(Ordering::Acquire)
     }
 
-    /// Whether space is low or nearly so, as last measured: then everything that can be freed should be.
+    /// Whether space is low or nearly so, as last measured: then everything that can be freed
+    /// should be.
     pub(crate) fn is_tight(&self) -> bool {
         self.is_low() || self.available() < TIGHT_RESERVES * self.reserve_bytes
     }
@@ -146,7 +169,10 @@ impl Space {
             return true;
         }
         let mut reserve = self.reserve.lock();
-        if self.is_low() && self.measure() > self.reserve_bytes + self.margin(Demand::Rows) && self.take(&mut reserve) {
+        if self.is_low()
+            && self.measure() > self.reserve_bytes + self.margin(Demand::Rows)
+            && self.take(&mut reserve)
+        {
             self.low.store(false, Ordering::Release);
             self.measure();
         }

@@ -1,10 +1,12 @@
-//! The transaction table: what the log says about each transaction, for readers that meet tagged versions.
+//! The transaction table: what the log says about each transaction, for readers that meet tagged
+//! versions.
 //!
-//! The table is a function of the log: a checkpoint stores it as it was at its position, recovery applies the log's records after that. It is
-//! sharded, so that readers rarely meet the one writer.
+//! The table is a function of the log: a checkpoint stores it as it was at its position, recovery
+//! applies the log's records after that. It is sharded, so that readers rarely meet the one writer.
 //!
-//! ROLLBACK TO removes nothing: it notes from when to when the transaction's versions are void ([`Undone`]). A version's key has the timestamp of
-//! its writing, so that says it all, however many versions there are; the fold drops them in time.
+//! ROLLBACK TO removes nothing: it notes from when to when the transaction's versions are void
+//! ([`Undone`]). A version's key has the timestamp of its writing, so that says it all, however
+//! many versions there are; the fold drops them in time.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -81,12 +83,15 @@ impl Entry {
     /// Who voted with this group.
     fn participants(&self) -> Arc<[GroupId]> {
         match &self.state {
-            State::Prepared { participants, .. } | State::Committed { participants, .. } => Arc::clone(participants),
+            State::Prepared { participants, .. } | State::Committed { participants, .. } => {
+                Arc::clone(participants)
+            }
             State::Open | State::Aborted { .. } => Arc::default(),
         }
     }
 
-    /// Whether a group may still ask what became of it: one that has voted below its commit timestamp, and has no decision for all of that.
+    /// Whether a group may still ask what became of it: one that has voted below its commit
+    /// timestamp, and has no decision for all of that.
     pub(crate) fn may_be_asked(&self, decided_up_to: &HashMap<GroupId, Timestamp>) -> bool {
         let State::Committed { at, participants, .. } = &self.state else { return false };
         !participants.iter().all(|group| decided_up_to.get(group).is_some_and(|up_to| at < up_to))
@@ -130,7 +135,8 @@ impl State {
 #[derive(Debug)]
 pub(crate) struct TransactionTable {
     shards: [RwLock<HashMap<TransactionId, Entry>>; SHARDS],
-    /// Outcomes of prepared transactions that the log does not have yet; only readers know of them. Locked after a shard.
+    /// Outcomes of prepared transactions that the log does not have yet; only readers know of them.
+    /// Locked after a shard.
     assumed: RwLock<HashMap<TransactionId, Outcome>>,
 }
 
@@ -144,7 +150,8 @@ impl TransactionTable {
         &self.shards[(id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 59) as usize % SHARDS]
     }
 
-    /// Shows readers the outcome of a prepared transaction before the log has it. Does nothing for a transaction in any other state.
+    /// Shows readers the outcome of a prepared transaction before the log has it. Does nothing for
+    /// a transaction in any other state.
     pub(crate) fn assume_decided(&self, id: TransactionId, outcome: Option<Timestamp>) {
         let shard = self.shard(id).read();
         if shard.get(&id).is_some_and(|entry| matches!(entry.state, State::Prepared { .. })) {
@@ -158,7 +165,9 @@ impl TransactionTable {
         let Some(entry) = shard.get(&id) else { return (Outcome::Absent, Undone::default()) };
         let outcome = match &entry.state {
             State::Open | State::Aborted { .. } => Outcome::Absent,
-            State::Prepared { at, .. } => self.assumed.read().get(&id).copied().unwrap_or(Outcome::Prepared(*at)),
+            State::Prepared { at, .. } => {
+                self.assumed.read().get(&id).copied().unwrap_or(Outcome::Prepared(*at))
+            }
             State::Committed { at, .. } => Outcome::Committed(*at),
         };
         (outcome, entry.undone.clone())
@@ -172,7 +181,9 @@ impl TransactionTable {
         match self.entry(id).map(|entry| entry.state) {
             None => TransactionState::Unknown,
             Some(State::Open) => TransactionState::Open,
-            Some(State::Prepared { at, participants }) => TransactionState::Prepared { at, participants: participants.to_vec() },
+            Some(State::Prepared { at, participants }) => {
+                TransactionState::Prepared { at, participants: participants.to_vec() }
+            }
             Some(State::Committed { at, .. }) => TransactionState::Committed(at),
             Some(State::Aborted { .. }) => TransactionState::Aborted,
         }
@@ -184,14 +195,18 @@ impl TransactionTable {
             Record::Provisional { transaction, .. } => {
                 // The common case is a transaction that is known: no write lock for it.
                 if !self.shard(*transaction).read().contains_key(transaction) {
-                    self.shard(*transaction).write().entry(*transaction).or_insert(Entry::new(State::Open));
+                    self.shard(*transaction)
+                        .write()
+                        .entry(*transaction)
+                        .or_insert(Entry::new(State::Open));
                 }
             }
             Record::Prepare { transaction, at, participants } => {
                 let mut shard = self.shard(*transaction).write();
                 let entry = shard.entry(*transaction).or_insert(Entry::new(State::Open));
                 if entry.decided().is_none() {
-                    entry.state = State::Prepared { at: *at, participants: participants.as_slice().into() };
+                    entry.state =
+                        State::Prepared { at: *at, participants: participants.as_slice().into() };
                 }
             }
             Record::Decide { transaction, outcome } => {
@@ -202,7 +217,11 @@ impl TransactionTable {
                 }
                 if entry.decided().is_none() {
                     entry.state = match outcome {
-                        Some(at) => State::Committed { at: *at, decided: end, participants: entry.participants() },
+                        Some(at) => State::Committed {
+                            at: *at,
+                            decided: end,
+                            participants: entry.participants(),
+                        },
                         None => State::Aborted { decided: end },
                     };
                 }
@@ -212,7 +231,10 @@ impl TransactionTable {
                     entry.undone.add(Span { after: *after, at: *at, noted: end });
                 }
             }
-            Record::Write { .. } | Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => {}
+            Record::Write { .. }
+            | Record::Metadata { .. }
+            | Record::DropRange { .. }
+            | Record::Opaque(_) => {}
         }
     }
 
@@ -223,8 +245,13 @@ impl TransactionTable {
 
     /// A copy of all entries, by id.
     pub(crate) fn entries(&self) -> Vec<(TransactionId, Entry)> {
-        let mut all: Vec<_> =
-            self.shards.iter().flat_map(|shard| shard.read().iter().map(|(id, entry)| (*id, entry.clone())).collect::<Vec<_>>()).collect();
+        let mut all: Vec<_> = self
+            .shards
+            .iter()
+            .flat_map(|shard| {
+                shard.read().iter().map(|(id, entry)| (*id, entry.clone())).collect::<Vec<_>>()
+            })
+            .collect();
         all.sort_unstable_by_key(|(id, _)| *id);
         all
     }
@@ -245,8 +272,14 @@ mod tests {
     fn a_commit_is_remembered_until_all_who_voted_know_it() {
         let table = TransactionTable::new();
         let (id, participants) = (TransactionId(5), vec![GroupId(1), GroupId(2)]);
-        table.apply(&Record::Prepare { transaction: id, at: Timestamp(8), participants }, LogPosition(1));
-        table.apply(&Record::Decide { transaction: id, outcome: Some(Timestamp(10)) }, LogPosition(2));
+        table.apply(
+            &Record::Prepare { transaction: id, at: Timestamp(8), participants },
+            LogPosition(1),
+        );
+        table.apply(
+            &Record::Decide { transaction: id, outcome: Some(Timestamp(10)) },
+            LogPosition(2),
+        );
         let entry = table.entry(id).unwrap();
         let may_be_asked = |told: &[(u32, u64)]| {
             let told = told.iter().map(|(group, up_to)| (GroupId(*group), Timestamp(*up_to)));
@@ -258,8 +291,14 @@ mod tests {
         assert!(!may_be_asked(&[(1, 20), (2, 11)]));
 
         // A commit by one group alone, and an abort, are nobody else's affair.
-        table.apply(&Record::Decide { transaction: TransactionId(6), outcome: Some(Timestamp(10)) }, LogPosition(3));
-        table.apply(&Record::Decide { transaction: TransactionId(7), outcome: None }, LogPosition(4));
+        table.apply(
+            &Record::Decide { transaction: TransactionId(6), outcome: Some(Timestamp(10)) },
+            LogPosition(3),
+        );
+        table.apply(
+            &Record::Decide { transaction: TransactionId(7), outcome: None },
+            LogPosition(4),
+        );
         for id in [6, 7] {
             assert!(!table.entry(TransactionId(id)).unwrap().may_be_asked(&HashMap::new()));
         }

@@ -2,12 +2,15 @@
 //!
 //! # The order
 //!
-//! Versions are sorted by relation, then by key as plain bytes, then from new to old. Keys may be prefixes of each other, so a key with its timestamp
-//! behind it must not be compared as one byte string: the timestamp of the short key would be compared with the rest of the long one. Escaping would
-//! make that safe, but it costs a pass over each key at each read and one more byte for each zero (integer keys are mostly zeros). Both ordered
-//! structures take a comparison of our own, so none is needed: the memtable compares the three fields, and the base's key type
-//! [`VersionKey`] compares everything before the last 8 bytes first and the last 8 bytes (the complement of the timestamp, big-endian) then. Keys
-//! stand raw on disk and in memory, and a scan lends them to its visitor without decoding.
+//! Versions are sorted by relation, then by key as plain bytes, then from new to old. Keys may be
+//! prefixes of each other, so a key with its timestamp behind it must not be compared as one byte
+//! string: the timestamp of the short key would be compared with the rest of the long one. Escaping
+//! would make that safe, but it costs a pass over each key at each read and one more byte for each
+//! zero (integer keys are mostly zeros). Both ordered structures take a comparison of our own, so
+//! none is needed: the memtable compares the three fields, and the base's key type [`VersionKey`]
+//! compares everything before the last 8 bytes first and the last 8 bytes (the complement of the
+//! timestamp, big-endian) then. Keys stand raw on disk and in memory, and a scan lends them to its
+//! visitor without decoding.
 
 use std::cmp::Ordering;
 
@@ -59,7 +62,8 @@ impl VersionKey {
     }
 }
 
-/// The part that orders first, and the suffix. Shorter input than a suffix (redb compares an empty key nowhere, but must not make us panic) has none.
+/// The part that orders first, and the suffix. Shorter input than a suffix (redb compares an empty
+/// key nowhere, but must not make us panic) has none.
 fn split(encoded: &[u8]) -> (&[u8], u64) {
     match encoded.split_last_chunk::<SUFFIX>() {
         Some((prefix, suffix)) => (prefix, u64::from_be_bytes(*suffix)),
@@ -102,12 +106,15 @@ impl Key for VersionKey {
     }
 }
 
-/// The order of plain bytes. Keys are short, and searches spend more on calling `memcmp` than on comparing words.
+/// The order of plain bytes. Keys are short, and searches spend more on calling `memcmp` than on
+/// comparing words.
 #[inline]
 pub(crate) fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
     let common = left.len().min(right.len());
     let Some(last) = common.checked_sub(8) else { return left.iter().cmp(right) };
-    let word = |key: &[u8], at: usize| key[at..].first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+    let word = |key: &[u8], at: usize| {
+        key[at..].first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    };
     let mut at = 0;
     loop {
         // The last word overlaps bytes that are known to be equal.
@@ -212,7 +219,10 @@ mod tests {
     #[test]
     fn parts_of_a_key() {
         let encoded = VersionKey::encode(RelationId(7), b"abc", Timestamp(9));
-        assert_eq!((VersionKey::relation(&encoded), VersionKey::key(&encoded)), (RelationId(7), &b"abc"[..]));
+        assert_eq!(
+            (VersionKey::relation(&encoded), VersionKey::key(&encoded)),
+            (RelationId(7), &b"abc"[..])
+        );
         assert_eq!(VersionKey::timestamp(&encoded), Timestamp(9));
     }
 

@@ -1,7 +1,8 @@
 //! Reading a shard: point gets here, scans in [`scan`], scans of columns in [`columns`].
 //!
-//! A shard's state is three layers: the active memtable, the one that a checkpoint is folding (if any), and the base. A reader finds a key's
-//! versions in all of them. Nearly always a newer layer's version is newer; when an older layer may have a newer one (rows copied with their old
+//! A shard's state is three layers: the active memtable, the one that a checkpoint is folding (if
+//! any), and the base. A reader finds a key's versions in all of them. Nearly always a newer
+//! layer's version is newer; when an older layer may have a newer one (rows copied with their old
 //! timestamps), the newest timestamps of the layers tell, and it is asked too.
 
 use std::ops::{Bound, ControlFlow};
@@ -31,14 +32,16 @@ pub use versions::History;
 pub enum ReadOutcome {
     /// No row at that snapshot.
     Missing,
-    /// The row. Its version is its commit timestamp; [`Timestamp::MAX`] for the reader's own uncommitted one.
+    /// The row. Its version is its commit timestamp; [`Timestamp::MAX`] for the reader's own
+    /// uncommitted one.
     Row { version: Timestamp, value: Bytes },
-    /// A prepared transaction may or may not have changed the row by then: wait for its decision and read again.
+    /// A prepared transaction may or may not have changed the row by then: wait for its decision
+    /// and read again.
     Undecided(TransactionId),
 }
 
-/// Between which keys the base has nothing, as the last search has found: who looks for many keys in their order, at one view and snapshot, finds most of
-/// those that are missing without a search.
+/// Between which keys the base has nothing, as the last search has found: who looks for many keys
+/// in their order, at one view and snapshot, finds most of those that are missing without a search.
 #[derive(Debug, Default)]
 pub struct Gap {
     /// Relation and key that were looked for, and those of the next version; `None`: there is none.
@@ -47,7 +50,9 @@ pub struct Gap {
 
 impl Gap {
     fn has(&self, place: &[u8]) -> bool {
-        self.ends.as_ref().is_some_and(|(from, to)| **from <= *place && to.as_ref().is_none_or(|to| *place < **to))
+        self.ends.as_ref().is_some_and(|(from, to)| {
+            **from <= *place && to.as_ref().is_none_or(|to| *place < **to)
+        })
     }
 }
 
@@ -89,8 +94,9 @@ impl Layers {
     }
 }
 
-/// A shard's state for readers. It has everything that was applied before it was taken, and may show later changes; the
-/// snapshot's timestamp is what makes reads consistent. Long-lived views keep memory and disk space from being reused.
+/// A shard's state for readers. It has everything that was applied before it was taken, and may
+/// show later changes; the snapshot's timestamp is what makes reads consistent. Long-lived views
+/// keep memory and disk space from being reused.
 #[derive(Clone, Debug)]
 pub struct View {
     pub(crate) layers: Arc<Layers>,
@@ -168,14 +174,18 @@ impl Found {
             (Verdict::Skip, _) => return None,
             (Verdict::Undecided(transaction), _) => ReadOutcome::Undecided(transaction),
             (Verdict::Visible(_), None) => ReadOutcome::Missing,
-            (Verdict::Visible(version), Some(value)) => ReadOutcome::Row { version, value: Bytes::copy_from_slice(value) },
+            (Verdict::Visible(version), Some(value)) => {
+                ReadOutcome::Row { version, value: Bytes::copy_from_slice(value) }
+            }
         };
         Some(Self { written, outcome })
     }
 
     fn newer(left: Option<Self>, right: Option<Self>) -> Option<Self> {
         match (left, right) {
-            (Some(left), Some(right)) => Some(if right.written > left.written { right } else { left }),
+            (Some(left), Some(right)) => {
+                Some(if right.written > left.written { right } else { left })
+            }
             (left, right) => left.or(right),
         }
     }
@@ -183,7 +193,13 @@ impl Found {
 
 impl View {
     /// The row of a key at snapshot `at`, with the reader's own writes.
-    pub fn get(&self, relation: RelationId, key: &[u8], at: Timestamp, own: Option<OwnWrites>) -> Result<ReadOutcome, StorageError> {
+    pub fn get(
+        &self,
+        relation: RelationId,
+        key: &[u8],
+        at: Timestamp,
+        own: Option<OwnWrites>,
+    ) -> Result<ReadOutcome, StorageError> {
         self.get_in_order(relation, key, (at, own), &mut Gap::default())
     }
 
@@ -211,13 +227,17 @@ impl View {
         if let Some(base) = layers.base.as_ref().filter(|_| !hidden)
             && found.as_ref().is_none_or(|found| found.written <= base_newest)
         {
-            found = Found::newer(found, guarded(|| get_in_base(base, relation, key, &mut reader, gap))?);
+            found = Found::newer(
+                found,
+                guarded(|| get_in_base(base, relation, key, &mut reader, gap))?,
+            );
         }
         Ok(found.map_or(ReadOutcome::Missing, |found| found.outcome))
     }
 
-    /// Calls `visit` with key, version and value of each row of the range that is visible as for [`Self::get`], in order of keys. After
-    /// [`ScanEnd::Undecided`] or [`ScanEnd::Stopped`] the caller goes on with the range past (in reverse: before) the last key that it was given.
+    /// Calls `visit` with key, version and value of each row of the range that is visible as for
+    /// [`Self::get`], in order of keys. After [`ScanEnd::Undecided`] or [`ScanEnd::Stopped`] the
+    /// caller goes on with the range past (in reverse: before) the last key that it was given.
     pub fn scan(
         &self,
         range: ScanRange<'_>,
@@ -229,8 +249,8 @@ impl View {
         guarded(|| scan::scan(&self.layers, range, reader, visit))
     }
 
-    /// As [`Self::scan`], forward, with columns where the base has (or now gets) them and rows elsewhere; see [`Piece`]. `progress` is handed from call to
-    /// call of one scan.
+    /// As [`Self::scan`], forward, with columns where the base has (or now gets) them and rows
+    /// elsewhere; see [`Piece`]. `progress` is handed from call to call of one scan.
     pub fn scan_columns(
         &self,
         range: ScanRange<'_>,
@@ -239,28 +259,53 @@ impl View {
         progress: &mut Progress,
         visit: &mut ColumnVisitor<'_>,
     ) -> Result<ScanEnd, StorageError> {
-        let mut scan = columns::ColumnScan { view: self, relation: range.relation, hi: range.hi, at, own, layout, progress };
+        let mut scan = columns::ColumnScan {
+            view: self,
+            relation: range.relation,
+            hi: range.hi,
+            at,
+            own,
+            layout,
+            progress,
+        };
         guarded(|| scan.run(range.lo, visit))
     }
 }
 
 impl View {
-    /// Whether somebody but `own` has committed a change to the range's keys after `since`, or has voted for one.
-    pub fn has_changed(&self, range: ScanRange<'_>, since: Timestamp, own: TransactionId) -> Result<bool, StorageError> {
+    /// Whether somebody but `own` has committed a change to the range's keys after `since`, or has
+    /// voted for one.
+    pub fn has_changed(
+        &self,
+        range: ScanRange<'_>,
+        since: Timestamp,
+        own: TransactionId,
+    ) -> Result<bool, StorageError> {
         guarded(|| changes::has_changed(&self.layers, &self.transactions, range, since, own))
     }
 
-    /// Whether anything of a relation may be stored, visible or not: deleted rows count, and so does a page that cannot be read.
+    /// Whether anything of a relation may be stored, visible or not: deleted rows count, and so
+    /// does a page that cannot be read.
     pub fn may_have_versions(&self, relation: RelationId) -> bool {
-        let in_memory =
-            |memtable: &Memtable| memtable.seek(relation, &[], Timestamp::MAX).is_some_and(|held| held.key().relation() == relation);
+        let in_memory = |memtable: &Memtable| {
+            memtable
+                .seek(relation, &[], Timestamp::MAX)
+                .is_some_and(|held| held.key().relation() == relation)
+        };
         let in_base = |base: &BaseView| !matches!(base.bytes_in(relation, &[], None, 1), Ok(0));
         let layers = &*self.layers;
-        in_memory(&layers.active) || layers.frozen.as_deref().is_some_and(in_memory) || layers.base.as_deref().is_some_and(in_base)
+        in_memory(&layers.active)
+            || layers.frozen.as_deref().is_some_and(in_memory)
+            || layers.base.as_deref().is_some_and(in_base)
     }
 }
 
-fn get_in_memory(memtable: &Memtable, relation: RelationId, key: &[u8], reader: &mut Reader<'_>) -> Option<Found> {
+fn get_in_memory(
+    memtable: &Memtable,
+    relation: RelationId,
+    key: &[u8],
+    reader: &mut Reader<'_>,
+) -> Option<Found> {
     if !memtable.may_have(relation, key) {
         return None;
     }
@@ -292,12 +337,16 @@ fn get_in_base(
         return Ok(None);
     }
     let mut is_first = true;
-    let mut cursor = base.versions.lower_bound(Bound::Included(&*place)).map_err(StorageError::base(&base.path))?;
+    let mut cursor = base
+        .versions
+        .lower_bound(Bound::Included(&*place))
+        .map_err(StorageError::base(&base.path))?;
     while let Some((encoded, content)) = cursor.next().map_err(StorageError::base(&base.path))? {
         let encoded = encoded.value();
         if VersionKey::relation(encoded) != relation || VersionKey::key(encoded) != key {
             if is_first {
-                let buffer = |place: &[u8]| KeyBuffer::from_slice(VersionKey::without_timestamp(place));
+                let buffer =
+                    |place: &[u8]| KeyBuffer::from_slice(VersionKey::without_timestamp(place));
                 gap.ends = Some((buffer(&place), Some(buffer(encoded))));
             }
             return Ok(None);

@@ -1,10 +1,14 @@
-//! The file `SYNCED`: a witness of how far the log is durable, which segments it has, and which checkpoint is the last.
+//! The file `SYNCED`: a witness of how far the log is durable, which segments it has, and which
+//! checkpoint is the last.
 //!
-//! By itself the log cannot tell a damaged or lost last frame from one whose write a crash interrupted. So its end is noted here after each sync, before
-//! the commit is acknowledged. That write is not synced: it outlives the process, and after a power failure the witness may be behind the log, never ahead.
+//! By itself the log cannot tell a damaged or lost last frame from one whose write a crash
+//! interrupted. So its end is noted here after each sync, before the commit is acknowledged. That
+//! write is not synced: it outlives the process, and after a power failure the witness may be
+//! behind the log, never ahead.
 //!
-//! The file has three slots of 512 bytes. Slots 0 and 1 take turns for the changes that must be durable (a checkpoint, the removal of segments), and
-//! slot 2 takes the unsynced ones, so one slot is always whole. The valid slot with the highest sequence number and end counts.
+//! The file has three slots of 512 bytes. Slots 0 and 1 take turns for the changes that must be
+//! durable (a checkpoint, the removal of segments), and slot 2 takes the unsynced ones, so one slot
+//! is always whole. The valid slot with the highest sequence number and end counts.
 //!
 //! | bytes | what |
 //! |---|---|
@@ -51,13 +55,25 @@ pub(crate) struct Mark {
 
 impl Mark {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        encode_record(MAGIC, &[self.directory, self.sequence, self.checkpoint, self.first_segment, self.last_segment, self.synced_end], &[])
+        encode_record(
+            MAGIC,
+            &[
+                self.directory,
+                self.sequence,
+                self.checkpoint,
+                self.first_segment,
+                self.last_segment,
+                self.synced_end,
+            ],
+            &[],
+        )
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (numbers, _) = decode_record::<6>(MAGIC, bytes.get(..RECORD_BYTES)?)?;
         let [directory, sequence, checkpoint, first_segment, last_segment, synced_end] = numbers;
-        let mark = Self { directory, sequence, checkpoint, first_segment, last_segment, synced_end };
+        let mark =
+            Self { directory, sequence, checkpoint, first_segment, last_segment, synced_end };
         numbers[1..].iter().all(|number| *number < NUMBER_MAX).then_some(mark)
     }
 }
@@ -76,7 +92,11 @@ pub(crate) struct Witness {
 
 impl Witness {
     /// Writes the file of a directory that has none.
-    pub(crate) fn create(disk: &dyn Disk, directory: &Path, mark: Mark) -> Result<(), StorageError> {
+    pub(crate) fn create(
+        disk: &dyn Disk,
+        directory: &Path,
+        mark: Mark,
+    ) -> Result<(), StorageError> {
         let mut slot = mark.encode();
         slot.resize(SLOT_BYTES, 0);
         directory::write_file(disk, directory, FILE, &slot.repeat(SLOTS))
@@ -88,11 +108,16 @@ impl Witness {
         let file = disk.open(&path).map_err(StorageError::required("open", &path))?;
         let bytes = disk.read(&path).map_err(StorageError::io("read", &path))?;
         if bytes.len() != SLOTS * SLOT_BYTES {
-            return Err(StorageError::corrupt(&path, bytes.len() as u64, "the file has the wrong length"));
+            return Err(StorageError::corrupt(
+                &path,
+                bytes.len() as u64,
+                "the file has the wrong length",
+            ));
         }
         let slots: Vec<_> = bytes.chunks(SLOT_BYTES).map(Mark::decode).collect();
         let newest = slots.iter().flatten().max_by_key(|mark| (mark.sequence, mark.synced_end));
-        let mut mark = *newest.ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))?;
+        let mut mark =
+            *newest.ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))?;
         if mark.directory != id {
             return Err(StorageError::of_another_directory(&path));
         }
@@ -107,25 +132,40 @@ impl Witness {
 
     /// Fails if a slot is damaged, which the other slots make up for.
     pub(crate) fn check_slots(&self) -> Result<(), StorageError> {
-        let damage = |slot| StorageError::corrupt(&self.path, (slot * SLOT_BYTES) as u64, "checksum mismatch in one of three copies");
+        let damage = |slot| {
+            StorageError::corrupt(
+                &self.path,
+                (slot * SLOT_BYTES) as u64,
+                "checksum mismatch in one of three copies",
+            )
+        };
         self.invalid_slot.map(damage).map_or(Ok(()), Err)
     }
 
-    /// Fails unless the two files are of the same age. `CHECKPOINT` is written first, so it may be one ahead.
+    /// Fails unless the two files are of the same age. `CHECKPOINT` is written first, so it may be
+    /// one ahead.
     pub(crate) fn check_against(&self, state: &CheckpointState) -> Result<(), StorageError> {
         let (witnessed, stored) = (self.mark().checkpoint, state.number);
         if stored < witnessed {
-            let what = format!("it has checkpoint {stored}, but {FILE} has seen checkpoint {witnessed}");
-            return Err(StorageError::outdated(&self.path.with_file_name(checkpoint_file::FILE), what));
+            let what =
+                format!("it has checkpoint {stored}, but {FILE} has seen checkpoint {witnessed}");
+            return Err(StorageError::outdated(
+                &self.path.with_file_name(checkpoint_file::FILE),
+                what,
+            ));
         }
         if stored > witnessed + 1 {
-            let what = format!("it has seen checkpoint {witnessed}, but {} has checkpoint {stored}", checkpoint_file::FILE);
+            let what = format!(
+                "it has seen checkpoint {witnessed}, but {} has checkpoint {stored}",
+                checkpoint_file::FILE
+            );
             return Err(StorageError::outdated(&self.path, what));
         }
         Ok(())
     }
 
-    /// Notes that the log is durable up to `end`, in the segment that begins at `last_segment`. One small write, and no sync.
+    /// Notes that the log is durable up to `end`, in the segment that begins at `last_segment`. One
+    /// small write, and no sync.
     pub(crate) fn note(&self, last_segment: u64, end: u64) {
         let mut mark = self.mark.lock();
         mark.last_segment = mark.last_segment.max(last_segment);
@@ -141,7 +181,9 @@ impl Witness {
         let mut next = self.mark();
         change(&mut next);
         next.sequence += 1;
-        self.file.write_at(&next.encode(), next.sequence % 2 * SLOT_BYTES as u64).map_err(StorageError::io("write", &self.path))?;
+        self.file
+            .write_at(&next.encode(), next.sequence % 2 * SLOT_BYTES as u64)
+            .map_err(StorageError::io("write", &self.path))?;
         self.file.sync_data().map_err(StorageError::io("sync", &self.path))?;
         let mut mark = self.mark.lock();
         *mark = Mark { last_segment: mark.last_segment, synced_end: mark.synced_end, ..next };

@@ -31,7 +31,10 @@ impl Latencies {
     /// Those that have come since an earlier copy.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
-        Self { counts: std::array::from_fn(|at| self.counts[at] - earlier.counts[at]), total: self.total - earlier.total }
+        Self {
+            counts: std::array::from_fn(|at| self.counts[at] - earlier.counts[at]),
+            total: self.total - earlier.total,
+        }
     }
 
     /// How many there are.
@@ -41,7 +44,9 @@ impl Latencies {
 
     /// Each bucket's end in seconds, and its count.
     pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> {
-        let end = |at: usize| if at + 1 < BUCKETS { f64::from(1_u32 << FIRST_SHIFT << at) / 1e6 } else { f64::MAX };
+        let end = |at: usize| {
+            if at + 1 < BUCKETS { f64::from(1_u32 << FIRST_SHIFT << at) / 1e6 } else { f64::MAX }
+        };
         self.counts.into_iter().enumerate().map(move |(at, count)| (end(at), count))
     }
 
@@ -50,7 +55,11 @@ impl Latencies {
         let (mut rank, mut start) = (share * self.count() as f64, 0.0);
         for (end, count) in self.buckets() {
             if count > 0 && rank <= count as f64 {
-                return Some(if end == f64::MAX { start } else { start + (end - start) * rank / count as f64 });
+                return Some(if end == f64::MAX {
+                    start
+                } else {
+                    start + (end - start) * rank / count as f64
+                });
             }
             (rank, start) = (rank - count as f64, end);
         }
@@ -72,6 +81,9 @@ mod tests {
         assert!((0.000_064..=0.000_128).contains(&all.quantile(0.5).unwrap()));
         assert!((0.032..=0.066).contains(&all.quantile(0.99).unwrap()));
         all.observe(Duration::from_secs(3_600));
-        assert_eq!((all.since(&earlier).count(), all.quantile(1.0).map(f64::round)), (3, Some(67.0)));
+        assert_eq!(
+            (all.since(&earlier).count(), all.quantile(1.0).map(f64::round)),
+            (3, Some(67.0))
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! What a process counts of its own work. Every crate may count here; nothing here knows what a table or a node is.
+//! What a process counts of its own work. Every crate may count here; nothing here knows what a
+//! table or a node is.
 //!
 //! - [`metrics`]: counters and histograms of the whole process, for Prometheus.
 //! - [`tally`]: what the statement that runs in a task has touched.

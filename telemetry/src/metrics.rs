@@ -1,4 +1,5 @@
-//! The counters and histograms of this process. Values that can be looked up at any time are not here: the server reads them when it is asked.
+//! The counters and histograms of this process. Values that can be looked up at any time are not
+//! here: the server reads them when it is asked.
 
 use std::sync::LazyLock;
 use std::time::Instant;
@@ -46,19 +47,49 @@ impl Metrics {
     /// Adds them to what is served.
     pub fn register(&self, registry: &mut Registry) {
         let counters = [
-            ("one_phase_commits", "Transactions of this coordinator that have committed in one group", &self.one_phase_commits),
-            ("two_phase_commits", "Transactions of this coordinator that have committed in several groups", &self.two_phase_commits),
+            (
+                "one_phase_commits",
+                "Transactions of this coordinator that have committed in one group",
+                &self.one_phase_commits,
+            ),
+            (
+                "two_phase_commits",
+                "Transactions of this coordinator that have committed in several groups",
+                &self.two_phase_commits,
+            ),
             ("log_bytes", "Bytes appended to the logs", &self.log_bytes),
             ("raft_terms", "Terms that this node has begun as a leader", &self.raft_terms),
-            ("moved_bytes", "Bytes that this node has copied for moves, splits and merges", &self.moved_bytes),
+            (
+                "moved_bytes",
+                "Bytes that this node has copied for moves, splits and merges",
+                &self.moved_bytes,
+            ),
             ("backup_bytes", "Bytes that this node has sent to backups", &self.backup_bytes),
         ];
-        counters.into_iter().for_each(|(name, help, counter)| registry.register(name, help, counter.clone()));
-        registry.register("errors", "Errors sent to clients, by the class of their SQLSTATE", self.errors.clone());
-        registry.register("conflicts", "Serialization failures, deadlocks and refused locks sent to clients", self.conflicts.clone());
+        counters
+            .into_iter()
+            .for_each(|(name, help, counter)| registry.register(name, help, counter.clone()));
+        registry.register(
+            "errors",
+            "Errors sent to clients, by the class of their SQLSTATE",
+            self.errors.clone(),
+        );
+        registry.register(
+            "conflicts",
+            "Serialization failures, deadlocks and refused locks sent to clients",
+            self.conflicts.clone(),
+        );
         registry.register("log_sync_seconds", "Syncs of the logs", self.log_syncs.clone());
-        registry.register("checkpoint_seconds", "Flushes of memtables to base files", self.checkpoints.clone());
-        registry.register("raft_commit_seconds", "From a group's proposal until a majority has it", self.raft_commits.clone());
+        registry.register(
+            "checkpoint_seconds",
+            "Flushes of memtables to base files",
+            self.checkpoints.clone(),
+        );
+        registry.register(
+            "raft_commit_seconds",
+            "From a group's proposal until a majority has it",
+            self.raft_commits.clone(),
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! What the statement that runs in this task has touched. A client's task has one tally for its whole life; elsewhere these functions do nothing.
+//! What the statement that runs in this task has touched. A client's task has one tally for its
+//! whole life; elsewhere these functions do nothing.
 
 use std::cell::RefCell;
 

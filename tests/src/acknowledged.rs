@@ -1,12 +1,16 @@
 //! What a client was told, and what must therefore be there after a crash.
 //!
-//! A [`Writer`] changes rows of its own in patterns that it can check later, and money in accounts that all share:
+//! A [`Writer`] changes rows of its own in patterns that it can check later, and money in accounts
+//! that all share:
 //!
-//! - *batches*: one statement inserts all rows of a batch, or deletes them. A batch is there with all of its rows or not at all.
-//! - *counter*: one row, counted up by one. It has counted what was acknowledged, and perhaps the one statement more whose answer got lost.
+//! - *batches*: one statement inserts all rows of a batch, or deletes them. A batch is there with
+//!   all of its rows or not at all.
+//! - *counter*: one row, counted up by one. It has counted what was acknowledged, and perhaps the
+//!   one statement more whose answer got lost.
 //! - *transfers*: a transaction of two updates. The sum over all accounts never changes.
 //!
-//! A change without an answer is in doubt: both outcomes are right, until a read after the recovery has shown one; then that one must stay.
+//! A change without an answer is in doubt: both outcomes are right, until a read after the recovery
+//! has shown one; then that one must stay.
 
 use std::collections::BTreeMap;
 
@@ -20,15 +24,22 @@ const BATCH_ROWS: u64 = 5;
 /// Accounts that all writers share.
 const ACCOUNTS: u32 = 40;
 const BALANCE: u32 = 1_000;
-/// A server that says one of these does not know whether the change was made (SQL's "unknown" outcomes).
+/// A server that says one of these does not know whether the change was made (SQL's "unknown"
+/// outcomes).
 const UNKNOWN_OUTCOMES: [&str; 3] = ["40003", "08007", "08006"];
 
 /// Makes the tables. `clause` says how each is cut.
 pub fn create_tables(client: &mut Client, clause: &str) -> Result<(), ClientError> {
-    client.execute(&format!("CREATE TABLE batches (id bigint PRIMARY KEY, writer int, batch int, row_no int) {clause}"))?;
+    client.execute(&format!(
+        "CREATE TABLE batches (id bigint PRIMARY KEY, writer int, batch int, row_no int) {clause}"
+    ))?;
     client.execute("CREATE INDEX batches_writer ON batches (writer, batch)")?;
-    client.execute(&format!("CREATE TABLE counters (writer int PRIMARY KEY, n bigint NOT NULL) {clause}"))?;
-    client.execute(&format!("CREATE TABLE accounts (id int PRIMARY KEY, balance bigint NOT NULL) {clause}"))?;
+    client.execute(&format!(
+        "CREATE TABLE counters (writer int PRIMARY KEY, n bigint NOT NULL) {clause}"
+    ))?;
+    client.execute(&format!(
+        "CREATE TABLE accounts (id int PRIMARY KEY, balance bigint NOT NULL) {clause}"
+    ))?;
     let accounts: Vec<String> = (1..=ACCOUNTS).map(|id| format!("({id}, {BALANCE})")).collect();
     client.execute(&format!("INSERT INTO accounts VALUES {}", accounts.join(", ")))?;
     Ok(())
@@ -36,9 +47,15 @@ pub fn create_tables(client: &mut Client, clause: &str) -> Result<(), ClientErro
 
 /// Checks that no money came or went.
 pub fn check_accounts(client: &mut Client) -> Result<(), String> {
-    let answer = client.execute("SELECT sum(balance), count(*) FROM accounts").map_err(|error| error.to_string())?;
+    let answer = client
+        .execute("SELECT sum(balance), count(*) FROM accounts")
+        .map_err(|error| error.to_string())?;
     let expected = [(ACCOUNTS * BALANCE).to_string(), ACCOUNTS.to_string()].map(Some);
-    if answer.rows == [expected.to_vec()] { Ok(()) } else { Err(format!("the accounts hold {:?}, not {expected:?}", answer.rows)) }
+    if answer.rows == [expected.to_vec()] {
+        Ok(())
+    } else {
+        Err(format!("the accounts hold {:?}, not {expected:?}", answer.rows))
+    }
 }
 
 /// How a change ended.
@@ -115,7 +132,12 @@ impl Writer {
         self.batches_begun += 1;
         let (writer, batch) = (self.number, self.batches_begun);
         // The rows of a batch are far from each other, so that they lie in several partitions.
-        let row = |n: u64| format!("({}, {writer}, {batch}, {n})", n * 1_000_000_000 + u64::from(writer) * 1_000_000 + batch);
+        let row = |n: u64| {
+            format!(
+                "({}, {writer}, {batch}, {n})",
+                n * 1_000_000_000 + u64::from(writer) * 1_000_000 + batch
+            )
+        };
         let rows: Vec<String> = (1..=BATCH_ROWS).map(row).collect();
         let sql = format!("INSERT INTO batches VALUES {}", rows.join(", "));
         let (outcome, result) = self.change(client, &sql);
@@ -124,7 +146,12 @@ impl Writer {
     }
 
     fn delete_batch(&mut self, client: &mut Client) -> Result<(), ClientError> {
-        let known: Vec<u64> = self.batches.iter().filter(|(_, state)| **state == Batch::There).map(|(batch, _)| *batch).collect();
+        let known: Vec<u64> = self
+            .batches
+            .iter()
+            .filter(|(_, state)| **state == Batch::There)
+            .map(|(batch, _)| *batch)
+            .collect();
         if known.is_empty() {
             return Ok(());
         }
@@ -147,7 +174,8 @@ impl Writer {
     }
 
     fn transfer(&mut self, client: &mut Client) -> Result<(), ClientError> {
-        let (from, to) = (self.random.random_range(1..=ACCOUNTS), self.random.random_range(1..=ACCOUNTS));
+        let (from, to) =
+            (self.random.random_range(1..=ACCOUNTS), self.random.random_range(1..=ACCOUNTS));
         let amount = self.random.random_range(1..20);
         for sql in [
             "BEGIN".to_owned(),
@@ -173,9 +201,15 @@ impl Writer {
                 self.acknowledged += 1;
                 (Outcome::Done, Ok(()))
             }
-            Err(ClientError::Server(report)) if UNKNOWN_OUTCOMES.contains(&report.code.as_str()) => (Outcome::InDoubt, Ok(())),
+            Err(ClientError::Server(report))
+                if UNKNOWN_OUTCOMES.contains(&report.code.as_str()) =>
+            {
+                (Outcome::InDoubt, Ok(()))
+            }
             // The server goes down: whether before or after the change, it does not say.
-            Err(ClientError::Server(report)) if report.severity == "FATAL" => (Outcome::InDoubt, Err(ClientError::Server(report))),
+            Err(ClientError::Server(report)) if report.severity == "FATAL" => {
+                (Outcome::InDoubt, Err(ClientError::Server(report)))
+            }
             Err(ClientError::Server(report)) => {
                 self.last_refusal = format!("{sql}: {report}");
                 (Outcome::Refused, Ok(()))
@@ -188,11 +222,15 @@ impl Writer {
     pub fn check(&mut self, client: &mut Client) -> Result<(), String> {
         self.check_batches(client)?;
         let sql = format!("SELECT n FROM counters WHERE writer = {}", self.number);
-        let found = client.value(&sql).map_err(|error| format!("{sql}: {error}"))?.unwrap_or_default();
+        let found =
+            client.value(&sql).map_err(|error| format!("{sql}: {error}"))?.unwrap_or_default();
         let found: u64 = found.parse().map_err(|_| format!("the counter says {found:?}"))?;
         let most = self.counted + u64::from(self.count_in_doubt);
         if !(self.counted..=most).contains(&found) {
-            return Err(format!("writer {} has counted to {}..={most}, and finds {found}", self.number, self.counted));
+            return Err(format!(
+                "writer {} has counted to {}..={most}, and finds {found}",
+                self.number, self.counted
+            ));
         }
         (self.counted, self.count_in_doubt) = (found, false);
         Ok(())
@@ -200,14 +238,22 @@ impl Writer {
 
     fn check_batches(&mut self, client: &mut Client) -> Result<(), String> {
         let writer = self.number;
-        let sql = format!("SELECT batch, count(*), count(DISTINCT row_no) FROM batches WHERE writer = {writer} GROUP BY batch");
+        let sql = format!(
+            "SELECT batch, count(*), count(DISTINCT row_no) FROM batches WHERE writer = {writer} \
+             GROUP BY batch"
+        );
         let answer = client.execute(&sql).map_err(|error| format!("{sql}: {error}"))?;
-        let number = |value: &Option<String>| value.as_ref().and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+        let number = |value: &Option<String>| {
+            value.as_ref().and_then(|text| text.parse::<u64>().ok()).unwrap_or(0)
+        };
         let mut found: BTreeMap<u64, u64> = BTreeMap::new();
         for row in &answer.rows {
             let (batch, rows, different) = (number(&row[0]), number(&row[1]), number(&row[2]));
             if rows != different {
-                return Err(format!("batch {batch} of writer {writer} has {rows} rows, of which {different} are different"));
+                return Err(format!(
+                    "batch {batch} of writer {writer} has {rows} rows, of which {different} are \
+                     different"
+                ));
             }
             found.insert(batch, rows);
         }
@@ -219,11 +265,18 @@ impl Writer {
                 Batch::InDoubt => rows == 0 || rows == BATCH_ROWS,
             };
             if !right {
-                return Err(format!("batch {batch} of writer {writer} is {state:?}, and {rows} of its {BATCH_ROWS} rows are found"));
+                return Err(format!(
+                    "batch {batch} of writer {writer} is {state:?}, and {rows} of its \
+                     {BATCH_ROWS} rows are found"
+                ));
             }
             *state = if rows == 0 { Batch::Gone } else { Batch::There };
         }
-        if found.is_empty() { Ok(()) } else { Err(format!("writer {writer} never wrote {found:?}")) }
+        if found.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("writer {writer} never wrote {found:?}"))
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! A blocking client of the simple protocol that gives everything that the server says: types of columns, command tags, all fields of errors,
-//! notices. Other clients hide some of it.
+//! A blocking client of the simple protocol that gives everything that the server says: types of
+//! columns, command tags, all fields of errors, notices. Other clients hide some of it.
 
 pub mod psql;
 pub mod raw;
@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
-use postgres_protocol::message::backend::{DataRowBody, ErrorFields, Message, NotificationResponseBody};
+use postgres_protocol::message::backend::{
+    DataRowBody, ErrorFields, Message, NotificationResponseBody,
+};
 use postgres_protocol::message::frontend;
 
 /// How long one statement may take.
@@ -38,7 +40,12 @@ impl Address {
 /// The executor that `PARTITA_TEST_EXECUTOR` forces on the logic and differential tests.
 pub fn forced_executor() -> Option<&'static str> {
     let asked = std::env::var("PARTITA_TEST_EXECUTOR").ok()?;
-    Some(["auto", "row", "batch"].into_iter().find(|name| *name == asked).expect("PARTITA_TEST_EXECUTOR is auto, row or batch"))
+    Some(
+        ["auto", "row", "batch"]
+            .into_iter()
+            .find(|name| *name == asked)
+            .expect("PARTITA_TEST_EXECUTOR is auto, row or batch"),
+    )
 }
 
 /// What a server says of an error or a notice.
@@ -155,7 +162,11 @@ pub struct Notification {
 
 impl Notification {
     fn read(body: &NotificationResponseBody) -> std::io::Result<Self> {
-        Ok(Self { pid: body.process_id(), channel: body.channel()?.to_owned(), payload: body.message()?.to_owned() })
+        Ok(Self {
+            pid: body.process_id(),
+            channel: body.channel()?.to_owned(),
+            payload: body.message()?.to_owned(),
+        })
     }
 }
 
@@ -175,20 +186,42 @@ pub struct Client {
 impl Client {
     /// Connects, as user postgres, without a password.
     pub fn connect(address: &Address) -> Result<Self, ClientError> {
-        let stream = TcpStream::connect_timeout(&([127, 0, 0, 1], address.port).into(), CONNECT_LIMIT)?;
+        let stream =
+            TcpStream::connect_timeout(&([127, 0, 0, 1], address.port).into(), CONNECT_LIMIT)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(STATEMENT_LIMIT))?;
         stream.set_write_timeout(Some(STATEMENT_LIMIT))?;
         let received = BytesMut::with_capacity(8 << 10);
-        let mut client = Self { stream, received, notices: Vec::new(), notifications: Vec::new(), status: b'I', key: (0, 0) };
+        let mut client = Self {
+            stream,
+            received,
+            notices: Vec::new(),
+            notifications: Vec::new(),
+            status: b'I',
+            key: (0, 0),
+        };
         let mut message = BytesMut::new();
-        let parameters = [("user", USER), ("database", &address.database), ("application_name", "tests"), ("client_encoding", "UTF8")];
-        // The tables of tests are small. With the batch executor their joins are ordered and exchanged all the same.
-        let joins = address.executor.filter(|name| *name == "batch").map(|_| ("partita.large_join_rows", "0"));
-        let options = std::env::var("PARTITA_TEST_OPTIONS").ok().filter(|_| address.executor.is_some());
+        let parameters = [
+            ("user", USER),
+            ("database", &address.database),
+            ("application_name", "tests"),
+            ("client_encoding", "UTF8"),
+        ];
+        // The tables of tests are small. With the batch executor their joins are ordered and
+        // exchanged all the same.
+        let joins = address
+            .executor
+            .filter(|name| *name == "batch")
+            .map(|_| ("partita.large_join_rows", "0"));
+        let options =
+            std::env::var("PARTITA_TEST_OPTIONS").ok().filter(|_| address.executor.is_some());
         let forced = options.as_deref().map(|options| ("options", options));
         frontend::startup_message(
-            parameters.into_iter().chain(address.executor.map(|name| ("partita.executor", name))).chain(joins).chain(forced),
+            parameters
+                .into_iter()
+                .chain(address.executor.map(|name| ("partita.executor", name)))
+                .chain(joins)
+                .chain(forced),
             &mut message,
         )?;
         client.stream.write_all(&message)?;
@@ -203,7 +236,8 @@ impl Client {
 
     /// Sends a cancel request.
     pub fn cancel(address: &Address, key: (i32, i32)) -> Result<(), ClientError> {
-        let mut stream = TcpStream::connect_timeout(&([127, 0, 0, 1], address.port).into(), CONNECT_LIMIT)?;
+        let mut stream =
+            TcpStream::connect_timeout(&([127, 0, 0, 1], address.port).into(), CONNECT_LIMIT)?;
         let mut message = BytesMut::new();
         frontend::cancel_request(key.0, key.1, &mut message);
         stream.write_all(&message)?;
@@ -228,7 +262,11 @@ impl Client {
     /// The one value of an answer of one row and one column.
     pub fn value(&mut self, sql: &str) -> Result<Option<String>, ClientError> {
         let mut answer = self.execute(sql)?;
-        assert!(answer.rows.len() == 1 && answer.rows[0].len() == 1, "{sql} gives not one value, but {:?}", answer.rows);
+        assert!(
+            answer.rows.len() == 1 && answer.rows[0].len() == 1,
+            "{sql} gives not one value, but {:?}",
+            answer.rows
+        );
         Ok(answer.rows.remove(0).remove(0))
     }
 
@@ -241,8 +279,12 @@ impl Client {
     pub fn notification(&mut self) -> Result<Notification, ClientError> {
         while self.notifications.is_empty() {
             match self.message()? {
-                Message::NotificationResponse(body) => self.notifications.push(Notification::read(&body)?),
-                Message::ErrorResponse(body) => return Err(ClientError::Server(Box::new(Report::read(body.fields())?))),
+                Message::NotificationResponse(body) => {
+                    self.notifications.push(Notification::read(&body)?)
+                }
+                Message::ErrorResponse(body) => {
+                    return Err(ClientError::Server(Box::new(Report::read(body.fields())?)));
+                }
                 _ => {}
             }
         }
@@ -264,7 +306,9 @@ impl Client {
         loop {
             match self.message()? {
                 Message::RowDescription(body) => {
-                    let columns = body.fields().map(|f| Ok(Column { name: f.name().to_owned(), type_oid: f.type_oid() }));
+                    let columns = body
+                        .fields()
+                        .map(|f| Ok(Column { name: f.name().to_owned(), type_oid: f.type_oid() }));
                     answer.columns = Some(columns.collect()?);
                 }
                 Message::DataRow(body) => answer.rows.push(row(&body)?),
@@ -287,7 +331,9 @@ impl Client {
                     break;
                 }
                 Message::BackendKeyData(body) => self.key = (body.process_id(), body.secret_key()),
-                Message::NotificationResponse(body) => self.notifications.push(Notification::read(&body)?),
+                Message::NotificationResponse(body) => {
+                    self.notifications.push(Notification::read(&body)?)
+                }
                 Message::AuthenticationOk | Message::ParameterStatus(_) => {}
                 _ => return Err(std::io::Error::other("a message that was not expected").into()),
             }
@@ -326,6 +372,7 @@ impl Drop for Client {
 }
 
 fn row(body: &DataRowBody) -> std::io::Result<Vec<Option<String>>> {
-    let text = |range: std::ops::Range<usize>| String::from_utf8_lossy(&body.buffer()[range]).into_owned();
+    let text =
+        |range: std::ops::Range<usize>| String::from_utf8_lossy(&body.buffer()[range]).into_owned();
     body.ranges().map(|range| Ok(range.map(text))).collect()
 }

@@ -1,10 +1,12 @@
 //! Histories of concurrent transactions, and the search for what their isolation level forbids.
 //!
-//! Clients append numbers that are never used twice to lists, and read whole lists (Elle's list-append: Kingsbury and Alvaro, VLDB 2020). A list that
-//! somebody has read tells in which order its appends were committed, so that the history gives its own dependencies, as Adya defines them:
+//! Clients append numbers that are never used twice to lists, and read whole lists (Elle's
+//! list-append: Kingsbury and Alvaro, VLDB 2020). A list that somebody has read tells in which
+//! order its appends were committed, so that the history gives its own dependencies, as Adya
+//! defines them:
 //!
-//! - *ww*: the next element of a list was appended by another transaction. *wr*: a list was read that ends with somebody's element.
-//!   *rw*: a list was read without an element that came next.
+//! - *ww*: the next element of a list was appended by another transaction. *wr*: a list was read
+//!   that ends with somebody's element. *rw*: a list was read without an element that came next.
 //! - *real time*: a transaction began after another one's commit was acknowledged.
 //!
 //! [`check::check`] is a pure function from a history to its anomalies. What a level forbids:
@@ -15,14 +17,16 @@
 //! | REPEATABLE READ | also cycles in which no two rw edges follow one another (G-single and its like; lost updates are among them): snapshot isolation |
 //! | SERIALIZABLE | every cycle (G2) |
 //!
-//! At every level: a list never loses what was acknowledged, nothing is appended twice, a read that begins after an acknowledged commit sees it, so
-//! does a read that begins after any part of that commit was read, and a transaction sees its own writes.
-//! Real time counts everywhere, because every snapshot is taken from one oracle.
+//! At every level: a list never loses what was acknowledged, nothing is appended twice, a read that
+//! begins after an acknowledged commit sees it, so does a read that begins after any part of that
+//! commit was read, and a transaction sees its own writes. Real time counts everywhere, because
+//! every snapshot is taken from one oracle.
 //!
-//! A transaction whose commit got no answer is taken for committed when somebody has seen one of its appends, and is left out otherwise.
+//! A transaction whose commit got no answer is taken for committed when somebody has seen one of
+//! its appends, and is left out otherwise.
 //!
-//! [`run`] and [`wide`] make histories with real clients. Where money moves between accounts while the lists grow, [`Operation::Total`] is what a statement found in
-//! all accounts together.
+//! [`run`] and [`wide`] make histories with real clients. Where money moves between accounts while
+//! the lists grow, [`Operation::Total`] is what a statement found in all accounts together.
 
 pub mod anomaly;
 pub mod chaos;
@@ -102,7 +106,12 @@ impl fmt::Display for Transaction {
             match operation {
                 Operation::Append { list, value } => write!(f, " append({list}, {value})")?,
                 Operation::Read { list, values } if values.len() > SHOWN => {
-                    write!(f, " read({list}) = [{} more, {:?}]", values.len() - SHOWN, &values[values.len() - SHOWN..])?;
+                    write!(
+                        f,
+                        " read({list}) = [{} more, {:?}]",
+                        values.len() - SHOWN,
+                        &values[values.len() - SHOWN..]
+                    )?;
                 }
                 Operation::Read { list, values } => write!(f, " read({list}) = {values:?}")?,
                 Operation::Total(total) => write!(f, " total = {total}")?,

@@ -1,10 +1,12 @@
-//! The isolation tester: sessions take their steps in a given order, and what each of them sees is compared.
+//! The isolation tester: sessions take their steps in a given order, and what each of them sees is
+//! compared.
 //!
-//! A spec (`isolation/specs/NAME.spec`, see [`spec`]) is written in the style of PostgreSQL's isolation tester; `isolation/expected/NAME.out` is what
-//! PostgreSQL 15 answers. A step that waits for a lock is noted as `<waiting …>`, and its answer stands where it came.
+//! A spec (`isolation/specs/NAME.spec`, see [`spec`]) is written in the style of PostgreSQL's
+//! isolation tester; `isolation/expected/NAME.out` is what PostgreSQL 15 answers. A step that waits
+//! for a lock is noted as `<waiting …>`, and its answer stands where it came.
 //!
-//! On PostgreSQL, whether a step waits is asked of the server. Elsewhere the expected file says which steps wait: such a step must not end within
-//! [`WAITS`], every other one must end.
+//! On PostgreSQL, whether a step waits is asked of the server. Elsewhere the expected file says
+//! which steps wait: such a step must not end within [`WAITS`], every other one must end.
 
 pub mod spec;
 
@@ -33,11 +35,15 @@ enum Event {
     Completed { step: String },
 }
 
-/// Runs a spec's permutations; gives the text to compare. `expected` guides the run where the server cannot be asked who waits.
+/// Runs a spec's permutations; gives the text to compare. `expected` guides the run where the
+/// server cannot be asked who waits.
 pub fn run(spec: &Spec, address: &Address, engine: Engine, expected: Option<&str>) -> String {
     let mut out = String::new();
-    let levels: Vec<Option<&str>> =
-        if spec.isolation.is_empty() { vec![None] } else { spec.isolation.iter().map(|level| Some(level.as_str())).collect() };
+    let levels: Vec<Option<&str>> = if spec.isolation.is_empty() {
+        vec![None]
+    } else {
+        spec.isolation.iter().map(|level| Some(level.as_str())).collect()
+    };
     let mut sections = expected.map(sections).unwrap_or_default().into_iter();
     for level in levels {
         for permutation in &spec.permutations {
@@ -57,7 +63,9 @@ fn sections(expected: &str) -> Vec<Vec<Event>> {
         if line.starts_with("starting permutation") {
             sections.push(Vec::new());
         }
-        let (Some(step), Some(section)) = (line.strip_prefix("step "), sections.last_mut()) else { continue };
+        let (Some(step), Some(section)) = (line.strip_prefix("step "), sections.last_mut()) else {
+            continue;
+        };
         let name = step.split(':').next().unwrap_or_default().to_owned();
         section.push(if step.ends_with(COMPLETED) {
             Event::Completed { step: name }
@@ -84,7 +92,8 @@ struct Worker {
 impl Worker {
     fn start(address: &Address, asks_for_pid: bool) -> Self {
         let mut client = Client::connect(address).unwrap();
-        let pid = if asks_for_pid { client.value("SELECT pg_backend_pid()").unwrap() } else { None };
+        let pid =
+            if asks_for_pid { client.value("SELECT pg_backend_pid()").unwrap() } else { None };
         let (send, texts) = channel::<String>();
         let (answer, receive) = channel();
         std::thread::spawn(move || {
@@ -123,7 +132,11 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn new(spec: &'a Spec, address: &Address, engine: Engine, level: Option<&'a str>) -> Self {
         let control = Client::connect(address).unwrap();
-        let workers = spec.sessions.iter().map(|_| Worker::start(address, engine == Engine::Postgresql)).collect();
+        let workers = spec
+            .sessions
+            .iter()
+            .map(|_| Worker::start(address, engine == Engine::Postgresql))
+            .collect();
         let shows_results = !spec.outcome.iter().any(|name| Some(name.as_str()) == level);
         Self { spec, engine, level, control, workers, shows_results, out: String::new() }
     }
@@ -162,8 +175,13 @@ impl<'a> Run<'a> {
         self.workers[at].begin(text);
         match self.workers[at].end_within(ENDS) {
             Some(Ok(_)) => {}
-            Some(Err(error)) => _ = writeln!(self.out, "session {}: {error}", self.spec.sessions[at].name),
-            None => panic!("session {} hangs in its setup or teardown\n{}", self.spec.sessions[at].name, self.out),
+            Some(Err(error)) => {
+                _ = writeln!(self.out, "session {}: {error}", self.spec.sessions[at].name)
+            }
+            None => panic!(
+                "session {} hangs in its setup or teardown\n{}",
+                self.spec.sessions[at].name, self.out
+            ),
         }
     }
 
@@ -180,7 +198,9 @@ impl<'a> Run<'a> {
         }
         for sql in &self.spec.teardowns {
             let sql = self.text(sql);
-            self.control.execute_all(&sql).unwrap_or_else(|error| panic!("teardown: {error}\n{sql}"));
+            self.control
+                .execute_all(&sql)
+                .unwrap_or_else(|error| panic!("teardown: {error}\n{sql}"));
         }
         self.out.push('\n');
     }
@@ -305,10 +325,14 @@ fn written(outcome: &Outcome) -> String {
                 match &answer.columns {
                     None => _ = writeln!(out, "  {}", answer.tag),
                     Some(columns) => {
-                        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+                        let names: Vec<&str> =
+                            columns.iter().map(|column| column.name.as_str()).collect();
                         _ = writeln!(out, "  {}", names.join("|"));
                         for row in &answer.rows {
-                            let values: Vec<&str> = row.iter().map(|value| value.as_deref().unwrap_or("NULL")).collect();
+                            let values: Vec<&str> = row
+                                .iter()
+                                .map(|value| value.as_deref().unwrap_or("NULL"))
+                                .collect();
                             _ = writeln!(out, "  {}", values.join("|"));
                         }
                         _ = writeln!(out, "  ({} rows)", answer.rows.len());
@@ -316,7 +340,9 @@ fn written(outcome: &Outcome) -> String {
                 }
             }
         }
-        Err(ClientError::Server(report)) => _ = writeln!(out, "  ERROR {}: {}", report.code, report.message),
+        Err(ClientError::Server(report)) => {
+            _ = writeln!(out, "  ERROR {}: {}", report.code, report.message)
+        }
         Err(error) => _ = writeln!(out, "  {error}"),
     }
     out
@@ -324,12 +350,18 @@ fn written(outcome: &Outcome) -> String {
 
 /// The sections that differ, each with both texts.
 pub fn differences(expected: &str, found: &str) -> Vec<String> {
-    let cut = |text: &str| -> BTreeMap<usize, String> { text.split_inclusive("\n\n").map(str::to_owned).enumerate().collect() };
+    let cut = |text: &str| -> BTreeMap<usize, String> {
+        text.split_inclusive("\n\n").map(str::to_owned).enumerate().collect()
+    };
     let (expected, found) = (cut(expected), cut(found));
     let all = 0..expected.len().max(found.len());
     let different = all.filter(|at| expected.get(at) != found.get(at));
-    let text = |side: &BTreeMap<usize, String>, at| side.get(&at).cloned().unwrap_or_else(|| "nothing\n".to_owned());
-    different.map(|at| format!("--- expected\n{}--- found\n{}", text(&expected, at), text(&found, at))).collect()
+    let text = |side: &BTreeMap<usize, String>, at| {
+        side.get(&at).cloned().unwrap_or_else(|| "nothing\n".to_owned())
+    };
+    different
+        .map(|at| format!("--- expected\n{}--- found\n{}", text(&expected, at), text(&found, at)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -338,9 +370,13 @@ mod tests {
 
     #[test]
     fn events_are_read_from_an_expected_file() {
-        let text = "starting permutation: a b\nstep a: SELECT 1; <waiting ...>\nstep b: COMMIT;\n  COMMIT\nstep a: <... completed>\n  (0 rows)\n\n";
+        let text = "starting permutation: a b\nstep a: SELECT 1; <waiting ...>\nstep b: COMMIT;\n  \
+             COMMIT\nstep a: <... completed>\n  (0 rows)\n\n";
         let begun = |step: &str, waits| Event::Begun { step: step.to_owned(), waits };
-        assert_eq!(sections(text), [vec![begun("a", true), begun("b", false), Event::Completed { step: "a".to_owned() }]]);
+        assert_eq!(
+            sections(text),
+            [vec![begun("a", true), begun("b", false), Event::Completed { step: "a".to_owned() }]]
+        );
         assert_eq!(differences(text, text), Vec::<String>::new());
         assert_eq!(differences(text, "").len(), 1);
     }

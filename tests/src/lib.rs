@@ -1,15 +1,19 @@
 //! What black-box tests share: servers as processes, and clients that look closely.
 //!
-//! - [`partita`]: Partita as one process or as a cluster of processes. [`postgres`]: a PostgreSQL 15 of the tests' own.
+//! - [`partita`]: Partita as one process or as a cluster of processes. [`postgres`]: a PostgreSQL
+//!   15 of the tests' own.
 //! - [`nodes`]: a replicated cluster, on a network that can be cut.
-//! - [`process`]: a child process with its log, which can be killed, stopped, frozen and waited for, always with a limit.
+//! - [`process`]: a child process with its log, which can be killed, stopped, frozen and waited
+//!   for, always with a limit.
 //! - [`client`]: a client of the simple protocol that gives everything that the server says.
-//! - [`differential`]: statements by the tens of thousands that PostgreSQL and Partita are to answer alike.
+//! - [`differential`]: statements by the tens of thousands that PostgreSQL and Partita are to
+//!   answer alike.
 //! - [`acknowledged`]: writers that know what must be there after a crash.
 //! - [`pending`]: which tests Partita does not pass yet.
 //! - [`history`]: concurrent clients whose histories are searched for anomalies.
 //! - [`isolation`]: sessions that take their steps in a given order (`isolation/specs/*.spec`).
-//! - [`logic`]: logic tests (`slt/**.slt`), and [`partita_clauses`], what is left of them for PostgreSQL.
+//! - [`logic`]: logic tests (`slt/**.slt`), and [`partita_clauses`], what is left of them for
+//!   PostgreSQL.
 //! - [`sqlite_corpus`]: SQLite's logic tests, where they are there.
 //!
 //! Everything here panics when something goes wrong: it is used by tests alone.
@@ -43,7 +47,8 @@ pub fn workspace_directory() -> PathBuf {
     crate_directory().parent().unwrap().to_path_buf()
 }
 
-/// Says that a test, or a part of one, does not run on this machine. `tests/run` repeats it in its summary.
+/// Says that a test, or a part of one, does not run on this machine. `tests/run` repeats it in its
+/// summary.
 pub fn skip(what_and_why: &str) {
     eprintln!("skipped: {what_and_why}");
     if let Some(path) = std::env::var_os("PARTITA_SKIPPED") {
@@ -54,11 +59,15 @@ pub fn skip(what_and_why: &str) {
 
 /// A number from the environment, or its default.
 pub fn number_from_environment(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")))
+    std::env::var(name).map_or(default, |text| {
+        text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}"))
+    })
 }
 
 /// Where `tests/run` installs the programs that tests need.
 pub fn cache() -> PathBuf {
     let given = std::env::var_os("PARTITA_CACHE").map(PathBuf::from);
-    given.unwrap_or_else(|| PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache/partita"))
+    given.unwrap_or_else(|| {
+        PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache/partita")
+    })
 }

@@ -1,19 +1,24 @@
 //! Logic tests: files of statements and their answers (`slt/**.slt`), in sqllogictest's format.
 //!
-//! An answer is compared to the letter: the text forms that PostgreSQL prints, the columns' types, the SQLSTATE, message, detail and hint of
-//! errors. How it is written:
+//! An answer is compared to the letter: the text forms that PostgreSQL prints, the columns' types,
+//! the SQLSTATE, message, detail and hint of errors. How it is written:
 //!
-//! - A row is its values with `|` between them. NULL is `NULL`, the empty string `(empty)`, a line end in a value `\n`; a value that begins or ends
-//!   with a blank stands in double quotes.
+//! - A row is its values with `|` between them. NULL is `NULL`, the empty string `(empty)`, a line
+//!   end in a value `\n`; a value that begins or ends with a blank stands in double quotes.
 //! - A column's type is one letter ([`ColumnKind`]).
-//! - A line may end with `…` for what differs between runs, and an answer with a line `…`: for plans.
-//! - `\notices` in place of a statement gives the notices since the last one that asked, a line each.
+//! - A line may end with `…` for what differs between runs, and an answer with a line `…`: for
+//!   plans.
+//! - `\notices` in place of a statement gives the notices since the last one that asked, a line
+//!   each.
 //! - `\position` in place of a statement gives the place in the text that the last error named.
-//! - `onlyif partita` and `skipif partita` (or `postgresql`) before a record: for what one of the two has alone.
-//! - A line `# no dump: REASON` exempts the file from being dumped and restored after it has run ([`dump`]).
+//! - `onlyif partita` and `skipif partita` (or `postgresql`) before a record: for what one of the
+//!   two has alone.
+//! - A line `# no dump: REASON` exempts the file from being dumped and restored after it has run
+//!   ([`dump`]).
 //! - A line `# not repeated: REASON` exempts the next query from being repeated in other contexts.
 //!
-//! On PostgreSQL, and on Partita with one worker, each query is repeated inside a cursor, a view, a function and CREATE TABLE AS (`contexts`).
+//! On PostgreSQL, and on Partita with one worker, each query is repeated inside a cursor, a view, a
+//! function and CREATE TABLE AS (`contexts`).
 //!
 //! Files are written with `UPDATE=1`: then PostgreSQL's answers are put into them.
 
@@ -43,7 +48,8 @@ const POSITION: &str = "\\position";
 
 /// A file is given up after so many statements without an answer.
 const CONNECTIONS_LOST_MAX: usize = 2;
-/// At the end of an expected line: whatever the line goes on with. As the last line: any more lines, at least one.
+/// At the end of an expected line: whatever the line goes on with. As the last line: any more
+/// lines, at least one.
 const OPEN_END: &str = "…";
 
 /// What a file runs on.
@@ -80,8 +86,10 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Vec<String> {
         Ok(records) => records,
         Err(error) => return vec![error.to_string()],
     };
-    let name = path.strip_prefix(crate::crate_directory().join("slt")).unwrap_or(path).to_string_lossy();
-    let repetitions = repetitions(&name, address, engine).map(|repetitions| Arc::new(Mutex::new(repetitions)));
+    let name =
+        path.strip_prefix(crate::crate_directory().join("slt")).unwrap_or(path).to_string_lossy();
+    let repetitions =
+        repetitions(&name, address, engine).map(|repetitions| Arc::new(Mutex::new(repetitions)));
     let mut runner = runner(address, engine, repetitions.clone());
     let mut differences = Vec::new();
     let mut connections_lost = 0;
@@ -110,12 +118,19 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Vec<String> {
     differences
 }
 
-/// How a file's queries are repeated. That is about the language, not about distribution, so a server with several workers is spared the cost.
+/// How a file's queries are repeated. That is about the language, not about distribution, so a
+/// server with several workers is spared the cost.
 fn repetitions(name: &str, address: &Address, engine: Engine) -> Option<Repetitions> {
-    let workers = || Client::connect(address).and_then(|mut client| client.value("SELECT count(*) FROM partita.workers")).unwrap();
+    let workers = || {
+        Client::connect(address)
+            .and_then(|mut client| client.value("SELECT count(*) FROM partita.workers"))
+            .unwrap()
+    };
     match engine {
         Engine::Postgresql => Some(Repetitions::new(KnownFailures::default())),
-        Engine::Partita if workers().as_deref() == Some("1") => Some(Repetitions::new(KnownFailures::of(name))),
+        Engine::Partita if workers().as_deref() == Some("1") => {
+            Some(Repetitions::new(KnownFailures::of(name)))
+        }
         Engine::Partita | Engine::SpreadPartita => None,
     }
 }
@@ -156,13 +171,15 @@ fn is_same(_: sqllogictest::Normalizer, actual: &[Vec<String>], expected: &[Stri
         Some(start) => row.concat().starts_with(start),
         None => row.concat() == *line,
     };
-    (if ends_early { actual.len() > expected.len() } else { actual.len() == expected.len() }) && actual.iter().zip(expected).all(is_right)
+    (if ends_early { actual.len() > expected.len() } else { actual.len() == expected.len() })
+        && actual.iter().zip(expected).all(is_right)
 }
 
 #[derive(Debug)]
 struct Session {
     address: Address,
-    /// `None` after a failure of the connection: what comes over it later belongs to an older statement.
+    /// `None` after a failure of the connection: what comes over it later belongs to an older
+    /// statement.
     client: Option<Client>,
     engine: Engine,
     /// Of the last error.
@@ -197,8 +214,14 @@ impl Session {
         let outcome = self.client()?.execute_all(sql);
         let notices = self.client()?.take_notices();
         self.notices.extend(notices);
-        if let Some(repetitions) = self.repetitions.clone().filter(|_| !matches!(outcome, Err(ClientError::Connection(_)))) {
-            repetitions.lock().unwrap().repeat(self.client()?, sql, outcome.as_deref().unwrap_or_default())?;
+        if let Some(repetitions) =
+            self.repetitions.clone().filter(|_| !matches!(outcome, Err(ClientError::Connection(_))))
+        {
+            repetitions.lock().unwrap().repeat(
+                self.client()?,
+                sql,
+                outcome.as_deref().unwrap_or_default(),
+            )?;
             self.client()?.take_notices();
         }
         Ok(outcome?.pop().unwrap_or_default())
@@ -211,7 +234,9 @@ impl DB for Session {
 
     fn run(&mut self, sql: &str) -> Result<DBOutput<ColumnKind>, ClientError> {
         if sql == NOTICES {
-            let told = |notice: &Report| vec![format!("{}: {}", notice.severity, notice.to_string().replace('\n', "\\n"))];
+            let told = |notice: &Report| {
+                vec![format!("{}: {}", notice.severity, notice.to_string().replace('\n', "\\n"))]
+            };
             return Ok(DBOutput::Rows {
                 types: vec![ColumnKind::Text],
                 rows: std::mem::take(&mut self.notices).iter().map(told).collect(),
@@ -219,12 +244,20 @@ impl DB for Session {
         }
         if sql == POSITION {
             let position = self.position.map(|position| position.to_string());
-            return Ok(DBOutput::Rows { types: vec![ColumnKind::Integer], rows: vec![vec![written_value(position.as_deref())]] });
+            return Ok(DBOutput::Rows {
+                types: vec![ColumnKind::Integer],
+                rows: vec![vec![written_value(position.as_deref())]],
+            });
         }
         let answer = self.execute(sql)?;
-        let Some(columns) = &answer.columns else { return Ok(DBOutput::StatementComplete(answer.count())) };
+        let Some(columns) = &answer.columns else {
+            return Ok(DBOutput::StatementComplete(answer.count()));
+        };
         let types = columns.iter().map(|column| ColumnKind::of(column.type_oid)).collect();
-        Ok(DBOutput::Rows { types, rows: answer.rows.iter().map(|row| vec![written_row(row)]).collect() })
+        Ok(DBOutput::Rows {
+            types,
+            rows: answer.rows.iter().map(|row| vec![written_row(row)]).collect(),
+        })
     }
 
     fn engine_name(&self) -> &str {
@@ -240,7 +273,9 @@ fn written_value(value: Option<&str>) -> String {
     match value {
         None => "NULL".to_owned(),
         Some("") => "(empty)".to_owned(),
-        Some(text) if text.starts_with(' ') || text.ends_with(' ') => format!("\"{}\"", text.replace('\n', "\\n")),
+        Some(text) if text.starts_with(' ') || text.ends_with(' ') => {
+            format!("\"{}\"", text.replace('\n', "\\n"))
+        }
         Some(text) => text.replace('\n', "\\n"),
     }
 }
@@ -251,18 +286,34 @@ mod tests {
 
     #[test]
     fn rows_are_written_so_that_nothing_is_lost() {
-        let row = [None, Some(String::new()), Some("ab  ".to_owned()), Some("x\ny".to_owned()), Some("plain text".to_owned())];
+        let row = [
+            None,
+            Some(String::new()),
+            Some("ab  ".to_owned()),
+            Some("x\ny".to_owned()),
+            Some("plain text".to_owned()),
+        ];
         assert_eq!(written_row(&row), "NULL|(empty)|\"ab  \"|x\\ny|plain text");
     }
 
     #[test]
     fn an_open_end_is_open_and_the_rest_is_exact() {
         let check = |actual: &[&str], expected: &[&str]| {
-            let actual: Vec<Vec<String>> = actual.iter().map(|line| vec![(*line).to_owned()]).collect();
+            let actual: Vec<Vec<String>> =
+                actual.iter().map(|line| vec![(*line).to_owned()]).collect();
             let expected: Vec<String> = expected.iter().map(|line| (*line).to_owned()).collect();
             is_same(String::clone, &actual, &expected)
         };
-        assert!(check(&["a", "b"], &["a", "b"]) && check(&["a", "b"], &["a", "…"]) && check(&["abc"], &["ab…"]));
-        assert!(!check(&["a", "b"], &["a"]) && !check(&["a"], &["a", "…"]) && !check(&["a "], &["a"]) && !check(&["xbc"], &["ab…"]));
+        assert!(
+            check(&["a", "b"], &["a", "b"])
+                && check(&["a", "b"], &["a", "…"])
+                && check(&["abc"], &["ab…"])
+        );
+        assert!(
+            !check(&["a", "b"], &["a"])
+                && !check(&["a"], &["a", "…"])
+                && !check(&["a "], &["a"])
+                && !check(&["xbc"], &["ab…"])
+        );
     }
 }

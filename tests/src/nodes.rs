@@ -1,6 +1,7 @@
 //! A replicated cluster as processes, which keep their addresses when they start again.
 //!
-//! Each cluster has a random range of loopback addresses for its calls between nodes, or else a [`Network`] that can be cut.
+//! Each cluster has a random range of loopback addresses for its calls between nodes, or else a
+//! [`Network`] that can be cut.
 
 pub mod delay;
 pub mod network;
@@ -22,7 +23,8 @@ use crate::wait;
 /// How long a cluster may take to have all its copies.
 const HEALTH_LIMIT: Duration = Duration::from_secs(90);
 const RPC_PORT: u16 = 7391;
-/// Ports for clients lie below those of outgoing connections, which would take them while a node is down.
+/// Ports for clients lie below those of outgoing connections, which would take them while a node is
+/// down.
 const CLIENT_PORTS: std::ops::Range<u32> = 10_000..30_000;
 
 /// The command that a process runs.
@@ -59,7 +61,8 @@ struct Member {
     worker: Option<u32>,
 }
 
-/// The processes of a cluster, counted from 0. Dropping it kills them, and prints their logs if the test is failing.
+/// The processes of a cluster, counted from 0. Dropping it kills them, and prints their logs if the
+/// test is failing.
 #[derive(Debug)]
 pub struct Nodes {
     directory: PathBuf,
@@ -72,12 +75,24 @@ pub struct Nodes {
 impl Nodes {
     /// A cluster without a process yet. `directory` holds the data and the logs.
     pub fn new(directory: &Path) -> Self {
-        Self::at(directory, &format!("127.{}.{}", rand::rng().random_range(100..250), rand::rng().random_range(0..250)))
+        Self::at(
+            directory,
+            &format!(
+                "127.{}.{}",
+                rand::rng().random_range(100..250),
+                rand::rng().random_range(0..250)
+            ),
+        )
     }
 
     /// The same with the addresses `SUBNET.1`, `SUBNET.2` and so on.
     pub fn at(directory: &Path, subnet: &str) -> Self {
-        Self { directory: directory.to_path_buf(), subnet: subnet.to_owned(), members: Vec::new(), network: None }
+        Self {
+            directory: directory.to_path_buf(),
+            subnet: subnet.to_owned(),
+            members: Vec::new(),
+            network: None,
+        }
     }
 
     /// The same with each process on a host of that network.
@@ -99,15 +114,18 @@ impl Nodes {
 
     /// Starts one more process, which founds the cluster if it is the first; returns its place.
     pub fn add(&mut self, role: Role, arguments: &[&str]) -> usize {
-        let at = self.declare(role, &format!("{}-{}", role.name(), self.members.len() + 1), arguments);
+        let at =
+            self.declare(role, &format!("{}-{}", role.name(), self.members.len() + 1), arguments);
         self.start(at);
         at
     }
 
-    /// Adds a process that is down, with that data directory below the cluster's; returns its place.
+    /// Adds a process that is down, with that data directory below the cluster's; returns its
+    /// place.
     pub fn declare(&mut self, role: Role, data: &str, arguments: &[&str]) -> usize {
         let at = self.members.len();
-        let port = self.network.as_ref().map_or_else(client_port, |network| network.client_port(at));
+        let port =
+            self.network.as_ref().map_or_else(client_port, |network| network.client_port(at));
         self.members.push(Member {
             role,
             data: self.directory.join(data),
@@ -153,9 +171,16 @@ impl Nodes {
             started.args(["--listen", &format!("127.0.0.1:{}", address.port)]);
         }
         // The founder needs no --join, unless it has lost its directory.
-        if (at > 0 || (worker.is_some() && !data.exists())) && !arguments.contains(&"--join".to_owned()) {
-            let seeds = self.members.iter().filter(|other| other.rpc != *rpc && matches!(other.role, Role::Node | Role::Catalog));
-            started.args(["--join", &seeds.map(|other| other.rpc.as_str()).collect::<Vec<_>>().join(",")]);
+        if (at > 0 || (worker.is_some() && !data.exists()))
+            && !arguments.contains(&"--join".to_owned())
+        {
+            let seeds = self.members.iter().filter(|other| {
+                other.rpc != *rpc && matches!(other.role, Role::Node | Role::Catalog)
+            });
+            started.args([
+                "--join",
+                &seeds.map(|other| other.rpc.as_str()).collect::<Vec<_>>().join(","),
+            ]);
         }
         if let Some(network) = &self.network {
             started = network.inside(at, &started);
@@ -213,7 +238,8 @@ impl Nodes {
 
     /// A client of a process.
     pub fn client(&self, at: usize) -> Client {
-        Client::connect(self.address(at)).unwrap_or_else(|error| panic!("cannot connect to process {at}: {error}"))
+        Client::connect(self.address(at))
+            .unwrap_or_else(|error| panic!("cannot connect to process {at}: {error}"))
     }
 
     /// The data directory of a process.
@@ -229,9 +255,12 @@ impl Nodes {
     /// The place of the process that leads a group; group 0 is the catalog.
     pub fn leader(&self, group: u32) -> usize {
         let sql = format!(
-            "SELECT max(address) FROM partita.workers JOIN partita.replicas USING (worker) WHERE group_id = {group} AND role = 'leader'"
+            "SELECT max(address) FROM partita.workers JOIN partita.replicas USING (worker) WHERE \
+             group_id = {group} AND role = 'leader'"
         );
-        let address = wait::until(HEALTH_LIMIT, || Client::connect(self.any_address()).ok()?.value(&sql).ok().flatten());
+        let address = wait::until(HEALTH_LIMIT, || {
+            Client::connect(self.any_address()).ok()?.value(&sql).ok().flatten()
+        });
         let address = address.unwrap_or_else(|| panic!("group {group} has no leader"));
         self.members.iter().position(|member| member.rpc == address).unwrap()
     }
@@ -243,16 +272,30 @@ impl Nodes {
 
     /// Waits until every group and the catalog have all their copies, and a leader.
     pub fn await_health(&self) {
-        let ask = |sql| Client::connect(self.any_address()).and_then(|mut client| client.execute(sql)).map(|answer| answer.rows);
-        let is_healthy = || ask("SELECT partita.wait_healthy('10s')").is_ok_and(|rows| rows[0][0].as_deref() == Some("t"));
+        let ask = |sql| {
+            Client::connect(self.any_address())
+                .and_then(|mut client| client.execute(sql))
+                .map(|answer| answer.rows)
+        };
+        let is_healthy = || {
+            ask("SELECT partita.wait_healthy('10s')")
+                .is_ok_and(|rows| rows[0][0].as_deref() == Some("t"))
+        };
         if wait::until(HEALTH_LIMIT, || is_healthy().then_some(())).is_none() {
-            panic!("the cluster is not healthy: {:?}\n{:?}", ask("SELECT * FROM partita.health"), ask("SELECT * FROM partita.replicas"));
+            panic!(
+                "the cluster is not healthy: {:?}\n{:?}",
+                ask("SELECT * FROM partita.health"),
+                ask("SELECT * FROM partita.replicas")
+            );
         }
     }
 
     /// What a process has written since its last start.
     pub fn log(&self, at: usize) -> String {
-        String::from_utf8_lossy(&std::fs::read(self.log_path(at)).unwrap_or_default()[self.members[at].log_start..]).into_owned()
+        String::from_utf8_lossy(
+            &std::fs::read(self.log_path(at)).unwrap_or_default()[self.members[at].log_start..],
+        )
+        .into_owned()
     }
 
     /// Whether a process has ever panicked.
@@ -271,7 +314,10 @@ impl Nodes {
     }
 
     fn logs(&self) -> impl Iterator<Item = String> {
-        (0..self.members.len()).map(|at| String::from_utf8_lossy(&std::fs::read(self.log_path(at)).unwrap_or_default()).into_owned())
+        (0..self.members.len()).map(|at| {
+            String::from_utf8_lossy(&std::fs::read(self.log_path(at)).unwrap_or_default())
+                .into_owned()
+        })
     }
 
     fn log_path(&self, at: usize) -> PathBuf {
@@ -279,7 +325,9 @@ impl Nodes {
     }
 
     fn any_address(&self) -> &Address {
-        let serves = |member: &&Member| member.process.is_some() && matches!(member.role, Role::Node | Role::Coordinator);
+        let serves = |member: &&Member| {
+            member.process.is_some() && matches!(member.role, Role::Node | Role::Coordinator)
+        };
         &self.members.iter().find(serves).expect("a process that serves clients").address
     }
 }
@@ -290,15 +338,23 @@ impl Drop for Nodes {
         if std::thread::panicking() {
             eprintln!("{}", self.log_end());
         } else {
-            assert!(!self.has_panicked(), "a process has panicked:\n{}", self.logs().collect::<String>());
+            assert!(
+                !self.has_panicked(),
+                "a process has panicked:\n{}",
+                self.logs().collect::<String>()
+            );
         }
     }
 }
 
 /// A port that is free, and that this process has not chosen before.
 pub fn client_port() -> u16 {
-    static NEXT: LazyLock<AtomicU32> = LazyLock::new(|| AtomicU32::new(rand::rng().random_range(CLIENT_PORTS)));
-    let next = |_| CLIENT_PORTS.start + NEXT.fetch_add(1, Ordering::Relaxed) % (CLIENT_PORTS.end - CLIENT_PORTS.start);
+    static NEXT: LazyLock<AtomicU32> =
+        LazyLock::new(|| AtomicU32::new(rand::rng().random_range(CLIENT_PORTS)));
+    let next = |_| {
+        CLIENT_PORTS.start
+            + NEXT.fetch_add(1, Ordering::Relaxed) % (CLIENT_PORTS.end - CLIENT_PORTS.start)
+    };
     let mut ports = CLIENT_PORTS.map(next).map(|port| u16::try_from(port).unwrap());
     ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port")
 }

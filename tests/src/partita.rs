@@ -19,17 +19,27 @@ pub fn binary() -> &'static Path {
             return given.into();
         }
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        // As the tests themselves are built, with a test that needs the program: `cargo build` would choose other features, and build all dependencies again.
+        // As the tests themselves are built, with a test that needs the program: `cargo build`
+        // would choose other features, and build all dependencies again.
         let arguments = ["test", "--quiet", "--workspace", "--no-run", "--test", "process"];
         let mut build = Command::new(cargo);
-        // Build scripts watch the variables that cargo sets for this test; inherited, they would cause a rebuild on every run.
+        // Build scripts watch the variables that cargo sets for this test; inherited, they would
+        // cause a rebuild on every run.
         for (name, _) in std::env::vars_os() {
-            if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            if ["CARGO_PKG_", "CARGO_MANIFEST_"]
+                .iter()
+                .any(|prefix| name.to_string_lossy().starts_with(prefix))
+            {
                 build.env_remove(name);
             }
         }
-        let built = build.args(arguments).current_dir(crate::workspace_directory()).output().unwrap();
-        assert!(built.status.success(), "the program does not build:\n{}", String::from_utf8_lossy(&built.stderr));
+        let built =
+            build.args(arguments).current_dir(crate::workspace_directory()).output().unwrap();
+        assert!(
+            built.status.success(),
+            "the program does not build:\n{}",
+            String::from_utf8_lossy(&built.stderr)
+        );
         // A test's program is target/debug/deps/name.
         let test = std::env::current_exe().unwrap();
         test.parent().and_then(Path::parent).unwrap().join("partita")
@@ -40,7 +50,9 @@ pub fn binary() -> &'static Path {
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
     command.args(arguments);
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("PARTITA_")) {
+    for (name, _) in
+        std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("PARTITA_"))
+    {
         command.env_remove(name);
     }
     let log = std::env::var("PARTITA_TEST_LOG").unwrap_or_else(|_| "warn".to_owned());
@@ -51,16 +63,29 @@ pub fn command(arguments: &[&str]) -> Command {
 }
 
 /// Starts a process; gives what follows `is ready: ` too.
-pub fn start(arguments: &[&str], environment: &[(&str, &str)], log: &Path) -> Result<(Process, String), String> {
-    let (process, line) = Process::start_ready(command(arguments).envs(environment.iter().copied()), log)?;
-    let told = line.split_once("is ready: ").ok_or_else(|| format!("not a ready line: {line:?}"))?;
+pub fn start(
+    arguments: &[&str],
+    environment: &[(&str, &str)],
+    log: &Path,
+) -> Result<(Process, String), String> {
+    let (process, line) =
+        Process::start_ready(command(arguments).envs(environment.iter().copied()), log)?;
+    let told =
+        line.split_once("is ready: ").ok_or_else(|| format!("not a ready line: {line:?}"))?;
     Ok((process, told.1.trim_end().to_owned()))
 }
 
 /// From `psql -h 127.0.0.1 -p PORT -U postgres`.
 pub fn client_address(told: &str) -> Address {
-    let port = told.split_once(" -p ").and_then(|(_, rest)| rest.split(' ').next()).and_then(|port| port.parse().ok());
-    Address { port: port.unwrap_or_else(|| panic!("no port in {told:?}")), database: DATABASE.to_owned(), executor: None }
+    let port = told
+        .split_once(" -p ")
+        .and_then(|(_, rest)| rest.split(' ').next())
+        .and_then(|port| port.parse().ok());
+    Address {
+        port: port.unwrap_or_else(|| panic!("no port in {told:?}")),
+        database: DATABASE.to_owned(),
+        executor: None,
+    }
 }
 
 /// The one process of `partita start`. Dropping it kills it; its directory stays.
@@ -81,10 +106,16 @@ impl Partita {
         Self::start_with(directory, &["--listen", listen, "--workers", &workers.to_string()], &[])
     }
 
-    /// Starts it with more arguments and environment variables; on a free port unless they have `--listen`.
-    pub fn start_with(directory: &Path, more: &[&str], environment: &[(&str, &str)]) -> Result<Self, String> {
+    /// Starts it with more arguments and environment variables; on a free port unless they have
+    /// `--listen`.
+    pub fn start_with(
+        directory: &Path,
+        more: &[&str],
+        environment: &[(&str, &str)],
+    ) -> Result<Self, String> {
         let data = directory.join("data");
-        let listen: &[&str] = if more.contains(&"--listen") { &[] } else { &["--listen", ANY_PORT] };
+        let listen: &[&str] =
+            if more.contains(&"--listen") { &[] } else { &["--listen", ANY_PORT] };
         let arguments = [&["start", "--data", data.to_str().unwrap()], listen, more].concat();
         let (process, told) = start(&arguments, environment, &directory.join("log"))?;
         Ok(Self { process, address: client_address(&told) })
@@ -117,7 +148,8 @@ pub struct Coordinator {
     address: Address,
 }
 
-/// A catalog, workers and coordinators, each in a process, with one copy of everything ([`crate::nodes`] replicates). Dropping it kills them; the directory stays.
+/// A catalog, workers and coordinators, each in a process, with one copy of everything
+/// ([`crate::nodes`] replicates). Dropping it kills them; the directory stays.
 #[derive(Debug)]
 pub struct Cluster {
     directory: PathBuf,
@@ -131,9 +163,16 @@ impl Cluster {
     /// Starts a cluster with that many workers and one coordinator, all on free ports.
     pub fn start(directory: &Path, workers: usize) -> Result<Self, String> {
         let (catalog, catalog_address) = start_catalog(directory, ANY_PORT, &[])?;
-        let started =
-            (1..=workers).map(|n| start_worker(directory, &format!("worker-{n}"), &catalog_address, &[])).collect::<Result<_, _>>()?;
-        let mut cluster = Self { directory: directory.to_path_buf(), catalog, catalog_address, workers: started, coordinators: Vec::new() };
+        let started = (1..=workers)
+            .map(|n| start_worker(directory, &format!("worker-{n}"), &catalog_address, &[]))
+            .collect::<Result<_, _>>()?;
+        let mut cluster = Self {
+            directory: directory.to_path_buf(),
+            catalog,
+            catalog_address,
+            workers: started,
+            coordinators: Vec::new(),
+        };
         cluster.add_coordinator()?;
         Ok(cluster)
     }
@@ -159,9 +198,18 @@ impl Cluster {
     }
 
     /// The same, with something more in its environment.
-    pub fn restart_worker_with(&mut self, at: usize, environment: &[(&str, &str)]) -> Result<(), String> {
+    pub fn restart_worker_with(
+        &mut self,
+        at: usize,
+        environment: &[(&str, &str)],
+    ) -> Result<(), String> {
         self.workers[at].process.kill();
-        self.workers[at] = start_worker(&self.directory, &self.workers[at].name, &self.catalog_address, environment)?;
+        self.workers[at] = start_worker(
+            &self.directory,
+            &self.workers[at].name,
+            &self.catalog_address,
+            environment,
+        )?;
         Ok(())
     }
 
@@ -183,18 +231,34 @@ impl Cluster {
     }
 
     /// The same, with something more in its environment.
-    pub fn restart_coordinator_with(&mut self, at: usize, environment: &[(&str, &str)]) -> Result<(), String> {
+    pub fn restart_coordinator_with(
+        &mut self,
+        at: usize,
+        environment: &[(&str, &str)],
+    ) -> Result<(), String> {
         let coordinator = &mut self.coordinators[at];
         coordinator.process.kill();
         let listen = format!("127.0.0.1:{}", coordinator.address.port);
-        *coordinator = start_coordinator(&self.directory, &coordinator.name, &self.catalog_address, &listen, environment)?;
+        *coordinator = start_coordinator(
+            &self.directory,
+            &coordinator.name,
+            &self.catalog_address,
+            &listen,
+            environment,
+        )?;
         Ok(())
     }
 
     /// Starts one more coordinator; answers its place.
     pub fn add_coordinator(&mut self) -> Result<usize, String> {
         let name = format!("coordinator-{}", self.coordinators.len() + 1);
-        self.coordinators.push(start_coordinator(&self.directory, &name, &self.catalog_address, ANY_PORT, &[])?);
+        self.coordinators.push(start_coordinator(
+            &self.directory,
+            &name,
+            &self.catalog_address,
+            ANY_PORT,
+            &[],
+        )?);
         Ok(self.coordinators.len() - 1)
     }
 
@@ -207,19 +271,38 @@ impl Cluster {
     }
 }
 
-fn start_catalog(directory: &Path, rpc: &str, environment: &[(&str, &str)]) -> Result<(Process, String), String> {
+fn start_catalog(
+    directory: &Path,
+    rpc: &str,
+    environment: &[(&str, &str)],
+) -> Result<(Process, String), String> {
     let data = directory.join("catalog");
-    start(&["catalog", "--data", data.to_str().unwrap(), "--rpc", rpc, "--replicas", "1"], environment, &directory.join("catalog.log"))
+    start(
+        &["catalog", "--data", data.to_str().unwrap(), "--rpc", rpc, "--replicas", "1"],
+        environment,
+        &directory.join("catalog.log"),
+    )
 }
 
-fn start_worker(directory: &Path, name: &str, join: &str, environment: &[(&str, &str)]) -> Result<Worker, String> {
+fn start_worker(
+    directory: &Path,
+    name: &str,
+    join: &str,
+    environment: &[(&str, &str)],
+) -> Result<Worker, String> {
     let data = directory.join(name);
     let arguments = ["worker", "--data", data.to_str().unwrap(), "--rpc", ANY_PORT, "--join", join];
     let (process, _) = start(&arguments, environment, &directory.join(format!("{name}.log")))?;
     Ok(Worker { process, name: name.to_owned() })
 }
 
-fn start_coordinator(directory: &Path, name: &str, join: &str, listen: &str, environment: &[(&str, &str)]) -> Result<Coordinator, String> {
+fn start_coordinator(
+    directory: &Path,
+    name: &str,
+    join: &str,
+    listen: &str,
+    environment: &[(&str, &str)],
+) -> Result<Coordinator, String> {
     let arguments = ["coordinator", "--listen", listen, "--rpc", ANY_PORT, "--join", join];
     let (process, told) = start(&arguments, environment, &directory.join(format!("{name}.log")))?;
     Ok(Coordinator { process, name: name.to_owned(), address: client_address(&told) })

@@ -1,4 +1,5 @@
-//! What Partita adds to CREATE TABLE and CREATE INDEX, taken out of a text, so that PostgreSQL accepts the rest:
+//! What Partita adds to CREATE TABLE and CREATE INDEX, taken out of a text, so that PostgreSQL
+//! accepts the rest:
 //!
 //! ```sql
 //! CREATE TABLE t (a int PRIMARY KEY) PARTITION BY HASH (a) WITH (partitions = 8)    -- for PostgreSQL: CREATE TABLE t (a int PRIMARY KEY)
@@ -6,12 +7,14 @@
 //!                                                                                    -- CREATE INDEX i ON t (b) WITH (fillfactor = 70)
 //! ```
 //!
-//! A PARTITION BY that PostgreSQL is to have too is marked: `PARTITION BY /* declarative */ RANGE (a)`.
+//! A PARTITION BY that PostgreSQL is to have too is marked:
+//! `PARTITION BY /* declarative */ RANGE (a)`.
 
 use std::ops::Range;
 
 /// Storage parameters that PostgreSQL does not know.
-const OPTIONS: [&str; 6] = ["partitions", "policy", "colocate_with", "reference", "scope", "maintenance"];
+const OPTIONS: [&str; 6] =
+    ["partitions", "policy", "colocate_with", "reference", "scope", "maintenance"];
 
 /// Marks a statement that is PostgreSQL's as it stands.
 const DECLARATIVE: &str = "/* declarative */";
@@ -44,8 +47,11 @@ pub fn with_many_partitions(sql: &str) -> String {
     let mut spread = sql.to_owned();
     for statement in tokens(sql).rsplit(|token| token.text(sql) == ";") {
         let [create, table, .., last] = statement else { continue };
-        let has_clause = statement.iter().any(|token| token.depth == 0 && ["AS", "OF"].iter().any(|word| token.is(sql, word)));
-        let ends_with_columns = last.text(sql) == ")" && after_parentheses(sql, statement, 0) == statement.len();
+        let has_clause = statement
+            .iter()
+            .any(|token| token.depth == 0 && ["AS", "OF"].iter().any(|word| token.is(sql, word)));
+        let ends_with_columns =
+            last.text(sql) == ")" && after_parentheses(sql, statement, 0) == statement.len();
         if create.is(sql, "CREATE") && table.is(sql, "TABLE") && ends_with_columns && !has_clause {
             spread.insert_str(last.range.end, " WITH (partitions = 16)");
         }
@@ -71,7 +77,8 @@ impl Token {
 }
 
 fn collect_removed(sql: &str, statement: &[Token], removed: &mut Vec<Range<usize>>) {
-    let word = |at: usize, word: &str| statement.get(at).is_some_and(|t| t.depth == 0 && t.is(sql, word));
+    let word =
+        |at: usize, word: &str| statement.get(at).is_some_and(|t| t.depth == 0 && t.is(sql, word));
     let mut at = 0;
     while at < statement.len() {
         let start = statement[at].range.start;
@@ -98,13 +105,16 @@ fn after_parentheses(sql: &str, statement: &[Token], from: usize) -> usize {
     closed.map_or(statement.len(), |at| from + at + 1)
 }
 
-/// What is removed of `WITH ( … )`: all of it, or those options that are Partita's, each with a comma beside it.
+/// What is removed of `WITH ( … )`: all of it, or those options that are Partita's, each with a
+/// comma beside it.
 fn removed_options(sql: &str, with: &[Token]) -> Vec<Range<usize>> {
     if with.len() < 4 {
         return Vec::new();
     }
     let options: Vec<&[Token]> = with[2..with.len() - 1].split(|t| t.text(sql) == ",").collect();
-    let is_ours = |option: &[Token]| OPTIONS.iter().any(|name| option.first().is_some_and(|t| t.is(sql, name)));
+    let is_ours = |option: &[Token]| {
+        OPTIONS.iter().any(|name| option.first().is_some_and(|t| t.is(sql, name)))
+    };
     let range = |tokens: &[Token]| tokens[0].range.start..tokens[tokens.len() - 1].range.end;
     if options.iter().all(|option| is_ours(option)) {
         return vec![range(with)];
@@ -156,9 +166,12 @@ fn token_length(rest: &str, first: char) -> usize {
     match first {
         '\'' | '"' => rest[1..].find(first).map_or(rest.len(), |end| end + 2),
         '$' => {
-            let tag =
-                rest[1..].find('$').map(|end| &rest[..end + 2]).filter(|tag| tag[1..tag.len() - 1].chars().all(char::is_alphanumeric));
-            let end = tag.and_then(|tag| rest[tag.len()..].find(tag).map(|end| end + 2 * tag.len()));
+            let tag = rest[1..]
+                .find('$')
+                .map(|end| &rest[..end + 2])
+                .filter(|tag| tag[1..tag.len() - 1].chars().all(char::is_alphanumeric));
+            let end =
+                tag.and_then(|tag| rest[tag.len()..].find(tag).map(|end| end + 2 * tag.len()));
             end.unwrap_or(1)
         }
         c if is_word(c) => rest.find(|c| !is_word(c)).unwrap_or(rest.len()),
@@ -187,21 +200,38 @@ mod tests {
     #[test]
     fn clauses_go_and_the_rest_stays() {
         check("create table t (a int) partition by hash (a)", "create table t (a int)");
-        check("CREATE TABLE t (a int)\nPARTITION BY HASH (a) WITH (partitions = 8)", "CREATE TABLE t (a int)");
         check(
-            "create table t (a int, b text) partition by range (b, a) split at values (('x)', 1), ('y', 2)) with (policy = fixed); select 1",
+            "CREATE TABLE t (a int)\nPARTITION BY HASH (a) WITH (partitions = 8)",
+            "CREATE TABLE t (a int)",
+        );
+        check(
+            "create table t (a int, b text) partition by range (b, a) split at values (('x)', 1), \
+             ('y', 2)) with (policy = fixed); select 1",
             "create table t (a int, b text); select 1",
         );
-        check("create unique index i on t (a) with (scope = global, maintenance = async)", "create unique index i on t (a)");
+        check(
+            "create unique index i on t (a) with (scope = global, maintenance = async)",
+            "create unique index i on t (a)",
+        );
     }
 
     #[test]
     fn options_of_postgresql_stay() {
-        check("create table t (a int) with (partitions = 3, fillfactor = 70)", "create table t (a int) with (fillfactor = 70)");
-        check("create table t (a int) with (fillfactor = 70, partitions = 3)", "create table t (a int) with (fillfactor = 70)");
-        let both = "create table t (a int) with (fillfactor=70, partitions=3, autovacuum_enabled=off, colocate_with='u')";
+        check(
+            "create table t (a int) with (partitions = 3, fillfactor = 70)",
+            "create table t (a int) with (fillfactor = 70)",
+        );
+        check(
+            "create table t (a int) with (fillfactor = 70, partitions = 3)",
+            "create table t (a int) with (fillfactor = 70)",
+        );
+        let both = "create table t (a int) with (fillfactor=70, partitions=3, \
+                    autovacuum_enabled=off, colocate_with='u')";
         check(both, "create table t (a int) with (fillfactor=70, autovacuum_enabled=off)");
-        check("create index on t (a) with (fillfactor = 70)", "create index on t (a) with (fillfactor = 70)");
+        check(
+            "create index on t (a) with (fillfactor = 70)",
+            "create index on t (a) with (fillfactor = 70)",
+        );
     }
 
     #[test]
@@ -211,7 +241,8 @@ mod tests {
             "create table t as select sum(a) over (partition by b order by c) from u",
             "insert into t values ('create table t (a int) partition by hash (a)')",
             "create view partition as with q as (select 1) select * from q",
-            "create table t (a text default 'partition by hash (a)', \"partition\" int) -- partition by hash (a)",
+            "create table t (a text default 'partition by hash (a)', \"partition\" int) -- \
+             partition by hash (a)",
             "prepare p as select $1, $q$ partition by hash (a) $q$",
         ] {
             check(sql, sql);
@@ -220,9 +251,14 @@ mod tests {
 
     #[test]
     fn texts_that_are_cut_short_do_no_harm() {
-        for sql in
-            ["create table t (", "create table t partition by", "create table t with (", "create table t 'x", "create table t $a$ x", ""]
-        {
+        for sql in [
+            "create table t (",
+            "create table t partition by",
+            "create table t with (",
+            "create table t 'x",
+            "create table t $a$ x",
+            "",
+        ] {
             _ = without_partita_clauses(sql);
         }
     }

@@ -1,4 +1,5 @@
-//! A PostgreSQL 15 of the tests' own, in a temporary directory: what the logic tests are held against.
+//! A PostgreSQL 15 of the tests' own, in a temporary directory: what the logic tests are held
+//! against.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -23,7 +24,8 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Makes a data directory and starts a server on a free port. Nothing that it writes needs to survive a crash.
+    /// Makes a data directory and starts a server on a free port. Nothing that it writes needs to
+    /// survive a crash.
     pub fn start() -> Self {
         let directory = tempfile::Builder::new().prefix("partita-tests-pg-").tempdir().unwrap();
         let data = directory.path().join("data");
@@ -31,13 +33,31 @@ impl Postgres {
         let owner = owner_for(directory.path());
         let initdb = program("initdb");
         let mut command = as_owner(owner, &initdb);
-        command.args(["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C", "--lc-ctype=C.UTF-8", "--no-sync", "-D"]);
-        let made = command.arg(&data).output().unwrap_or_else(|error| panic!("cannot run {}: {error}", initdb.display()));
+        command.args([
+            "--username=postgres",
+            "--auth=trust",
+            "--encoding=UTF8",
+            "--locale=C",
+            "--lc-ctype=C.UTF-8",
+            "--no-sync",
+            "-D",
+        ]);
+        let made = command
+            .arg(&data)
+            .output()
+            .unwrap_or_else(|error| panic!("cannot run {}: {error}", initdb.display()));
         assert!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let mut command = as_owner(owner, &program("postgres"));
         command.arg("-D").arg(&data).args(["-p", &port.to_string(), "-h", "127.0.0.1"]);
-        for setting in ["unix_socket_directories=", "fsync=off", "full_page_writes=off", "jit=off", "timezone=UTC", "max_connections=100"] {
+        for setting in [
+            "unix_socket_directories=",
+            "fsync=off",
+            "full_page_writes=off",
+            "jit=off",
+            "timezone=UTC",
+            "max_connections=100",
+        ] {
             command.args(["-c", setting]);
         }
         let mut server = Self {
@@ -57,7 +77,11 @@ impl Postgres {
 
     fn wait_until_ready(&mut self) {
         let ready = wait::until(PROCESS_LIMIT, || {
-            assert!(self.process.is_running(), "PostgreSQL does not start:\n{}", self.process.log_end());
+            assert!(
+                self.process.is_running(),
+                "PostgreSQL does not start:\n{}",
+                self.process.log_end()
+            );
             Client::connect(&self.address).ok()
         });
         assert!(ready.is_some(), "PostgreSQL does not get ready:\n{}", self.process.log_end());
@@ -104,7 +128,10 @@ fn owner_for(directory: &Path) -> Option<&'static str> {
 fn as_owner(owner: Option<&str>, program: &Path) -> Command {
     let Some(user) = owner else { return Command::new(program) };
     let mut command = Command::new("setpriv");
-    command.args(["--reuid", user, "--regid", user, "--init-groups", "--"]).arg(program).current_dir("/");
+    command
+        .args(["--reuid", user, "--regid", user, "--init-groups", "--"])
+        .arg(program)
+        .current_dir("/");
     command
 }
 

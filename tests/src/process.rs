@@ -53,13 +53,19 @@ impl Process {
     /// Starts a process; what it writes goes to the end of `log`.
     pub fn start(command: &mut Command, log: &Path) -> Self {
         let file = open_log(log);
-        let child = command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).spawn();
-        Self { child: child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}")), log: log.to_path_buf() }
+        let child =
+            command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).spawn();
+        Self {
+            child: child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}")),
+            log: log.to_path_buf(),
+        }
     }
 
-    /// Starts a process that says on stdout, in one line, that it is ready; gives that line too. `Err` has what the log says.
+    /// Starts a process that says on stdout, in one line, that it is ready; gives that line too.
+    /// `Err` has what the log says.
     pub fn start_ready(command: &mut Command, log: &Path) -> Result<(Self, String), String> {
-        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(open_log(log)).spawn();
+        let child =
+            command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(open_log(log)).spawn();
         let mut child = child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
         let out = child.stdout.take().unwrap();
         let process = Self { child, log: log.to_path_buf() };
@@ -70,12 +76,19 @@ impl Process {
             _ = send.send(line);
         });
         let line = receive.recv_timeout(PROCESS_LIMIT).unwrap_or_default();
-        if line.is_empty() { Err(format!("{command:?} did not get ready:\n{}", process.log_end())) } else { Ok((process, line)) }
+        if line.is_empty() {
+            Err(format!("{command:?} did not get ready:\n{}", process.log_end()))
+        } else {
+            Ok((process, line))
+        }
     }
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        let sent = Command::new("kill").args([signal.name(), &self.child.id().to_string()]).status().unwrap();
+        let sent = Command::new("kill")
+            .args([signal.name(), &self.child.id().to_string()])
+            .status()
+            .unwrap();
         assert!(sent.success(), "cannot send {signal:?}");
     }
 
@@ -109,7 +122,8 @@ impl Process {
         status.code()
     }
 
-    /// Waits for its end, and makes one after the limit. `None`: it was ended, or ended by a signal.
+    /// Waits for its end, and makes one after the limit. `None`: it was ended, or ended by a
+    /// signal.
     pub fn wait_or_kill(&mut self, limit: Duration) -> Option<i32> {
         let status = wait::until(limit, || self.child.try_wait().unwrap());
         if status.is_none() {
@@ -135,5 +149,9 @@ impl Drop for Process {
 }
 
 fn open_log(path: &Path) -> File {
-    File::options().create(true).append(true).open(path).unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()))
+    File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()))
 }

@@ -1,8 +1,9 @@
 //! The part of SQLite's sqllogictest corpus that PostgreSQL answers as it is written there.
 //!
-//! The files are not in the repository: [`directory`] tells where they are looked for. Their format is the classic one: a value a line, and for long
-//! answers `N values hashing to <md5>`, of the values with a line end behind each. A type letter tells how a value is written: `I` as an integer,
-//! `R` with three decimals, `T` as it is.
+//! The files are not in the repository: [`directory`] tells where they are looked for. Their format
+//! is the classic one: a value a line, and for long answers `N values hashing to <md5>`, of the
+//! values with a line end behind each. A type letter tells how a value is written: `I` as an
+//! integer, `R` with three decimals, `T` as it is.
 
 use std::path::{Path, PathBuf};
 
@@ -16,12 +17,15 @@ const DIRECTORY_VARIABLE: &str = "PARTITA_SQLLOGICTEST";
 /// Differences of one file that are told; there are as many as queries when something is wrong.
 const TOLD_MAX: usize = 20;
 
-/// Where the files are, if they are there: in `PARTITA_SQLLOGICTEST`, or in `shared/suites/sqllogictest` beside the checkout.
+/// Where the files are, if they are there: in `PARTITA_SQLLOGICTEST`, or in
+/// `shared/suites/sqllogictest` beside the checkout.
 pub fn directory() -> Option<PathBuf> {
     let beside = || crate::crate_directory().join("../../shared/suites/sqllogictest");
     let directory = std::env::var_os(DIRECTORY_VARIABLE).map_or_else(beside, PathBuf::from);
     if !directory.is_dir() {
-        crate::skip(&format!("SQLite's corpus: {DIRECTORY_VARIABLE} names no directory of its files"));
+        crate::skip(&format!(
+            "SQLite's corpus: {DIRECTORY_VARIABLE} names no directory of its files"
+        ));
     }
     directory.is_dir().then_some(directory)
 }
@@ -35,7 +39,11 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Result<Vec<St
     for block in text.split("\n\n") {
         let start = offset + block.len() - block.trim_start().len();
         offset += block.len() + 2;
-        let Some(difference) = Record::read(block).and_then(|record| record.run(&mut client, engine)) else { continue };
+        let Some(difference) =
+            Record::read(block).and_then(|record| record.run(&mut client, engine))
+        else {
+            continue;
+        };
         let at = text[..start].matches('\n').count() + 1;
         differences.push(format!("{}:{at}: {difference}", path.display()));
         if Client::connect(address).is_err() {
@@ -75,7 +83,13 @@ impl<'t> Record<'t> {
             ["statement", "ok"] => Expected::Success,
             ["statement", "error"] => Expected::Failure,
             ["query", types, rest @ ..] => {
-                let values = body.get(end + 1..).unwrap_or_default().iter().copied().filter(|line| !line.is_empty()).collect();
+                let values = body
+                    .get(end + 1..)
+                    .unwrap_or_default()
+                    .iter()
+                    .copied()
+                    .filter(|line| !line.is_empty())
+                    .collect();
                 Expected::Rows { types, sort: rest.first().copied().unwrap_or("nosort"), values }
             }
             _ => return None,
@@ -93,7 +107,10 @@ impl<'t> Record<'t> {
             (_, Err(error)) => told(error.to_string()),
             (Expected::Rows { types, sort, values }, Ok(answer)) => {
                 let shown = |row: &Vec<Option<String>>| -> Vec<String> {
-                    row.iter().zip(types.chars()).map(|(value, letter)| written(value.as_deref(), letter)).collect()
+                    row.iter()
+                        .zip(types.chars())
+                        .map(|(value, letter)| written(value.as_deref(), letter))
+                        .collect()
                 };
                 let actual = sorted(answer.rows.iter().map(shown).collect(), sort);
                 let is_same = match values.as_slice() {
@@ -115,10 +132,12 @@ fn written(value: Option<&str>, letter: char) -> String {
         (Some("t"), 'I') => "1".to_owned(),
         (Some("f"), 'I') => "0".to_owned(),
         // An integer has no negative zero.
-        (Some(text), 'I') if text.parse::<i128>().is_err() => {
-            text.parse::<f64>().map_or_else(|_| text.to_owned(), |v| format!("{:.0}", v.trunc() + 0.0))
+        (Some(text), 'I') if text.parse::<i128>().is_err() => text
+            .parse::<f64>()
+            .map_or_else(|_| text.to_owned(), |v| format!("{:.0}", v.trunc() + 0.0)),
+        (Some(text), 'R') => {
+            text.parse::<f64>().map_or_else(|_| text.to_owned(), |v| format!("{v:.3}"))
         }
-        (Some(text), 'R') => text.parse::<f64>().map_or_else(|_| text.to_owned(), |v| format!("{v:.3}")),
         (Some(text), _) => text.to_owned(),
     }
 }
@@ -141,7 +160,11 @@ fn hash(values: &[String]) -> String {
         digest.update(value.as_bytes());
         digest.update(b"\n");
     }
-    format!("{} values hashing to {:032x}", values.len(), u128::from_be_bytes(digest.finalize().into()))
+    format!(
+        "{} values hashing to {:032x}",
+        values.len(),
+        u128::from_be_bytes(digest.finalize().into())
+    )
 }
 
 #[cfg(test)]
@@ -151,10 +174,16 @@ mod tests {
     #[test]
     fn values_are_written_and_sorted_as_asked() {
         assert_eq!(
-            [written(Some("12.75"), 'I'), written(Some("2"), 'R'), written(None, 'T'), written(Some("-0.3"), 'I')],
+            [
+                written(Some("12.75"), 'I'),
+                written(Some("2"), 'R'),
+                written(None, 'T'),
+                written(Some("-0.3"), 'I')
+            ],
             ["12", "2.000", "NULL", "0"]
         );
-        let rows = || vec![vec!["2".to_owned(), "1".to_owned()], vec!["1".to_owned(), "3".to_owned()]];
+        let rows =
+            || vec![vec!["2".to_owned(), "1".to_owned()], vec!["1".to_owned(), "3".to_owned()]];
         assert_eq!(sorted(rows(), "rowsort"), ["1", "3", "2", "1"]);
         assert_eq!(sorted(rows(), "valuesort"), ["1", "1", "2", "3"]);
         assert_eq!(hash(&["1".to_owned()]), "1 values hashing to b026324c6904b2a9cb4b88d6d61c81d1");

@@ -21,7 +21,8 @@ pub fn until<T>(limit: Duration, mut attempt: impl FnMut() -> Option<T>) -> Opti
     }
 }
 
-/// Lets time pass, where the time itself is part of a scenario: how long a fault lasts, or the pace of a load.
+/// Lets time pass, where the time itself is part of a scenario: how long a fault lasts, or the pace
+/// of a load.
 pub fn pass(time: Duration) {
     std::thread::sleep(time);
 }

@@ -1,7 +1,7 @@
 //! The formats of COPY: the options that both directions share, and the writer.
 //!
-//! On input, `reader` finds the rows in chunks of any size, `fields` splits text and CSV lines, `binary_header` checks the start of a binary file, and
-//! `row` is the result.
+//! On input, `reader` finds the rows in chunks of any size, `fields` splits text and CSV lines,
+//! `binary_header` checks the start of a binary file, and `row` is the result.
 
 mod binary_header;
 mod fields;
@@ -23,7 +23,8 @@ pub enum CopyFormat {
     Binary,
 }
 
-/// The options of a COPY, complete: whoever reads the statement fills in the format's defaults ([`CopyOptions::new`]).
+/// The options of a COPY, complete: whoever reads the statement fills in the format's defaults
+/// ([`CopyOptions::new`]).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CopyOptions {
     pub format: CopyFormat,
@@ -41,7 +42,8 @@ pub struct CopyOptions {
     pub force_not_null: Vec<bool>,
     /// For each column whether csv input takes the NULL string for NULL even in quotes.
     pub force_null: Vec<bool>,
-    /// Of text and csv data. The reader converts from it; the writer's caller converts each row to it.
+    /// Of text and csv data. The reader converts from it; the writer's caller converts each row to
+    /// it.
     pub encoding: Charset,
 }
 
@@ -80,7 +82,8 @@ impl CopyWriter {
         Self { options }
     }
 
-    /// Appends what comes before the first row: the binary header, or the column names when they are wanted.
+    /// Appends what comes before the first row: the binary header, or the column names when they
+    /// are wanted.
     pub fn header<'a>(&mut self, names: impl IntoIterator<Item = &'a str>, out: &mut Vec<u8>) {
         if self.options.format == CopyFormat::Binary {
             out.extend_from_slice(BINARY_SIGNATURE);
@@ -118,7 +121,9 @@ impl CopyWriter {
             match (self.options.format, value) {
                 (CopyFormat::Binary, None) => out.extend_from_slice(&(-1_i32).to_be_bytes()),
                 (CopyFormat::Binary, Some(bytes)) => {
-                    out.extend_from_slice(&i32::try_from(bytes.len()).unwrap_or(i32::MAX).to_be_bytes());
+                    out.extend_from_slice(
+                        &i32::try_from(bytes.len()).unwrap_or(i32::MAX).to_be_bytes(),
+                    );
                     out.extend_from_slice(bytes);
                 }
                 (format, value) => {

@@ -1,12 +1,14 @@
-//! Dates, times and intervals. This file has the arithmetic and conversions of date, time, timestamp and timestamp with time zone.
+//! Dates, times and intervals. This file has the arithmetic and conversions of date, time,
+//! timestamp and timestamp with time zone.
 //!
-//! Adding an interval to a timestamp with time zone applies its months and days in local time, and its microseconds in UTC. Infinite values stay
-//! infinite; subtracting them is an error.
+//! Adding an interval to a timestamp with time zone applies its months and days in local time, and
+//! its microseconds in UTC. Infinite values stay infinite; subtracting them is an error.
 //!
 //! - [`calendar`]: the Gregorian calendar and the ranges of the types.
-//! - [`input`], [`output`], [`interval_text`]: text forms. `lexer` and `tokens` serve all input; `phrases`, `draft` and `date_parts` are the
-//!   stages of [`input`].
-//! - `fields` (`extract`), `truncate` (`date_trunc`, `date_bin`, `age`), [`interval`], [`timetz`], [`overlap`], [`moment`].
+//! - [`input`], [`output`], [`interval_text`]: text forms. `lexer` and `tokens` serve all input;
+//!   `phrases`, `draft` and `date_parts` are the stages of [`input`].
+//! - `fields` (`extract`), `truncate` (`date_trunc`, `date_bin`, `age`), [`interval`], [`timetz`],
+//!   [`overlap`], [`moment`].
 //! - [`zone`], [`local_time_type`], [`posix_zone`], `zone_abbreviations`: time zones.
 
 pub mod calendar;
@@ -37,11 +39,13 @@ use common::types::{Scalar, SqlType};
 pub use crate::datetime::fields::{FieldReader, date_part, extract};
 pub use crate::datetime::input::{parse_date, parse_time, parse_timestamp, parse_timestamptz};
 pub use crate::datetime::output::{write_date, write_time, write_timestamp, write_timestamptz};
-pub use crate::datetime::truncate::{Truncation, age, age_tz, date_bin, date_trunc, date_trunc_interval, date_trunc_tz};
+pub use crate::datetime::truncate::{
+    Truncation, age, age_tz, date_bin, date_trunc, date_trunc_interval, date_trunc_tz,
+};
 
 use crate::datetime::calendar::{
-    Civil, DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEGATIVE_INFINITY, SECOND, civil_from_days, days_from_civil,
-    days_in_month, is_date, is_timestamp, split,
+    Civil, DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEGATIVE_INFINITY,
+    SECOND, civil_from_days, days_from_civil, days_in_month, is_date, is_timestamp, split,
 };
 use crate::datetime::timetz::TimeTz;
 use crate::datetime::tokens::FieldError;
@@ -101,7 +105,11 @@ pub fn sub_interval(timestamp: i64, span: Interval) -> Result<i64, ValueError> {
 }
 
 /// `timestamptz + interval`, on the clock of a zone.
-pub fn add_interval_tz(timestamp: i64, span: Interval, time_zone: TimeZone) -> Result<i64, ValueError> {
+pub fn add_interval_tz(
+    timestamp: i64,
+    span: Interval,
+    time_zone: TimeZone,
+) -> Result<i64, ValueError> {
     if !is_finite_timestamp(timestamp) {
         return Ok(timestamp);
     }
@@ -116,7 +124,11 @@ pub fn add_interval_tz(timestamp: i64, span: Interval, time_zone: TimeZone) -> R
 }
 
 /// `timestamptz - interval`, on the clock of a zone.
-pub fn sub_interval_tz(timestamp: i64, span: Interval, time_zone: TimeZone) -> Result<i64, ValueError> {
+pub fn sub_interval_tz(
+    timestamp: i64,
+    span: Interval,
+    time_zone: TimeZone,
+) -> Result<i64, ValueError> {
     add_interval_tz(timestamp, interval::neg(span)?, time_zone)
 }
 
@@ -259,7 +271,12 @@ pub fn zone_name(text: &str) -> Result<ZoneName, ValueError> {
         return Ok(ZoneName::Abbreviation(tz, name));
     }
     let found = zone::time_zone(text).map(ZoneName::Zone);
-    found.ok_or_else(|| ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("time zone \"{text}\" not recognized")))
+    found.ok_or_else(|| {
+        ValueError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("time zone \"{text}\" not recognized"),
+        )
+    })
 }
 
 /// Reads the zone of `AT TIME ZONE INTERVAL '…'`.
@@ -269,7 +286,10 @@ pub fn zone_of_interval(span: Interval) -> Result<ZoneName, ValueError> {
         interval_text::write(span, crate::format_settings::IntervalStyle::Postgres, &mut text);
         return Err(ValueError::new(
             SqlState::INVALID_PARAMETER_VALUE,
-            format!("interval time zone \"{}\" must not include months or days", String::from_utf8_lossy(&text)),
+            format!(
+                "interval time zone \"{}\" must not include months or days",
+                String::from_utf8_lossy(&text)
+            ),
         ));
     }
     let seconds = i32::try_from(span.micros / SECOND).map_err(|_| timestamp_out_of_range())?;
@@ -283,20 +303,25 @@ pub fn timestamp_at_zone(timestamp: i64, zone: ZoneName) -> Result<i64, ValueErr
         ZoneName::Abbreviation(..) if !is_finite_timestamp(timestamp) => Ok(timestamp),
         ZoneName::Abbreviation(tz, name) => {
             let near = zone::to_utc(TimeZone::Named(tz), timestamp).unwrap_or(timestamp);
-            checked(timestamp.checked_sub(i64::from(zone::offset_of_abbreviation(tz, name, near)) * SECOND))
+            checked(
+                timestamp
+                    .checked_sub(i64::from(zone::offset_of_abbreviation(tz, name, near)) * SECOND),
+            )
         }
     }
 }
 
-/// The instant at which the clock of a zone that is written as in a literal shows the timestamp: a name, an abbreviation, or an offset
-/// with its sign, counted east.
+/// The instant at which the clock of a zone that is written as in a literal shows the timestamp: a
+/// name, an abbreviation, or an offset with its sign, counted east.
 pub fn timestamp_at_written_zone(timestamp: i64, zone: &str) -> Result<i64, ValueError> {
     if zone.starts_with(|c: char| c.is_ascii_digit()) {
         return Err(ValueError::Other {
             sqlstate: SqlState::INVALID_PARAMETER_VALUE,
             message: format!("invalid input syntax for type numeric time zone: \"{zone}\""),
             detail: None,
-            hint: Some("Numeric time zones must have \"-\" or \"+\" as first character.".to_owned()),
+            hint: Some(
+                "Numeric time zones must have \"-\" or \"+\" as first character.".to_owned(),
+            ),
         });
     }
     let refused = |message: String| ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message);
@@ -317,9 +342,10 @@ pub fn timestamptz_at_zone(timestamp: i64, zone: ZoneName) -> Result<i64, ValueE
     }
     match zone {
         ZoneName::Zone(zone) => checked(Some(zone::to_local(zone, timestamp))),
-        ZoneName::Abbreviation(tz, name) => {
-            checked(timestamp.checked_add(i64::from(zone::offset_of_abbreviation(tz, name, timestamp)) * SECOND))
-        }
+        ZoneName::Abbreviation(tz, name) => checked(
+            timestamp
+                .checked_add(i64::from(zone::offset_of_abbreviation(tz, name, timestamp)) * SECOND),
+        ),
     }
 }
 
@@ -331,15 +357,17 @@ fn astronomical(year: i32) -> i64 {
 /// The day that the parts name; `None` when there is none. It may be too far away for a date.
 fn named_day(year: i32, month: i32, day: i32) -> Option<i64> {
     let (shown, month, day) = (astronomical(year), i64::from(month), i64::from(day));
-    let exists = year != 0 && (1..=12).contains(&month) && day >= 1 && day <= days_in_month(shown, month);
+    let exists =
+        year != 0 && (1..=12).contains(&month) && day >= 1 && day <= days_in_month(shown, month);
     exists.then(|| days_from_civil(shown, month, day))
 }
 
 /// `make_date`; a negative year is BC.
 pub fn make_date(year: i32, month: i32, day: i32) -> Result<i32, ValueError> {
     let shown = astronomical(year);
-    let days =
-        named_day(year, month, day).ok_or_else(|| overflow(format!("date field value out of range: {shown}-{month:02}-{day:02}")))?;
+    let days = named_day(year, month, day).ok_or_else(|| {
+        overflow(format!("date field value out of range: {shown}-{month:02}-{day:02}"))
+    })?;
     let fitting = i32::try_from(days).ok().filter(|_| is_date(days));
     fitting.ok_or_else(|| overflow(format!("date out of range: {shown}-{month:02}-{day:02}")))
 }
@@ -354,26 +382,46 @@ fn shown_seconds(seconds: f64) -> String {
 
 fn clock_micros(hour: i32, minute: i32, seconds: f64) -> Option<i64> {
     let micros = (seconds * SECOND as f64).round_ties_even();
-    let in_range = (0..=24).contains(&hour) && (0..=59).contains(&minute) && (0.0..=60.0 * SECOND as f64).contains(&micros);
-    let total = i64::from(hour) * HOUR + i64::from(minute) * MINUTE + if in_range { micros as i64 } else { 0 };
+    let in_range = (0..=24).contains(&hour)
+        && (0..=59).contains(&minute)
+        && (0.0..=60.0 * SECOND as f64).contains(&micros);
+    let total = i64::from(hour) * HOUR
+        + i64::from(minute) * MINUTE
+        + if in_range { micros as i64 } else { 0 };
     (in_range && total <= DAY).then_some(total)
 }
 
 /// `make_time`.
 pub fn make_time(hour: i32, minute: i32, seconds: f64) -> Result<i64, ValueError> {
-    clock_micros(hour, minute, seconds)
-        .ok_or_else(|| overflow(format!("time field value out of range: {hour}:{minute:02}:{}", shown_seconds(seconds))))
+    clock_micros(hour, minute, seconds).ok_or_else(|| {
+        overflow(format!(
+            "time field value out of range: {hour}:{minute:02}:{}",
+            shown_seconds(seconds)
+        ))
+    })
 }
 
 /// `make_timestamp`.
-pub fn make_timestamp(date: (i32, i32, i32), hour: i32, minute: i32, seconds: f64) -> Result<i64, ValueError> {
+pub fn make_timestamp(
+    date: (i32, i32, i32),
+    hour: i32,
+    minute: i32,
+    seconds: f64,
+) -> Result<i64, ValueError> {
     let (year, month, day) = date;
     let days = named_day(year, month, day);
-    let days = days.ok_or_else(|| overflow(format!("date field value out of range: {year}-{month:02}-{day:02}")))?;
+    let days = days.ok_or_else(|| {
+        overflow(format!("date field value out of range: {year}-{month:02}-{day:02}"))
+    })?;
     let time = make_time(hour, minute, seconds)?;
-    days.checked_mul(DAY).and_then(|t| t.checked_add(time)).filter(|t| is_timestamp(*t)).ok_or_else(|| {
-        overflow(format!("timestamp out of range: {year}-{month:02}-{day:02} {hour}:{minute:02}:{}", shown_seconds(seconds)))
-    })
+    days.checked_mul(DAY).and_then(|t| t.checked_add(time)).filter(|t| is_timestamp(*t)).ok_or_else(
+        || {
+            overflow(format!(
+                "timestamp out of range: {year}-{month:02}-{day:02} {hour}:{minute:02}:{}",
+                shown_seconds(seconds)
+            ))
+        },
+    )
 }
 
 /// `to_timestamp(double precision)`: seconds since 1970.
@@ -398,25 +446,41 @@ fn timetz_datum(value: TimeTz) -> Datum {
 }
 
 /// A cast between date, time, timestamp, timestamptz and interval; `None` when there is none.
-pub fn cast(value: &Datum, from: SqlType, to: Scalar, settings: &FormatSettings) -> Option<Result<Datum, ValueError>> {
+pub fn cast(
+    value: &Datum,
+    from: SqlType,
+    to: Scalar,
+    settings: &FormatSettings,
+) -> Option<Result<Datum, ValueError>> {
     let zone = settings.time_zone;
     Some(match (value, from.scalar, to) {
         (Datum::Null, ..) => Ok(Datum::Null),
         (Datum::Date(v), _, Scalar::Timestamp) => date_to_timestamp(*v).map(Datum::Timestamp),
-        (Datum::Date(v), _, Scalar::Timestamptz) => date_to_timestamptz(*v, zone).map(Datum::Timestamp),
-        (Datum::Timestamp(v), Scalar::Timestamptz, Scalar::Date) => Ok(Datum::Date(timestamptz_to_date(*v, zone))),
+        (Datum::Date(v), _, Scalar::Timestamptz) => {
+            date_to_timestamptz(*v, zone).map(Datum::Timestamp)
+        }
+        (Datum::Timestamp(v), Scalar::Timestamptz, Scalar::Date) => {
+            Ok(Datum::Date(timestamptz_to_date(*v, zone)))
+        }
         (Datum::Timestamp(v), _, Scalar::Date) => Ok(Datum::Date(timestamp_to_date(*v))),
-        (Datum::Timestamp(v), Scalar::Timestamptz, Scalar::Timestamp) => Ok(Datum::Timestamp(timestamptz_to_timestamp(*v, zone))),
-        (Datum::Timestamp(v), Scalar::Timestamp, Scalar::Timestamptz) => timestamp_to_timestamptz(*v, zone).map(Datum::Timestamp),
+        (Datum::Timestamp(v), Scalar::Timestamptz, Scalar::Timestamp) => {
+            Ok(Datum::Timestamp(timestamptz_to_timestamp(*v, zone)))
+        }
+        (Datum::Timestamp(v), Scalar::Timestamp, Scalar::Timestamptz) => {
+            timestamp_to_timestamptz(*v, zone).map(Datum::Timestamp)
+        }
         (Datum::Timestamp(v), scalar, Scalar::Time) => {
-            let local = if scalar == Scalar::Timestamptz { timestamptz_to_timestamp(*v, zone) } else { *v };
+            let local =
+                if scalar == Scalar::Timestamptz { timestamptz_to_timestamp(*v, zone) } else { *v };
             Ok(timestamp_to_time(local).map_or(Datum::Null, Datum::Time))
         }
         (Datum::Time(v), _, Scalar::Timetz) => Ok(timetz_datum(TimeTz::of_time(*v, settings))),
         (Datum::Timestamp(v), Scalar::Timestamptz, Scalar::Timetz) => {
             Ok(TimeTz::of_timestamptz(*v, zone).map_or(Datum::Null, timetz_datum))
         }
-        (Datum::Bytea(v), Scalar::Timetz, Scalar::Time) => Ok(TimeTz::from_bytes(v).map_or(Datum::Null, |v| Datum::Time(v.time))),
+        (Datum::Bytea(v), Scalar::Timetz, Scalar::Time) => {
+            Ok(TimeTz::from_bytes(v).map_or(Datum::Null, |v| Datum::Time(v.time)))
+        }
         (Datum::Time(v), _, Scalar::Interval) => Ok(Datum::Interval(time_to_interval(*v))),
         (Datum::Interval(v), _, Scalar::Time) => Ok(Datum::Time(interval_to_time(*v))),
         (value, scalar, to) if scalar == to => Ok(value.clone()),

@@ -3,8 +3,8 @@
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 
-/// A value that is refused. The message is PostgreSQL's; few callers look further than that, so the enum has a variant for each code
-/// family and carries the words.
+/// A value that is refused. The message is PostgreSQL's; few callers look further than that, so the
+/// enum has a variant for each code family and carries the words.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
     /// 22P02: `invalid input syntax for type integer: "x"`.

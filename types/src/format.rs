@@ -1,8 +1,10 @@
 //! Formatting and parsing with templates.
 //!
-//! - `template` splits a template into keywords and literal text; `date_keywords` and `number_template` are its two vocabularies.
+//! - `template` splits a template into keywords and literal text; `date_keywords` and
+//!   `number_template` are its two vocabularies.
 //! - `to_char`: [`dates`], and [`numbers`] with `number_layout`.
-//! - `to_date` and `to_timestamp`: `date_pattern` compiles the template, `dates_read` runs it over a text, and [`dates_parse`] assembles the result.
+//! - `to_date` and `to_timestamp`: `date_pattern` compiles the template, `dates_read` runs it over
+//!   a text, and [`dates_parse`] assembles the result.
 //! - `to_number`: [`numbers_read`].
 //! - [`printf`]: the SQL function `format`.
 

@@ -62,7 +62,8 @@ pub struct FormatSettings {
     pub bytea_output: ByteaOutput,
     /// array_nulls: whether a bare `NULL` in the text of an array is no text.
     pub array_nulls: bool,
-    /// When the transaction began, microseconds since 1970 UTC: what 'now', 'today' mean in a literal.
+    /// When the transaction began, microseconds since 1970 UTC: what 'now', 'today' mean in a
+    /// literal.
     pub transaction_micros: i64,
 }
 

@@ -1,9 +1,12 @@
 //! Geometry: points and what is made of them.
 //!
-//! A value travels and is stored as the wire protocol has it: its numbers as doubles, big-endian, before them what tells their count. Two numbers are
-//! the same when they are nearer than a millionth ([`real`]), and so are points; the types have no order but that of their areas or lengths.
+//! A value travels and is stored as the wire protocol has it: its numbers as doubles, big-endian,
+//! before them what tells their count. Two numbers are the same when they are nearer than a
+//! millionth ([`real`]), and so are points; the types have no order but that of their areas or
+//! lengths.
 //!
-//! - `real`: the arithmetic; `text`: what `SELECT` prints and literals are; `lines`, `segments`, `boxes`, `chains`, `circles`: questions and answers.
+//! - `real`: the arithmetic; `text`: what `SELECT` prints and literals are; `lines`, `segments`,
+//!   `boxes`, `chains`, `circles`: questions and answers.
 
 mod boxes;
 mod chains;
@@ -149,7 +152,11 @@ impl Figure for Circle {
     const NAME: &'static str = "circle";
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        if let [x, y, radius] = numbers(bytes)?[..] { Some(Self { center: Point { x, y }, radius }) } else { None }
+        if let [x, y, radius] = numbers(bytes)?[..] {
+            Some(Self { center: Point { x, y }, radius })
+        } else {
+            None
+        }
     }
 
     fn to_bytes(&self) -> Vec<u8> {
@@ -160,7 +167,9 @@ impl Figure for Circle {
 /// Points behind their number.
 fn counted(bytes: &[u8]) -> Option<Vec<Point>> {
     let (count, rest) = bytes.split_first_chunk::<4>()?;
-    points(rest).filter(|points| !points.is_empty() && usize::try_from(i32::from_be_bytes(*count)) == Ok(points.len()))
+    points(rest).filter(|points| {
+        !points.is_empty() && usize::try_from(i32::from_be_bytes(*count)) == Ok(points.len())
+    })
 }
 
 fn with_count(points: &[Point], out: &mut Vec<u8>) {
@@ -215,13 +224,19 @@ pub(crate) fn write(bytes: &[u8], shape: Shape, settings: &FormatSettings, out: 
     let mut writer = text::Writer { digits: settings.extra_float_digits, out };
     match shape {
         Shape::Point => Point::from_bytes(bytes).iter().for_each(|v| writer.point(*v)),
-        Shape::Lseg => Segment::from_bytes(bytes).iter().for_each(|v| writer.points(Some(('[', ']')), &[v.0, v.1])),
+        Shape::Lseg => Segment::from_bytes(bytes)
+            .iter()
+            .for_each(|v| writer.points(Some(('[', ']')), &[v.0, v.1])),
         Shape::Line => Line::from_bytes(bytes).iter().for_each(|v| writer.line(*v)),
-        Shape::Box => Rectangle::from_bytes(bytes).iter().for_each(|v| writer.points(None, &[v.high, v.low])),
-        Shape::Path => {
-            Path::from_bytes(bytes).iter().for_each(|v| writer.points(Some(if v.closed { ('(', ')') } else { ('[', ']') }), &v.points))
+        Shape::Box => {
+            Rectangle::from_bytes(bytes).iter().for_each(|v| writer.points(None, &[v.high, v.low]))
         }
-        Shape::Polygon => Polygon::from_bytes(bytes).iter().for_each(|v| writer.points(Some(('(', ')')), &v.0)),
+        Shape::Path => Path::from_bytes(bytes).iter().for_each(|v| {
+            writer.points(Some(if v.closed { ('(', ')') } else { ('[', ']') }), &v.points)
+        }),
+        Shape::Polygon => {
+            Polygon::from_bytes(bytes).iter().for_each(|v| writer.points(Some(('(', ')')), &v.0))
+        }
         Shape::Circle => Circle::from_bytes(bytes).iter().for_each(|v| writer.circle(*v)),
     }
 }
@@ -244,10 +259,12 @@ pub(crate) fn read_binary(bytes: &[u8], shape: Shape) -> Result<Vec<u8>, ValueEr
             let Rectangle { high, low } = Rectangle::from_bytes(bytes).ok_or_else(malformed)?;
             Rectangle::between(high, low).to_bytes()
         }
-        Shape::Path => Path::from_bytes(bytes).ok_or_else(|| wrong("invalid number of points in external \"path\" value"))?.to_bytes(),
-        Shape::Polygon => {
-            Polygon::from_bytes(bytes).ok_or_else(|| wrong("invalid number of points in external \"polygon\" value"))?.to_bytes()
-        }
+        Shape::Path => Path::from_bytes(bytes)
+            .ok_or_else(|| wrong("invalid number of points in external \"path\" value"))?
+            .to_bytes(),
+        Shape::Polygon => Polygon::from_bytes(bytes)
+            .ok_or_else(|| wrong("invalid number of points in external \"polygon\" value"))?
+            .to_bytes(),
         Shape::Circle => {
             let circle = Circle::from_bytes(bytes).ok_or_else(malformed)?;
             if circle.radius.0 < 0.0 {

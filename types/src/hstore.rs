@@ -1,6 +1,7 @@
 //! `hstore`: texts by keys. Keys are ordered by length, then by bytes.
 //!
-//! Stored as it is sent: the number of pairs, and for each the key and the value, each after its length (4 bytes; -1 for a NULL value).
+//! Stored as it is sent: the number of pairs, and for each the key and the value, each after its
+//! length (4 bytes; -1 for a NULL value).
 
 use std::borrow::Cow;
 use std::fmt;
@@ -54,14 +55,21 @@ impl<'a> Hstore<'a> {
         self.pair(&pair.0).is_some_and(|own| own.1 == pair.1)
     }
 
-    /// The object with these members; with `is_loose`, values that look like numbers or Booleans become such.
+    /// The object with these members; with `is_loose`, values that look like numbers or Booleans
+    /// become such.
     pub fn to_json(&self, is_loose: bool) -> String {
         let member = |(key, value): &Pair<'_>| {
             let value = match value.as_deref() {
                 None => "null".to_owned(),
                 Some("t") if is_loose => "true".to_owned(),
                 Some("f") if is_loose => "false".to_owned(),
-                Some(text) if is_loose && text.trim_ascii() == text && matches!(parse_json(text), Ok(Json::Number(_))) => text.to_owned(),
+                Some(text)
+                    if is_loose
+                        && text.trim_ascii() == text
+                        && matches!(parse_json(text), Ok(Json::Number(_))) =>
+                {
+                    text.to_owned()
+                }
                 Some(text) => quote(text),
             };
             format!("{}: {value}", quote(key))
@@ -97,7 +105,10 @@ impl<'a> Hstore<'a> {
     pub fn parse(text: &str) -> Result<Self, ValueError> {
         let error = |rest: &str| {
             let message = match rest.chars().next() {
-                Some(c) => format!("syntax error in hstore, near \"{c}\" at position {}", text.len() - rest.len()),
+                Some(c) => format!(
+                    "syntax error in hstore, near \"{c}\" at position {}",
+                    text.len() - rest.len()
+                ),
                 None => "syntax error in hstore: unexpected end of string".to_owned(),
             };
             ValueError::new(SqlState::SYNTAX_ERROR, message)
@@ -109,7 +120,11 @@ impl<'a> Hstore<'a> {
             let (value, after) = word(written, ',').map_err(error)?;
             let is_null = !written.starts_with('"') && value.eq_ignore_ascii_case("null");
             pairs.push((key.into(), (!is_null).then(|| value.into())));
-            rest = if after.is_empty() { after } else { after.strip_prefix(',').ok_or_else(|| error(after))?.trim_ascii_start() };
+            rest = if after.is_empty() {
+                after
+            } else {
+                after.strip_prefix(',').ok_or_else(|| error(after))?.trim_ascii_start()
+            };
         }
         Ok(pairs.into_iter().collect())
     }
@@ -129,7 +144,9 @@ fn word(text: &str, end: char) -> Result<(String, &str), &str> {
         match (characters.next(), quoted.is_some()) {
             (Some('\\'), _) => word.push(characters.next().ok_or("")?),
             (Some('"'), true) => return Ok((word, characters.as_str().trim_ascii_start())),
-            (Some(c), is_quoted) if is_quoted || c != end && !c.is_ascii_whitespace() => word.push(c),
+            (Some(c), is_quoted) if is_quoted || c != end && !c.is_ascii_whitespace() => {
+                word.push(c)
+            }
             (_, false) if !word.is_empty() => return Ok((word, before.trim_ascii_start())),
             _ => return Err(before),
         }
@@ -138,7 +155,8 @@ fn word(text: &str, end: char) -> Result<(String, &str), &str> {
 
 impl fmt::Display for Hstore<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+        let quoted =
+            |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
         for (at, (key, value)) in self.pairs.iter().enumerate() {
             write!(
                 f,

@@ -1,8 +1,9 @@
 //! The operators and functions of json and jsonb, on their texts.
 //!
-//! Taking parts out works on the text itself, so that a part of a `json` comes out as it was written; a part of a canonical text is
-//! canonical. What builds a new jsonb reads the texts into trees and writes the canonical text. The texts are values of their types:
-//! they were checked when they were read, so an error here is the answer to a question that makes no sense for the value.
+//! Taking parts out works on the text itself, so that a part of a `json` comes out as it was
+//! written; a part of a canonical text is canonical. What builds a new jsonb reads the texts into
+//! trees and writes the canonical text. The texts are values of their types: they were checked when
+//! they were read, so an error here is the answer to a question that makes no sense for the value.
 
 pub(crate) mod comparison;
 pub(crate) mod modify;
@@ -13,9 +14,12 @@ use common::sqlstate::SqlState;
 
 pub use crate::json::comparison::{compare, contains, exists, exists_all, exists_any};
 pub use crate::json::modify::{
-    assign, concat, delete_index, delete_key, delete_keys, delete_path, insert, pretty, set, strip_nulls, strip_nulls_of_json,
+    assign, concat, delete_index, delete_key, delete_keys, delete_path, insert, pretty, set,
+    strip_nulls, strip_nulls_of_json,
 };
-pub use crate::json::parse::{Json, key_order, parse_json, parse_jsonb, to_jsonb, validate, write_string};
+pub use crate::json::parse::{
+    Json, key_order, parse_json, parse_jsonb, to_jsonb, validate, write_string,
+};
 
 use crate::error::ValueError;
 use crate::json::parse::Reader;
@@ -45,7 +49,8 @@ pub fn type_of(text: &str) -> &'static str {
     }
 }
 
-/// The members of an object in order, keys unescaped and values as they are written; `None` when it is no object.
+/// The members of an object in order, keys unescaped and values as they are written; `None` when it
+/// is no object.
 pub fn members(text: &str) -> Result<Option<Vec<(String, &str)>>, ValueError> {
     let mut reader = Reader::new(text, true);
     if reader.peek() != Some(b'{') {
@@ -153,7 +158,9 @@ pub fn as_text(part: &str) -> Result<Option<String>, ValueError> {
 pub fn array_length(text: &str) -> Result<i32, ValueError> {
     match elements(text)? {
         Some(all) => i32::try_from(all.len()).map_err(|_| ValueError::out_of_range("integer")),
-        None if type_of(text) == "object" => Err(bad_argument("cannot get array length of a non-array")),
+        None if type_of(text) == "object" => {
+            Err(bad_argument("cannot get array length of a non-array"))
+        }
         None => Err(bad_argument("cannot get array length of a scalar")),
     }
 }
@@ -162,7 +169,9 @@ pub fn array_length(text: &str) -> Result<i32, ValueError> {
 pub fn object_keys(text: &str, function: &str) -> Result<Vec<String>, ValueError> {
     match members(text)? {
         Some(all) => Ok(all.into_iter().map(|(key, _)| key).collect()),
-        None if type_of(text) == "array" => Err(bad_argument(format!("cannot call {function} on an array"))),
+        None if type_of(text) == "array" => {
+            Err(bad_argument(format!("cannot call {function} on an array")))
+        }
         None => Err(bad_argument(format!("cannot call {function} on a scalar"))),
     }
 }
@@ -171,20 +180,27 @@ pub fn object_keys(text: &str, function: &str) -> Result<Vec<String>, ValueError
 pub fn each<'a>(text: &'a str, function: &str) -> Result<Vec<(String, &'a str)>, ValueError> {
     match members(text)? {
         Some(all) => Ok(all),
-        None if function.starts_with("jsonb") => Err(bad_argument(format!("cannot call {function} on a non-object"))),
-        None if type_of(text) == "array" => Err(bad_argument("cannot deconstruct an array as an object")),
+        None if function.starts_with("jsonb") => {
+            Err(bad_argument(format!("cannot call {function} on a non-object")))
+        }
+        None if type_of(text) == "array" => {
+            Err(bad_argument("cannot deconstruct an array as an object"))
+        }
         None => Err(bad_argument("cannot deconstruct a scalar")),
     }
 }
 
-/// `json_array_elements` and its relatives, by the name of the function; the values as they are written.
+/// `json_array_elements` and its relatives, by the name of the function; the values as they are
+/// written.
 pub fn array_elements<'a>(text: &'a str, function: &str) -> Result<Vec<&'a str>, ValueError> {
     let is_object = type_of(text) == "object";
     match elements(text)? {
         Some(all) => Ok(all),
-        None if function.starts_with("jsonb") => {
-            Err(bad_argument(if is_object { "cannot extract elements from an object" } else { "cannot extract elements from a scalar" }))
-        }
+        None if function.starts_with("jsonb") => Err(bad_argument(if is_object {
+            "cannot extract elements from an object"
+        } else {
+            "cannot extract elements from a scalar"
+        })),
         None if is_object => Err(bad_argument(format!("cannot call {function} on a non-array"))),
         None => Err(bad_argument(format!("cannot call {function} on a scalar"))),
     }

@@ -1,7 +1,8 @@
 //! SQL/JSON path expressions, the type `jsonpath`: what they are made of and how they print.
 //!
-//! A [`Path`] is read by [`Path::parse`] (`parser`) and applied to a document by the functions of `execute`, which run the `evaluator` over `items`.
-//! The printed form is PostgreSQL's: keys in quotes, spaces around operators, parentheses where precedence needs them.
+//! A [`Path`] is read by [`Path::parse`] (`parser`) and applied to a document by the functions of
+//! `execute`, which run the `evaluator` over `items`. The printed form is PostgreSQL's: keys in
+//! quotes, spaces around operators, parentheses where precedence needs them.
 
 mod evaluator;
 mod execute;
@@ -162,7 +163,15 @@ impl Comparison {
 }
 
 impl Method {
-    const ALL: [Self; 7] = [Self::Type, Self::Size, Self::Abs, Self::Floor, Self::Ceiling, Self::Double, Self::KeyValue];
+    const ALL: [Self; 7] = [
+        Self::Type,
+        Self::Size,
+        Self::Abs,
+        Self::Floor,
+        Self::Ceiling,
+        Self::Double,
+        Self::KeyValue,
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -193,8 +202,8 @@ fn quoted(text: &str) -> String {
 }
 
 impl Chain {
-    /// The priority of what stands at the head, when nothing follows it: of two operators the one with the lower needs parentheses
-    /// inside the other.
+    /// The priority of what stands at the head, when nothing follows it: of two operators the one
+    /// with the lower needs parentheses inside the other.
     fn priority(&self) -> u8 {
         match &self.head {
             _ if !self.steps.is_empty() => 6,
@@ -202,7 +211,10 @@ impl Chain {
                 Predicate::Or(..) => 0,
                 Predicate::And(..) => 1,
                 Predicate::Compare(..) | Predicate::StartsWith(..) => 2,
-                Predicate::Not(_) | Predicate::IsUnknown(_) | Predicate::LikeRegex { .. } | Predicate::Exists(_) => 6,
+                Predicate::Not(_)
+                | Predicate::IsUnknown(_)
+                | Predicate::LikeRegex { .. }
+                | Predicate::Exists(_) => 6,
             },
             Head::Binary(Arithmetic::Add | Arithmetic::Subtract, ..) => 3,
             Head::Binary(..) => 4,
@@ -215,7 +227,10 @@ impl Chain {
     fn takes_parentheses(&self) -> bool {
         match &self.head {
             Head::Binary(..) | Head::Sign { .. } => true,
-            Head::Predicate(predicate) => !matches!(**predicate, Predicate::Not(_) | Predicate::IsUnknown(_) | Predicate::Exists(_)),
+            Head::Predicate(predicate) => !matches!(
+                **predicate,
+                Predicate::Not(_) | Predicate::IsUnknown(_) | Predicate::Exists(_)
+            ),
             // Before a method a number looks like a part of it.
             Head::Literal(Json::Number(_)) => !self.steps.is_empty(),
             Head::Root | Head::Current | Head::Last | Head::Literal(_) | Head::Variable(_) => false,
@@ -256,7 +271,13 @@ impl Chain {
     }
 }
 
-fn write_binary(f: &mut fmt::Formatter<'_>, left: &Chain, symbol: &str, right: &Chain, own: u8) -> fmt::Result {
+fn write_binary(
+    f: &mut fmt::Formatter<'_>,
+    left: &Chain,
+    symbol: &str,
+    right: &Chain,
+    own: u8,
+) -> fmt::Result {
     left.write(f, left.priority() <= own)?;
     write!(f, " {symbol} ")?;
     right.write(f, right.priority() <= own)
@@ -307,7 +328,8 @@ impl Step {
                 f.write_str("]")
             }
             Self::AnyLevel { first, last } => {
-                let level = |level: Option<u32>| level.map_or("last".to_owned(), |level| level.to_string());
+                let level =
+                    |level: Option<u32>| level.map_or("last".to_owned(), |level| level.to_string());
                 match (first, last) {
                     (Some(0), None) => f.write_str(".**"),
                     (first, last) if first == last => write!(f, ".**{{{}}}", level(*first)),
@@ -320,7 +342,9 @@ impl Step {
                 f.write_str(")")
             }
             Self::Method(method) => write!(f, ".{}()", method.name()),
-            Self::Datetime(template) => write!(f, ".datetime({})", template.as_deref().map(quoted).unwrap_or_default()),
+            Self::Datetime(template) => {
+                write!(f, ".datetime({})", template.as_deref().map(quoted).unwrap_or_default())
+            }
         }
     }
 }

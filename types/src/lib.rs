@@ -16,7 +16,8 @@
 //! | `wire` | A reader of binary forms |
 //! | [`error`] | The error type, with PostgreSQL's SQLSTATEs and messages |
 //!
-//! Invariant: nothing here does I/O or knows about plans or DataFusion. The `functions` crate applies these functions to Arrow columns.
+//! Invariant: nothing here does I/O or knows about plans or DataFusion. The `functions` crate
+//! applies these functions to Arrow columns.
 
 pub mod copy;
 pub mod datetime;

@@ -1,6 +1,8 @@
-//! `ltree`, a path of labels, and its two query languages: `lquery` ([`patterns`]) and `ltxtquery` ([`conditions`]).
+//! `ltree`, a path of labels, and its two query languages: `lquery` ([`patterns`]) and `ltxtquery`
+//! ([`conditions`]).
 //!
-//! All three are stored as canonical text. The dot sorts before every character of a label, so the byte order of paths is their order.
+//! All three are stored as canonical text. The dot sorts before every character of a label, so the
+//! byte order of paths is their order.
 
 pub mod conditions;
 pub mod labels;
@@ -14,7 +16,9 @@ use crate::error::ValueError;
 pub fn canonical(text: &str, scalar: Scalar) -> Result<String, ValueError> {
     match scalar {
         Scalar::Lquery => patterns::Pattern::parse(text).map(|pattern| pattern.to_string()),
-        Scalar::Ltxtquery => conditions::Condition::parse(text).map(|condition| condition.to_string()),
+        Scalar::Ltxtquery => {
+            conditions::Condition::parse(text).map(|condition| condition.to_string())
+        }
         _ => labels::check_path(text).map(|()| text.to_owned()),
     }
 }

@@ -1,7 +1,8 @@
 //! Addresses: `inet`, `cidr`, `macaddr`.
 //!
-//! An address of a network travels as bytes whose order is the values': the family (4 or 6), the network's bits with zeros behind them, the
-//! length of the mask, the whole address. A `macaddr` is its six bytes.
+//! An address of a network travels as bytes whose order is the values': the family (4 or 6), the
+//! network's bits with zeros behind them, the length of the mask, the whole address. A `macaddr` is
+//! its six bytes.
 
 pub mod macaddr8;
 
@@ -34,7 +35,11 @@ impl Inet {
 
     /// An address of the same family and mask.
     pub fn with_number(self, number: u128) -> Self {
-        let address = if self.address.is_ipv4() { IpAddr::V4(Ipv4Addr::from(number as u32)) } else { IpAddr::V6(Ipv6Addr::from(number)) };
+        let address = if self.address.is_ipv4() {
+            IpAddr::V4(Ipv4Addr::from(number as u32))
+        } else {
+            IpAddr::V6(Ipv6Addr::from(number))
+        };
         Self { address, ..self }
     }
 
@@ -74,7 +79,10 @@ impl Inet {
         let length = if length == -1 { i32::from(self.width()) } else { length };
         match u8::try_from(length).ok().filter(|mask| *mask <= self.width()) {
             Some(mask) => Ok(Self { mask, ..self }),
-            None => Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid mask length: {length}"))),
+            None => Err(ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("invalid mask length: {length}"),
+            )),
         }
     }
 
@@ -87,13 +95,17 @@ impl Inet {
 
     /// Whether one of the networks includes the other.
     pub fn overlaps(self, other: Self) -> bool {
-        self.includes(Self { mask: other.mask.max(self.mask), ..other }) || other.includes(Self { mask: self.mask.max(other.mask), ..self })
+        self.includes(Self { mask: other.mask.max(self.mask), ..other })
+            || other.includes(Self { mask: self.mask.max(other.mask), ..self })
     }
 
     /// The smallest network that includes both; 22023 for different families.
     pub fn merge(self, other: Self) -> Result<Self, ValueError> {
         if self.width() != other.width() {
-            return Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, "cannot merge addresses from different families"));
+            return Err(ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "cannot merge addresses from different families",
+            ));
         }
         let differing = 128 - (self.number() ^ other.number()).leading_zeros();
         let common = self.width() - u8::try_from(differing).unwrap_or(self.width());
@@ -101,12 +113,23 @@ impl Inet {
     }
 
     /// `a op b`, bit by bit; 22023 for different families.
-    pub fn combine(self, other: Self, symbol: &str, op: fn(u128, u128) -> u128) -> Result<Self, ValueError> {
+    pub fn combine(
+        self,
+        other: Self,
+        symbol: &str,
+        op: fn(u128, u128) -> u128,
+    ) -> Result<Self, ValueError> {
         if self.width() != other.width() {
             let verb = if symbol == "&" { "AND" } else { "OR" };
-            return Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("cannot {verb} inet values of different sizes")));
+            return Err(ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("cannot {verb} inet values of different sizes"),
+            ));
         }
-        Ok(Self { mask: self.mask.max(other.mask), ..self.with_number(op(self.number(), other.number())) })
+        Ok(Self {
+            mask: self.mask.max(other.mask),
+            ..self.with_number(op(self.number(), other.number()))
+        })
     }
 
     /// `~a`
@@ -117,14 +140,24 @@ impl Inet {
     /// The address that many after it; 22003.
     pub fn plus(self, count: i64) -> Result<Self, ValueError> {
         let distance = u128::from(count.unsigned_abs());
-        let moved = if count >= 0 { self.number().checked_add(distance) } else { self.number().checked_sub(distance) };
-        moved.filter(|number| *number <= self.ones()).map(|number| self.with_number(number)).ok_or_else(out_of_range)
+        let moved = if count >= 0 {
+            self.number().checked_add(distance)
+        } else {
+            self.number().checked_sub(distance)
+        };
+        moved
+            .filter(|number| *number <= self.ones())
+            .map(|number| self.with_number(number))
+            .ok_or_else(out_of_range)
     }
 
     /// How far the address is behind the other; 22003, or 22023 for different families.
     pub fn minus(self, other: Self) -> Result<i64, ValueError> {
         if self.width() != other.width() {
-            return Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, "cannot subtract inet values of different sizes"));
+            return Err(ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "cannot subtract inet values of different sizes",
+            ));
         }
         let (a, b) = (self.number(), other.number());
         let distance = i128::try_from(a.abs_diff(b)).map_err(|_| out_of_range())?;
@@ -143,15 +176,25 @@ impl Inet {
     /// Reads what [`Self::to_bytes`] made.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         match bytes.first()? {
-            4 => Some(Self { mask: *bytes.get(5)?, address: IpAddr::V4(Ipv4Addr::from(<[u8; 4]>::try_from(bytes.get(6..10)?).ok()?)) }),
-            _ => Some(Self { mask: *bytes.get(17)?, address: IpAddr::V6(Ipv6Addr::from(<[u8; 16]>::try_from(bytes.get(18..34)?).ok()?)) }),
+            4 => Some(Self {
+                mask: *bytes.get(5)?,
+                address: IpAddr::V4(Ipv4Addr::from(<[u8; 4]>::try_from(bytes.get(6..10)?).ok()?)),
+            }),
+            _ => Some(Self {
+                mask: *bytes.get(17)?,
+                address: IpAddr::V6(Ipv6Addr::from(<[u8; 16]>::try_from(bytes.get(18..34)?).ok()?)),
+            }),
         }
     }
 
     /// As inet prints; `is_cidr` shows the mask always.
     pub fn text(self, is_cidr: bool) -> String {
         let address = address_text(self.address);
-        if is_cidr || self.mask != self.width() { format!("{address}/{}", self.mask) } else { address }
+        if is_cidr || self.mask != self.width() {
+            format!("{address}/{}", self.mask)
+        } else {
+            address
+        }
     }
 
     /// `abbrev`: a cidr without its zeros at the end.
@@ -159,13 +202,19 @@ impl Inet {
         let v4 = match self.address {
             IpAddr::V4(v4) if is_cidr => v4,
             IpAddr::V6(v6) if is_cidr && self.mask > 0 => {
-                // The groups that the mask reaches, two at least; colons stand for zeros among them only.
+                // The groups that the mask reaches, two at least; colons stand for zeros among them
+                // only.
                 let groups = &v6.segments()[..usize::from(self.mask.div_ceil(16)).max(2)];
                 let left_out = 8 - groups.len();
-                let filled: [u16; 8] = std::array::from_fn(|at| groups.get(at).copied().unwrap_or(1));
+                let filled: [u16; 8] =
+                    std::array::from_fn(|at| groups.get(at).copied().unwrap_or(1));
                 let text = Ipv6Addr::from(filled).to_string();
                 let is_cut = left_out > 0 && groups.last() != Some(&0);
-                return if is_cut { format!("{}/{}", &text[..text.len() - left_out * ":1".len()], self.mask) } else { self.text(true) };
+                return if is_cut {
+                    format!("{}/{}", &text[..text.len() - left_out * ":1".len()], self.mask)
+                } else {
+                    self.text(true)
+                };
             }
             _ => return self.text(is_cidr),
         };
@@ -187,12 +236,21 @@ impl Inet {
     /// Reads the wire form; 22P03.
     pub fn read_binary(bytes: &[u8], is_cidr: bool) -> Result<Self, ValueError> {
         let name = if is_cidr { "cidr" } else { "inet" };
-        let wrong =
-            |what: &str| ValueError::new(SqlState::INVALID_BINARY_REPRESENTATION, format!("invalid {what} in external \"{name}\" value"));
-        let (&[family, mask, _, length], rest) = bytes.split_first_chunk::<4>().ok_or_else(|| wrong("length"))?;
+        let wrong = |what: &str| {
+            ValueError::new(
+                SqlState::INVALID_BINARY_REPRESENTATION,
+                format!("invalid {what} in external \"{name}\" value"),
+            )
+        };
+        let (&[family, mask, _, length], rest) =
+            bytes.split_first_chunk::<4>().ok_or_else(|| wrong("length"))?;
         let address = match (family, length) {
-            (2, 4) => IpAddr::V4(Ipv4Addr::from(<[u8; 4]>::try_from(rest).map_err(|_| wrong("length"))?)),
-            (3, 16) => IpAddr::V6(Ipv6Addr::from(<[u8; 16]>::try_from(rest).map_err(|_| wrong("length"))?)),
+            (2, 4) => {
+                IpAddr::V4(Ipv4Addr::from(<[u8; 4]>::try_from(rest).map_err(|_| wrong("length"))?))
+            }
+            (3, 16) => {
+                IpAddr::V6(Ipv6Addr::from(<[u8; 16]>::try_from(rest).map_err(|_| wrong("length"))?))
+            }
             (2 | 3, _) => return Err(wrong("length")),
             _ => return Err(wrong("address family")),
         };
@@ -244,7 +302,13 @@ pub fn parse(text: &str, is_cidr: bool) -> Result<Inet, ValueError> {
         Some((address, mask)) => (address, Some(mask)),
         None => (text, None),
     };
-    let mask = mask.map(|m| if m.bytes().all(|b| b.is_ascii_digit()) { m.parse::<u8>().map_err(|_| wrong()) } else { Err(wrong()) });
+    let mask = mask.map(|m| {
+        if m.bytes().all(|b| b.is_ascii_digit()) {
+            m.parse::<u8>().map_err(|_| wrong())
+        } else {
+            Err(wrong())
+        }
+    });
     let mask = mask.transpose()?;
     let (parsed, classful) = if address.contains(':') {
         (IpAddr::V6(address.parse().map_err(|_| wrong())?), 128)
@@ -269,7 +333,8 @@ pub fn parse(text: &str, is_cidr: bool) -> Result<Inet, ValueError> {
     Ok(value)
 }
 
-/// Octets, of which the last may be missing where a mask tells the rest; with the length of the mask that is meant without one.
+/// Octets, of which the last may be missing where a mask tells the rest; with the length of the
+/// mask that is meant without one.
 fn parse_v4(text: &str, may_be_short: bool) -> Option<(Ipv4Addr, u8)> {
     let mut octets = [0_u8; 4];
     let mut count = 0;
@@ -283,7 +348,8 @@ fn parse_v4(text: &str, may_be_short: bool) -> Option<(Ipv4Addr, u8)> {
     if count < 4 && !may_be_short {
         return None;
     }
-    // Without a mask, the octets that are there count, and at least as many as the class of the address has.
+    // Without a mask, the octets that are there count, and at least as many as the class of the
+    // address has.
     let class = match octets[0] {
         240.. => 32,
         // Multicast.
@@ -308,7 +374,9 @@ pub fn parse_macaddr(text: &str) -> Result<[u8; 6], ValueError> {
         None => vec![trimmed],
     };
     let digits: String = match (parts.len(), separator) {
-        (6, Some(':' | '-')) if parts.iter().all(|p| matches!(p.len(), 1 | 2)) => parts.iter().map(|p| format!("{p:0>2}")).collect(),
+        (6, Some(':' | '-')) if parts.iter().all(|p| matches!(p.len(), 1 | 2)) => {
+            parts.iter().map(|p| format!("{p:0>2}")).collect()
+        }
         (2, Some(':' | '-')) if parts.iter().all(|p| p.len() == 6) => parts.concat(),
         (3, Some('.' | '-')) if parts.iter().all(|p| p.len() == 4) => parts.concat(),
         (1, None) if trimmed.len() == 12 => trimmed.to_owned(),
@@ -331,7 +399,15 @@ mod tests {
 
     #[test]
     fn networks_come_before_what_is_in_them() {
-        let order = ["10.0.0.0/8", "10.0.0.0/16", "10.0.0.0/32", "10.0.0.1/32", "10.1.2.3/8", "::/0", "::1/128"];
+        let order = [
+            "10.0.0.0/8",
+            "10.0.0.0/16",
+            "10.0.0.0/32",
+            "10.0.0.1/32",
+            "10.1.2.3/8",
+            "::/0",
+            "::1/128",
+        ];
         let bytes = |text: &str| parse(text, false).unwrap().to_bytes();
         assert!(bytes(order[0]) < bytes(order[4]) && bytes(order[4]) < bytes(order[1]));
         for pair in [(0, 1), (1, 2), (2, 3), (3, 5), (5, 6)] {

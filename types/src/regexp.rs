@@ -1,7 +1,9 @@
 //! PostgreSQL's regular expressions: compiled, cached, and matched.
 //!
-//! An expression is parsed ([`crate::regexp::parser`]) and searched for by the `regex` crates. These take the first match in the order of branches, and know
-//! neither lookaround nor back references. Where that could show, they only tell where a match may begin, and [`crate::regexp::groups`] does the rest.
+//! An expression is parsed ([`crate::regexp::parser`]) and searched for by the `regex` crates.
+//! These take the first match in the order of branches, and know neither lookaround nor back
+//! references. Where that could show, they only tell where a match may begin, and
+//! [`crate::regexp::groups`] does the rest.
 
 mod automaton;
 mod brackets;
@@ -39,7 +41,8 @@ const CACHED_MAX: usize = 32;
 const COMPILED_MAX: usize = 64 << 20;
 /// The search for one match visits no more states: some seconds' work.
 const STEPS_MAX: usize = 1 << 30;
-/// The length of a text times the size of the expression, both in bytes, up to which a search needs no interruption point: at worst 0.1 s.
+/// The length of a text times the size of the expression, both in bytes, up to which a search needs
+/// no interruption point: at worst 0.1 s.
 const SHORT_SEARCH_MAX: usize = 1 << 30;
 const WORK_PER_TICK: usize = 1 << 14;
 /// The expanded size up to which an expression is compiled in some milliseconds.
@@ -68,7 +71,8 @@ impl Flags {
         Ok(flags)
     }
 
-    /// Those of `like_regex` in paths: by its letters, of which PostgreSQL's own functions understand other things.
+    /// Those of `like_regex` in paths: by its letters, of which PostgreSQL's own functions
+    /// understand other things.
     pub(crate) fn of_path(letters: &str) -> Self {
         let has = |letter: char| letters.contains(letter);
         let literal = has('q');
@@ -124,7 +128,9 @@ impl Regexp {
             static CACHE: RefCell<VecDeque<(String, Options, Arc<Regexp>)>> = const { RefCell::new(VecDeque::new()) };
         }
         CACHE.with_borrow_mut(|cache| {
-            let at = cache.iter().position(|(text, options, _)| text == pattern && *options == flags.options);
+            let at = cache
+                .iter()
+                .position(|(text, options, _)| text == pattern && *options == flags.options);
             if let Some(entry) = at.and_then(|at| cache.remove(at)) {
                 let found = Arc::clone(&entry.2);
                 cache.push_front(entry);
@@ -140,16 +146,29 @@ impl Regexp {
     /// Compiles an expression.
     pub fn compile(pattern: &str, flags: Flags) -> Result<Self, ValueError> {
         let parsed = parse(pattern, flags.options)?;
-        let is_exact = !parsed.node.has(&|node| matches!(node, Node::Look { .. } | Node::BackReference { .. }));
+        let is_exact = !parsed
+            .node
+            .has(&|node| matches!(node, Node::Look { .. } | Node::BackReference { .. }));
         let is_plain = is_exact && !parsed.node.has(&is_choice);
         let searcher = compiled(&parsed.node, is_plain, |expression| {
-            let config = meta::Config::new().nfa_size_limit(Some(COMPILED_MAX)).hybrid_cache_capacity(COMPILED_MAX / 8);
+            let config = meta::Config::new()
+                .nfa_size_limit(Some(COMPILED_MAX))
+                .hybrid_cache_capacity(COMPILED_MAX / 8);
             meta::Builder::new().configure(config).build_from_hir(expression).ok()
         });
         let searcher = searcher.ok_or_else(too_complex)?;
         interrupt::check();
-        let (size, long_searcher, nfa_searcher) = (searcher.memory_usage(), OnceLock::new(), OnceLock::new());
-        Ok(Self { searcher, size, long_searcher, nfa_searcher, is_exact, dealer: (!is_plain).then(OnceLock::new), parsed })
+        let (size, long_searcher, nfa_searcher) =
+            (searcher.memory_usage(), OnceLock::new(), OnceLock::new());
+        Ok(Self {
+            searcher,
+            size,
+            long_searcher,
+            nfa_searcher,
+            is_exact,
+            dealer: (!is_plain).then(OnceLock::new),
+            parsed,
+        })
     }
 
     /// How many groups the expression has.
@@ -160,14 +179,21 @@ impl Regexp {
     /// Whether it matches anywhere.
     pub fn is_match(&self, text: &str) -> Result<bool, ValueError> {
         let input = Input::new(text).earliest(true);
-        let is_found = if self.may_take_long(&input) { self.search(&input).is_some() } else { self.searcher.is_match(text) };
+        let is_found = if self.may_take_long(&input) {
+            self.search(&input).is_some()
+        } else {
+            self.searcher.is_match(text)
+        };
         Ok(is_found && (self.is_exact || self.find_at(text, 0)?.is_some()))
     }
 
     /// The first match that begins at or behind a byte; 2201B when the search takes too long.
     pub fn find_at(&self, text: &str, mut start: usize) -> Result<Option<Match>, ValueError> {
-        let Some(dealer) = &self.dealer else { return Ok(self.find_plain(&Input::new(text).range(start..))) };
-        let dealer = dealer.get_or_init(|| Dealer::new(&self.parsed)).as_ref().map_err(Clone::clone)?;
+        let Some(dealer) = &self.dealer else {
+            return Ok(self.find_plain(&Input::new(text).range(start..)));
+        };
+        let dealer =
+            dealer.get_or_init(|| Dealer::new(&self.parsed)).as_ref().map_err(Clone::clone)?;
         let budget = Budget::new(STEPS_MAX);
         while let Some(candidate) = self.search(&Input::new(text).range(start..)) {
             budget.spend(candidate.len())?;
@@ -184,7 +210,8 @@ impl Regexp {
         if !self.may_take_long(input) {
             return self.searcher.search(input).map(|found| found.range());
         }
-        self.search_by_dfa(input).unwrap_or_else(|| self.search_groups(input).map(|found| found.whole))
+        self.search_by_dfa(input)
+            .unwrap_or_else(|| self.search_groups(input).map(|found| found.whole))
     }
 
     fn find_plain(&self, input: &Input<'_>) -> Option<Match> {
@@ -206,7 +233,10 @@ impl Regexp {
 
     /// The result of a long search; `None` when a lazy DFA cannot tell.
     fn search_by_dfa(&self, input: &Input<'_>) -> Option<Option<Range<usize>>> {
-        self.long_searcher.get_or_init(|| compiled(&self.parsed.node, self.dealer.is_none(), LongSearcher::new)).as_ref()?.search(input)
+        self.long_searcher
+            .get_or_init(|| compiled(&self.parsed.node, self.dealer.is_none(), LongSearcher::new))
+            .as_ref()?
+            .search(input)
     }
 
     fn search_groups(&self, input: &Input<'_>) -> Option<Match> {
@@ -214,7 +244,9 @@ impl Regexp {
             Some(Match { whole: group(0)?, groups: (1..=self.groups()).map(group).collect() })
         };
         if self.may_take_long(input)
-            && let Some(searcher) = self.nfa_searcher.get_or_init(|| compiled(&self.parsed.node, self.dealer.is_none(), NfaSearcher::new))
+            && let Some(searcher) = self.nfa_searcher.get_or_init(|| {
+                compiled(&self.parsed.node, self.dealer.is_none(), NfaSearcher::new)
+            })
         {
             let slots = searcher.search(input)?;
             let slot = |index: usize| slots.get(index).copied().flatten();
@@ -229,15 +261,22 @@ impl Regexp {
 /// What `compile` makes of an expression. The `regex` crates' compiler has no interruption point.
 fn compiled<T: Send + 'static>(node: &Node, greedy: bool, compile: fn(&Hir) -> T) -> T {
     let expression = node.to_hir(greedy);
-    if node.expanded_size() <= SHORT_COMPILE_MAX { compile(&expression) } else { interrupt::detached(move || compile(&expression)) }
+    if node.expanded_size() <= SHORT_COMPILE_MAX {
+        compile(&expression)
+    } else {
+        interrupt::detached(move || compile(&expression))
+    }
 }
 
-/// Whether the first match in the order of branches may be another one than PostgreSQL's. Where only single characters are repeated, all greedily, one match
-/// has each part end at least as late as any other has it, and both rules find that one.
+/// Whether the first match in the order of branches may be another one than PostgreSQL's. Where
+/// only single characters are repeated, all greedily, one match has each part end at least as late
+/// as any other has it, and both rules find that one.
 fn is_choice(node: &Node) -> bool {
     match node {
         Node::Branches(_) => true,
-        Node::Repeat { inner, preference, .. } => *preference == Some(Preference::Shortest) || !matches!(**inner, Node::Atom(_)),
+        Node::Repeat { inner, preference, .. } => {
+            *preference == Some(Preference::Shortest) || !matches!(**inner, Node::Atom(_))
+        }
         _ => false,
     }
 }

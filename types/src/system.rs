@@ -1,4 +1,5 @@
-//! Types that identify things inside the database: [`object_names`] (`regclass` and its relatives), [`transaction_ids`] and [`lsn`].
+//! Types that identify things inside the database: [`object_names`] (`regclass` and its relatives),
+//! [`transaction_ids`] and [`lsn`].
 
 pub mod lsn;
 pub mod object_names;

@@ -1,10 +1,13 @@
 //! Operations that dispatch on a value's type, and the container types.
 //!
-//! The two are mutually recursive: parsing an array parses its elements, which may be records that contain ranges.
+//! The two are mutually recursive: parsing an array parses its elements, which may be records that
+//! contain ranges.
 //!
-//! - Any type: [`text_input`], [`text_output`], [`binary`], [`order`], [`hashing`], [`typmod`], [`stored_size`], [`to_json`], [`from_json`]. `byte_forms`
-//!   dispatches for the types other than bytea that are represented as bytes.
-//! - Containers: [`mod@array`] and `array_text`, [`range`], [`range_text`] and [`multirange`], [`record_text`].
+//! - Any type: [`text_input`], [`text_output`], [`binary`], [`order`], [`hashing`], [`typmod`],
+//!   [`stored_size`], [`to_json`], [`from_json`]. `byte_forms` dispatches for the types other than
+//!   bytea that are represented as bytes.
+//! - Containers: [`mod@array`] and `array_text`, [`range`], [`range_text`] and [`multirange`],
+//!   [`record_text`].
 
 pub mod array;
 mod array_text;

@@ -35,7 +35,10 @@ impl<'a> Input<'a> {
 
     /// A number of things that follow, each of at least one byte.
     pub(crate) fn count(&mut self) -> Result<usize, ValueError> {
-        usize::try_from(self.i32()?).ok().filter(|count| *count <= self.rest.len()).ok_or_else(insufficient)
+        usize::try_from(self.i32()?)
+            .ok()
+            .filter(|count| *count <= self.rest.len())
+            .ok_or_else(insufficient)
     }
 
     pub(crate) fn slice(&mut self, length: usize) -> Result<&'a [u8], ValueError> {

@@ -1,7 +1,8 @@
 //! The worker's background tasks. All of them end when the stop token is cancelled.
 //!
-//! [`start`] lists them all. [`horizon`] has the periodic exchanges with the catalog, and [`storage_cleanup`] removes the rows of dropped relations.
-//! The other tasks are in the folders that they serve.
+//! [`start`] lists them all. [`horizon`] has the periodic exchanges with the catalog, and
+//! [`storage_cleanup`] removes the rows of dropped relations. The other tasks are in the folders
+//! that they serve.
 
 mod horizon;
 mod storage_cleanup;

@@ -1,15 +1,18 @@
 //! The commit pipeline: many writers, one log, one sync for all that wait.
 //!
-//! Jobs come with their locks held. A task takes what is queued and asks the oracle once for all of it, which puts every timestamp after the locks
-//! of its job; a thread takes all batches that are stamped, appends them with one sync, and answers everybody. While it syncs, the
-//! next batches are formed and stamped.
+//! Jobs come with their locks held. A task takes what is queued and asks the oracle once for all of
+//! it, which puts every timestamp after the locks of its job; a thread takes all batches that are
+//! stamped, appends them with one sync, and answers everybody. While it syncs, the next batches are
+//! formed and stamped.
 //!
-//! Two kinds of jobs are appended by who sends them: those that come alone, because the way over other threads would take as long as the sync, and those
-//! whose answer waits for no sync (provisional writes).
+//! Two kinds of jobs are appended by who sends them: those that come alone, because the way over
+//! other threads would take as long as the sync, and those whose answer waits for no sync
+//! (provisional writes).
 //!
 //! In a [`replicated`] group all jobs take the queue, and a task stands in for the thread.
 //!
-//! [`flights`] says what readers wait for, [`appender`] and [`doubts`] what happens when the log fails. The pipeline outlives any failure.
+//! [`flights`] says what readers wait for, [`appender`] and [`doubts`] what happens when the log
+//! fails. The pipeline outlives any failure.
 
 mod appender;
 mod doubts;
@@ -47,7 +50,8 @@ const BATCHES_MAX: usize = 64;
 /// Stands in a frame where the job's timestamp comes in.
 pub(crate) const STAMP: Timestamp = Timestamp::MAX;
 
-/// What happens once a job is applied (with its timestamp) or has failed (without), before it is answered. Not for a job that is left in doubt.
+/// What happens once a job is applied (with its timestamp) or has failed (without), before it is
+/// answered. Not for a job that is left in doubt.
 pub(crate) type Then = Box<dyn FnOnce(Option<Timestamp>) + Send>;
 
 /// A frame on its way to the log.
@@ -68,7 +72,15 @@ pub(crate) struct Job {
 impl Job {
     /// A durable frame whose [`STAMP`]s the pipeline fills.
     pub(crate) fn stamped(frame: Frame) -> Self {
-        Self { frame, stamped: true, durable: true, held: None, participant: None, then: None, answer: None }
+        Self {
+            frame,
+            stamped: true,
+            durable: true,
+            held: None,
+            participant: None,
+            then: None,
+            answer: None,
+        }
     }
 
     /// A durable frame that has its timestamps.
@@ -200,13 +212,30 @@ impl Pipeline {
                 .spawn(move || futures::executor::block_on(append))
                 .map_err(|error| WorkerError::Background(error.to_string()))?;
         }
-        let stamper = Arc::new(Stamper { catalog: Arc::clone(&catalog), flights: Arc::clone(&flights) });
-        common::tasks::spawn("commit_batches", form_batches(Arc::clone(&stamper), jobs, batches, stop.clone()));
+        let stamper =
+            Arc::new(Stamper { catalog: Arc::clone(&catalog), flights: Arc::clone(&flights) });
+        common::tasks::spawn(
+            "commit_batches",
+            form_batches(Arc::clone(&stamper), jobs, batches, stop.clone()),
+        );
         let decided = AtomicU64::new(0);
-        Ok(Self { engine, log, catalog, queue, stop, stopped, flights, decided, stamper, appender, waiting: AtomicUsize::new(0) })
+        Ok(Self {
+            engine,
+            log,
+            catalog,
+            queue,
+            stop,
+            stopped,
+            flights,
+            decided,
+            stamper,
+            appender,
+            waiting: AtomicUsize::new(0),
+        })
     }
 
-    /// Sends a job and waits for its end. A caller that stops waiting does not stop it, unless it has no timestamp yet.
+    /// Sends a job and waits for its end. A caller that stops waiting does not stop it, unless it
+    /// has no timestamp yet.
     pub(crate) async fn submit(&self, mut job: Job) -> Result<Timestamp, Report> {
         if !job.durable && self.log.is_none() {
             return self.append_buffered(job).await;
@@ -226,8 +255,8 @@ impl Pipeline {
         answered.await.map_err(|_| WorkerError::ShutDown)?
     }
 
-    /// Appends without a sync, in the caller's thread unless that would keep it for long. Nobody but the writing transaction sees the frame before
-    /// its end, so no reader waits for it.
+    /// Appends without a sync, in the caller's thread unless that would keep it for long. Nobody
+    /// but the writing transaction sees the frame before its end, so no reader waits for it.
     async fn append_buffered(&self, mut job: Job) -> Result<Timestamp, Report> {
         let mut at = Timestamp::MIN;
         if job.stamped {
@@ -242,12 +271,18 @@ impl Pipeline {
         }
     }
 
-    async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Appender) -> Result<T, Report> + Send + 'static) -> Result<T, Report> {
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Appender) -> Result<T, Report> + Send + 'static,
+    ) -> Result<T, Report> {
         let appender = Arc::clone(&self.appender);
-        common::tasks::blocking(move || work(&appender)).await.map_err(|error| WorkerError::Background(error.to_string()))?
+        common::tasks::blocking(move || work(&appender))
+            .await
+            .map_err(|error| WorkerError::Background(error.to_string()))?
     }
 
-    /// Makes durable all that was appended or deferred before. Costs no sync when it is durable already.
+    /// Makes durable all that was appended or deferred before. Costs no sync when it is durable
+    /// already.
     pub(crate) async fn sync(&self) -> Result<(), Report> {
         match self.log {
             Some(_) => self.submit(Job::plain(Frame::new())).await.map(drop),
@@ -265,7 +300,8 @@ impl Pipeline {
         self.stop.is_cancelled()
     }
 
-    /// Fails unless this replica has led the group until now. Asked after a timestamp is taken: every later leader commits above that timestamp.
+    /// Fails unless this replica has led the group until now. Asked after a timestamp is taken:
+    /// every later leader commits above that timestamp.
     pub(crate) async fn confirm(&self) -> Result<(), WorkerError> {
         match &self.log {
             Some(log) => log.confirm().await,
@@ -297,13 +333,15 @@ impl Pipeline {
         self.appender.doubts.affects(relation, at)
     }
 
-    /// Waits until every commit at or below `at` is applied; `at` came from the oracle before the call.
+    /// Waits until every commit at or below `at` is applied; `at` came from the oracle before the
+    /// call.
     pub(crate) async fn settle(&self, at: Timestamp) {
         self.flights.settle(at).await;
     }
 
-    /// A timestamp at or above every commit that anybody has seen here, once all at or below it are applied. A read at it is a read of the newest state
-    /// if [`Self::is_still_newest`] says so afterwards.
+    /// A timestamp at or above every commit that anybody has seen here, once all at or below it are
+    /// applied. A read at it is a read of the newest state if [`Self::is_still_newest`] says so
+    /// afterwards.
     pub(crate) async fn settle_newest(&self) -> Timestamp {
         if simulation::has_bug(InjectedBug::CommitVisibleInPart) {
             return Timestamp::MAX;
@@ -318,8 +356,9 @@ impl Pipeline {
         newest
     }
 
-    /// Whether a read at `newest` has missed nothing. A prepared transaction that was decided meanwhile may have been acknowledged before the read began,
-    /// with a commit timestamp from another worker that is above `newest`.
+    /// Whether a read at `newest` has missed nothing. A prepared transaction that was decided
+    /// meanwhile may have been acknowledged before the read began, with a commit timestamp from
+    /// another worker that is above `newest`.
     pub(crate) fn is_still_newest(&self, newest: Timestamp) -> bool {
         self.decided.load(Ordering::SeqCst) <= newest.0 && self.engine.oldest_snapshot() <= newest
     }
@@ -340,7 +379,12 @@ impl Pipeline {
 }
 
 /// Forms batches of what is queued.
-async fn form_batches(stamper: Arc<Stamper>, mut queue: mpsc::Receiver<Job>, batches: mpsc::Sender<Batch>, stop: CancellationToken) {
+async fn form_batches(
+    stamper: Arc<Stamper>,
+    mut queue: mpsc::Receiver<Job>,
+    batches: mpsc::Sender<Batch>,
+    stop: CancellationToken,
+) {
     let mut jobs = Vec::with_capacity(BATCH_MAX);
     loop {
         tokio::select! {
@@ -372,7 +416,10 @@ impl Stamper {
     async fn stamp(&self, jobs: &mut Vec<Job>) -> Option<Batch> {
         let count = jobs.iter().filter(|job| job.stamped).count();
         if count == 0 {
-            return Some(Batch { flight: None, jobs: jobs.drain(..).map(|job| (job, Timestamp::MIN)).collect() });
+            return Some(Batch {
+                flight: None,
+                jobs: jobs.drain(..).map(|job| (job, Timestamp::MIN)).collect(),
+            });
         }
         let flight = self.flights.begin();
         let asked = self.catalog.timestamps(u32::try_from(count).unwrap_or(u32::MAX)).await;

@@ -69,35 +69,60 @@ impl Core {
     /// The newest state, at `version` at least.
     pub(crate) async fn state(&self, version: CatalogVersion) -> Result<Arc<CatalogState>> {
         let state = self.cache.current();
-        if state.version() >= version { Ok(state) } else { Ok(self.cache.wait_for(version, CATALOG_WAIT).await?) }
+        if state.version() >= version {
+            Ok(state)
+        } else {
+            Ok(self.cache.wait_for(version, CATALOG_WAIT).await?)
+        }
     }
 
     /// Lets a reader into a partition.
-    pub(crate) async fn admit_reads(&self, context: &ReadContext, relation: RelationId, partition: PartitionRef) -> Result<()> {
+    pub(crate) async fn admit_reads(
+        &self,
+        context: &ReadContext,
+        relation: RelationId,
+        partition: PartitionRef,
+    ) -> Result<()> {
         self.enter_to_read(relation, context).await?;
-        self.pass_gates(|gate| gate.is_complete && gate.seal.partitions.contains(&partition.id)).await?;
+        self.pass_gates(|gate| gate.is_complete && gate.seal.partitions.contains(&partition.id))
+            .await?;
         let state = self.state(context.catalog_version).await?;
         self.check_read(&state, relation, partition, context)
     }
 
     /// Whether the partition is this worker's, or was so at the reader's snapshot.
-    fn check_read(&self, state: &CatalogState, relation: RelationId, partition: PartitionRef, context: &ReadContext) -> Result<()> {
+    fn check_read(
+        &self,
+        state: &CatalogState,
+        relation: RelationId,
+        partition: PartitionRef,
+        context: &ReadContext,
+    ) -> Result<()> {
         let written = context.own.map_or(Timestamp::MIN, |own| own.up_to);
         self.check(state, relation, partition).or_else(|stale| match context.at {
             ReadAt::Snapshot(at) if state.serves_former(self.id, partition, at, written) => Ok(()),
-            ReadAt::Snapshot(at) if state.is_still_readable(relation, partition.id, partition.epoch, at) => Ok(()),
+            ReadAt::Snapshot(at)
+                if state.is_still_readable(relation, partition.id, partition.epoch, at) =>
+            {
+                Ok(())
+            }
             ReadAt::Snapshot(_) | ReadAt::Newest => Err(stale),
         })
     }
 
-    /// Refuses a reader whose transaction has lost here what it held. Asked behind each read: an abort is announced before it takes any write away.
+    /// Refuses a reader whose transaction has lost here what it held. Asked behind each read: an
+    /// abort is announced before it takes any write away.
     pub(crate) fn require_known(&self, context: &ReadContext) -> Result<()> {
         let Some(own) = context.own.filter(|_| context.is_known) else { return Ok(()) };
-        let is_here = self.participants.get(own.transaction).is_some_and(|participant| !participant.aborting.is_cancelled());
+        let is_here = self
+            .participants
+            .get(own.transaction)
+            .is_some_and(|participant| !participant.aborting.is_cancelled());
         if is_here { Ok(()) } else { Err(WorkerError::TransactionEnded(own.transaction)) }
     }
 
-    /// Waits until a snapshot of the relation is complete here; answers its timestamp. For the newest state it takes one from the oracle.
+    /// Waits until a snapshot of the relation is complete here; answers its timestamp. For the
+    /// newest state it takes one from the oracle.
     pub(crate) async fn settle(&self, relation: RelationId, at: ReadAt) -> Result<Timestamp> {
         let at = match at {
             ReadAt::Newest => self.timestamp().await?,
@@ -110,45 +135,67 @@ impl Core {
         Ok(at)
     }
 
-    /// Refuses a snapshot whose versions may have gone: its coordinator was not heard of for so long that nobody kept them.
+    /// Refuses a snapshot whose versions may have gone: its coordinator was not heard of for so
+    /// long that nobody kept them.
     ///
-    /// The horizon moves before any version is removed, and a view keeps the versions that it has. So a snapshot that passes *after* its view was
-    /// taken is complete in that view, and each new view needs the check again.
+    /// The horizon moves before any version is removed, and a view keeps the versions that it has.
+    /// So a snapshot that passes *after* its view was taken is complete in that view, and each new
+    /// view needs the check again.
     pub(crate) fn refuse_old(&self, at: Timestamp) -> Result<()> {
         if at < self.engine.oldest_snapshot() { Err(WorkerError::SnapshotTooOld) } else { Ok(()) }
     }
 
-    /// Refuses what was read of a dropped relation or a former partition whose rows may have been removed. They vanish from existing views too, so this is asked after each read.
+    /// Refuses what was read of a dropped relation or a former partition whose rows may have been
+    /// removed. They vanish from existing views too, so this is asked after each read.
     pub(crate) fn refuse_removed(&self, relation: RelationId, at: Timestamp) -> Result<()> {
         if at < self.fence.cleaned() {
             return Err(WorkerError::SnapshotTooOld);
         }
         let state = self.cache.current();
         if let Some(map) = map_of(&state, relation) {
-            return if map.origin_at(at).is_some() { Err(WorkerError::Repartitioned) } else { Ok(()) };
+            return if map.origin_at(at).is_some() {
+                Err(WorkerError::Repartitioned)
+            } else {
+                Ok(())
+            };
         }
-        let dropped = state.dropped_since(CatalogVersion(0)).find(|(dropped, _)| *dropped == relation);
+        let dropped =
+            state.dropped_since(CatalogVersion(0)).find(|(dropped, _)| *dropped == relation);
         self.refuse_old(dropped.map_or(at, |(_, dropped)| dropped.at))
     }
 
-    /// Refuses a relation that a commit in doubt writes at or below `at`. Asked after the wait for the batches in flight.
+    /// Refuses a relation that a commit in doubt writes at or below `at`. Asked after the wait for
+    /// the batches in flight.
     pub(crate) fn refuse_in_doubt(&self, relation: RelationId, at: Timestamp) -> Result<()> {
         if !self.pipeline.has_doubts() {
             return Ok(());
         }
-        let table = self.cache.current().table_of_storage(relation).map_or(relation, |table| table.storage);
-        if self.pipeline.is_in_doubt(relation, at) || self.pipeline.is_in_doubt(table, at) { Err(WorkerError::InDoubt) } else { Ok(()) }
+        let table =
+            self.cache.current().table_of_storage(relation).map_or(relation, |table| table.storage);
+        if self.pipeline.is_in_doubt(relation, at) || self.pipeline.is_in_doubt(table, at) {
+            Err(WorkerError::InDoubt)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the partition is this worker's in that epoch.
-    pub(crate) fn check(&self, state: &CatalogState, relation: RelationId, partition: PartitionRef) -> Result<()> {
+    pub(crate) fn check(
+        &self,
+        state: &CatalogState,
+        relation: RelationId,
+        partition: PartitionRef,
+    ) -> Result<()> {
         let of_table = || state.partition(state.table_of_storage(relation)?.storage, partition.id);
         let found = state.partition(relation, partition.id).or_else(of_table);
-        let owned = found.is_some_and(|p| p.epoch == partition.epoch && p.shard == partition.shard && p.group == self.id);
+        let owned = found.is_some_and(|p| {
+            p.epoch == partition.epoch && p.shard == partition.shard && p.group == self.id
+        });
         if owned { Ok(()) } else { Err(WorkerError::StaleMap) }
     }
 
-    /// The same for a scan, which may go on with an older plan as long as it sees what was there when the plan was current.
+    /// The same for a scan, which may go on with an older plan as long as it sees what was there
+    /// when the plan was current.
     pub(crate) fn check_scanned(
         &self,
         state: &CatalogState,
@@ -157,14 +204,30 @@ impl Core {
         context: &ReadContext,
     ) -> Result<()> {
         match context.at {
-            ReadAt::Snapshot(at) if state.was_current(relation, partition.id, partition.epoch, at) => Ok(()),
-            ReadAt::Snapshot(_) | ReadAt::Newest => self.check_read(state, relation, partition, context),
+            ReadAt::Snapshot(at)
+                if state.was_current(relation, partition.id, partition.epoch, at) =>
+            {
+                Ok(())
+            }
+            ReadAt::Snapshot(_) | ReadAt::Newest => {
+                self.check_read(state, relation, partition, context)
+            }
         }
     }
 
-    /// The same for a partition whose rows are locked or written: nobody does so while a change of its table is being published.
-    pub(crate) fn check_writable(&self, state: &CatalogState, relation: RelationId, partition: PartitionRef) -> Result<()> {
-        if state.is_held(relation) { Err(WorkerError::StaleMap) } else { self.check(state, relation, partition) }
+    /// The same for a partition whose rows are locked or written: nobody does so while a change of
+    /// its table is being published.
+    pub(crate) fn check_writable(
+        &self,
+        state: &CatalogState,
+        relation: RelationId,
+        partition: PartitionRef,
+    ) -> Result<()> {
+        if state.is_held(relation) {
+            Err(WorkerError::StaleMap)
+        } else {
+            self.check(state, relation, partition)
+        }
     }
 
     /// A timestamp above all that were given before.
@@ -174,7 +237,10 @@ impl Core {
 
     /// The partitions of a relation that this worker owns, with their ranges.
     pub(crate) fn owned(&self, state: &CatalogState, relation: RelationId) -> Vec<OwnedPartition> {
-        let (Some(map), Some(bounds)) = (state.partition_map(relation), state.bounds(relation)) else { return Vec::new() };
+        let (Some(map), Some(bounds)) = (state.partition_map(relation), state.bounds(relation))
+        else {
+            return Vec::new();
+        };
         let all = map.partitions.iter().enumerate();
         all.filter(|(_, p)| p.group == self.id)
             .map(|(at, p)| OwnedPartition { id: p.id, shard: p.shard, range: bounds.range(at) })
@@ -192,11 +258,16 @@ pub(crate) struct OwnedPartition {
 
 /// How a key space is cut: by its own map, or, for a local index, by its table's.
 pub(crate) fn map_of(state: &CatalogState, relation: RelationId) -> Option<Arc<PartitionMap>> {
-    state.partition_map(relation).or_else(|| state.partition_map(state.table_of_storage(relation)?.storage))
+    state
+        .partition_map(relation)
+        .or_else(|| state.partition_map(state.table_of_storage(relation)?.storage))
 }
 
 /// Whether the key space is a local index's, so that its keys begin with a partition.
 pub(crate) fn is_local_index(state: &CatalogState, relation: RelationId) -> bool {
     let Some(table) = state.table_of_storage(relation) else { return false };
-    table.storage != relation && state.indexes_of(&table).any(|index| index.storage == relation && matches!(index.scope, IndexScope::Local))
+    table.storage != relation
+        && state
+            .indexes_of(&table)
+            .any(|index| index.storage == relation && matches!(index.scope, IndexScope::Local))
 }

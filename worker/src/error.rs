@@ -30,7 +30,8 @@ pub enum WorkerError {
     /// The lock wait was limited by the client.
     #[error("canceling statement due to lock timeout")]
     LockTimeout,
-    /// The transaction has ended here: its coordinator was silent for too long, or it was decided while a call of it waited.
+    /// The transaction has ended here: its coordinator was silent for too long, or it was decided
+    /// while a call of it waited.
     #[error("transaction {0} was aborted")]
     TransactionEnded(TransactionId),
     /// A serializable transaction's reads do not hold any more, or may not.
@@ -51,7 +52,8 @@ pub enum WorkerError {
     /// A participant that must be asked for its vote does not answer.
     #[error("the outcome of transaction {0} is not known yet")]
     Undecided(TransactionId),
-    /// The log could not be synced, and a commit or a prepare that the call depends on may or may not be in it.
+    /// The log could not be synced, and a commit or a prepare that the call depends on may or may
+    /// not be in it.
     #[error("the outcome of a commit is unknown because the log could not be synced")]
     InDoubt,
     /// The owner of an asynchronous index's entries does not answer, and too much log waits for it.
@@ -63,7 +65,8 @@ pub enum WorkerError {
     /// Older writers did not end in time.
     #[error("transactions that began before the index did not end in time")]
     OldWriters,
-    /// This replica does not lead its group any more; what it was writing may or may not be committed.
+    /// This replica does not lead its group any more; what it was writing may or may not be
+    /// committed.
     #[error("the leader of group {0} was lost")]
     Deposed(GroupId),
     /// The worker is shutting down.
@@ -88,11 +91,15 @@ impl SqlError for WorkerError {
         match self {
             Self::StaleMap | Self::OldWriters => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::Deadlock { .. } => SqlState::DEADLOCK_DETECTED,
-            Self::LockNotAvailable(_) | Self::NamedLockNotAvailable(_) | Self::LockTimeout => SqlState::LOCK_NOT_AVAILABLE,
+            Self::LockNotAvailable(_) | Self::NamedLockNotAvailable(_) | Self::LockTimeout => {
+                SqlState::LOCK_NOT_AVAILABLE
+            }
             Self::WaitCanceled => SqlState::QUERY_CANCELED,
             Self::TransactionEnded(_) | Self::Undone(_) => SqlState::TRANSACTION_ROLLBACK,
             Self::AlreadyPrepared(_) | Self::Background(_) => SqlState::INTERNAL_ERROR,
-            Self::Undecided(_) | Self::FeedStalled(_) | Self::Deposed(_) => SqlState::CONNECTION_FAILURE,
+            Self::Undecided(_) | Self::FeedStalled(_) | Self::Deposed(_) => {
+                SqlState::CONNECTION_FAILURE
+            }
             Self::InDoubt => SqlState::IO_ERROR,
             Self::Serialization => SqlState::SERIALIZATION_FAILURE,
             Self::Repartitioned => SqlState::SERIALIZATION_FAILURE,
@@ -109,7 +116,10 @@ impl SqlError for WorkerError {
     fn detail(&self) -> Option<String> {
         match self {
             Self::Deadlock { detail } => Some(detail.clone()),
-            Self::Serialization => Some("Reason code: Canceled on identification as a pivot, during commit attempt.".to_owned()),
+            Self::Serialization => Some(
+                "Reason code: Canceled on identification as a pivot, during commit attempt."
+                    .to_owned(),
+            ),
             Self::Storage(e) => e.detail(),
             Self::Row(e) => e.detail(),
             Self::Key(e) => e.detail(),
@@ -155,12 +165,16 @@ impl SqlError for WorkerError {
 impl WorkerError {
     /// The error of a lock that is not free, with the relation's name as the client knows it.
     pub(crate) fn naming_relation(self, state: &CatalogState) -> Self {
-        let name = |relation| state.table_of_storage(relation).map(|table| table.name.clone()).unwrap_or_default();
+        let name = |relation| {
+            state.table_of_storage(relation).map(|table| table.name.clone()).unwrap_or_default()
+        };
         match self {
             Self::LockNotAvailable(LockTarget::Row(relation)) => {
                 Self::NamedLockNotAvailable(format!("row in relation \"{}\"", name(relation)))
             }
-            Self::LockNotAvailable(LockTarget::Table(relation)) => Self::NamedLockNotAvailable(format!("relation \"{}\"", name(relation))),
+            Self::LockNotAvailable(LockTarget::Table(relation)) => {
+                Self::NamedLockNotAvailable(format!("relation \"{}\"", name(relation)))
+            }
             other => other,
         }
     }

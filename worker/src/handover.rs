@@ -1,4 +1,5 @@
-//! This group's part when partitions move, split or merge. `catalog::rebalance` explains the protocol.
+//! This group's part when partitions move, split or merge. `catalog::rebalance` explains the
+//! protocol.
 //!
 //! State:
 //! - [`fence`]: the seals, in memory and in the log.

@@ -1,12 +1,14 @@
-//! Which worker of which cluster a directory is, its registration at the catalog ([`rpc::identity`]), and its heartbeats.
+//! Which worker of which cluster a directory is, its registration at the catalog
+//! ([`rpc::identity`]), and its heartbeats.
 //!
 //! | key in the metadata of shard 0 | value |
 //! | --- | --- |
 //! | `worker_id` | u32, big-endian; all that format 1 had |
 //! | `identity` | [`Identity`], MessagePack with named fields |
 //!
-//! They are kept in the engine of the group that the worker has founded. Only Raft may write to a replica, so they move to the node's journal before
-//! that group is replicated. A node that only runs the catalog has them there from the start.
+//! They are kept in the engine of the group that the worker has founded. Only Raft may write to a
+//! replica, so they move to the node's journal before that group is replicated. A node that only
+//! runs the catalog has them there from the start.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,20 +52,36 @@ pub struct Identity {
 impl Identity {
     /// What an engine holds, if anything.
     pub fn read(engine: &Engine) -> Result<Option<Self>, Report> {
-        let read = engine.metadata(ShardId(0), IDENTITY_KEY).map(|stored| rmp_serde::from_slice(&stored)).transpose();
-        read.map_err(|error| Report::new(SqlState::DATA_CORRUPTED, format!("the worker's identity cannot be read: {error}")))
+        let read = engine
+            .metadata(ShardId(0), IDENTITY_KEY)
+            .map(|stored| rmp_serde::from_slice(&stored))
+            .transpose();
+        read.map_err(|error| {
+            Report::new(
+                SqlState::DATA_CORRUPTED,
+                format!("the worker's identity cannot be read: {error}"),
+            )
+        })
     }
 
     /// The frame that stores it.
     pub fn frame(&self, id: Option<WorkerId>) -> Frame {
         let id = id.map(|id| metadata(ID_KEY, id.0.to_be_bytes().to_vec()));
-        [metadata(IDENTITY_KEY, rmp_serde::to_vec_named(self).expect("plain data always serialises"))].into_iter().chain(id).collect()
+        [metadata(
+            IDENTITY_KEY,
+            rmp_serde::to_vec_named(self).expect("plain data always serialises"),
+        )]
+        .into_iter()
+        .chain(id)
+        .collect()
     }
 }
 
 /// The id that an engine holds, if its worker has registered.
 pub fn stored_id(engine: &Engine) -> Option<WorkerId> {
-    engine.metadata(ShardId(0), ID_KEY).and_then(|bytes| Some(WorkerId(u32::from_be_bytes(bytes.as_ref().try_into().ok()?))))
+    engine
+        .metadata(ShardId(0), ID_KEY)
+        .and_then(|bytes| Some(WorkerId(u32::from_be_bytes(bytes.as_ref().try_into().ok()?))))
 }
 
 /// What a node says of itself beside its identity; see [`RegisterRequest`].
@@ -90,7 +108,11 @@ pub struct Keepers {
 impl Keepers {
     /// A position that only grows in the life of the directory.
     fn log_end(&self, identity: &Identity) -> LogPosition {
-        LogPosition(identity.log_base.0 + self.keeper.log_end().0 + self.journal.as_ref().map_or(0, |journal| journal.log_end().0))
+        LogPosition(
+            identity.log_base.0
+                + self.keeper.log_end().0
+                + self.journal.as_ref().map_or(0, |journal| journal.log_end().0),
+        )
     }
 }
 
@@ -106,20 +128,33 @@ pub struct Registered {
 }
 
 impl Registered {
-    /// Registers as what the directory says. A new directory's node id is on disk first, so a registration that is cut short can be repeated.
-    pub async fn register(keepers: Keepers, catalog: &dyn CatalogApi, description: Description) -> Result<Arc<Self>, Report> {
+    /// Registers as what the directory says. A new directory's node id is on disk first, so a
+    /// registration that is cut short can be repeated.
+    pub async fn register(
+        keepers: Keepers,
+        catalog: &dyn CatalogApi,
+        description: Description,
+    ) -> Result<Arc<Self>, Report> {
         let keeper = &keepers.keeper;
         let known = match Identity::read(keeper)? {
             Some(identity) => identity,
             None => {
-                let identity = Identity { node: NodeId::random(), cluster: None, seen: None, log_base: LogPosition(0) };
+                let identity = Identity {
+                    node: NodeId::random(),
+                    cluster: None,
+                    seen: None,
+                    log_base: LogPosition(0),
+                };
                 append(keeper, identity.frame(None)).await?;
                 identity
             }
         };
-        let (Identity { node, cluster, seen, .. }, Description { address, sql_address, zone, shards, catalog_role, lost, adopted }) =
-            (known, description);
-        let (id, log_end, last_timestamp) = (stored_id(keeper), keepers.log_end(&known), keeper.last_timestamp());
+        let (
+            Identity { node, cluster, seen, .. },
+            Description { address, sql_address, zone, shards, catalog_role, lost, adopted },
+        ) = (known, description);
+        let (id, log_end, last_timestamp) =
+            (stored_id(keeper), keepers.log_end(&known), keeper.last_timestamp());
         let request = RegisterRequest {
             id,
             node,
@@ -136,10 +171,13 @@ impl Registered {
             last_timestamp,
         };
         let answer = catalog.register(request).await?;
-        let identity = Identity { cluster: Some(answer.cluster), seen: Some(answer.position), ..known };
+        let identity =
+            Identity { cluster: Some(answer.cluster), seen: Some(answer.position), ..known };
         match append(keeper, identity.frame(Some(answer.id))).await {
             // A known worker serves reads from a full disk too.
-            Err(error) if cluster.is_some() && error.sqlstate == SqlState::DISK_FULL => tracing::warn!(%error, "the start was not logged"),
+            Err(error) if cluster.is_some() && error.sqlstate == SqlState::DISK_FULL => {
+                tracing::warn!(%error, "the start was not logged")
+            }
             appended => appended?,
         }
         let registered = Self {
@@ -163,7 +201,8 @@ impl Registered {
         self.version
     }
 
-    /// Moves the identity to the journal, unless it is there. Nothing else may write to the keeper meanwhile.
+    /// Moves the identity to the journal, unless it is there. Nothing else may write to the keeper
+    /// meanwhile.
     pub async fn move_to_journal(&self) -> Result<(), Report> {
         let _writing = self.writing.lock().await;
         let (Keepers { keeper, journal }, identity) = self.stored.lock().clone();
@@ -174,7 +213,8 @@ impl Registered {
         Ok(())
     }
 
-    /// Starts the heartbeats, and the notes of the catalog's position. If the catalog rejects the worker, the cache fails, and the node stops.
+    /// Starts the heartbeats, and the notes of the catalog's position. If the catalog rejects the
+    /// worker, the cache fails, and the node stops.
     pub fn start(
         self: &Arc<Self>,
         catalog: &Arc<dyn CatalogApi>,
@@ -182,18 +222,34 @@ impl Registered {
         stop: &CancellationToken,
     ) -> [JoinHandle<()>; 2] {
         [
-            common::tasks::spawn("heartbeat", Arc::clone(self).beat(Arc::clone(catalog), Arc::clone(cache), stop.clone())),
-            common::tasks::spawn("catalog_position", Arc::clone(self).note_catalog(Arc::clone(cache), stop.clone())),
+            common::tasks::spawn(
+                "heartbeat",
+                Arc::clone(self).beat(Arc::clone(catalog), Arc::clone(cache), stop.clone()),
+            ),
+            common::tasks::spawn(
+                "catalog_position",
+                Arc::clone(self).note_catalog(Arc::clone(cache), stop.clone()),
+            ),
         ]
     }
 
     fn heartbeat(&self) -> Heartbeat {
         let (keepers, identity) = &*self.stored.lock();
-        Heartbeat { worker: self.id, run: self.run, log_end: keepers.log_end(identity), protocol: rpc::grpc::PROTOCOL }
+        Heartbeat {
+            worker: self.id,
+            run: self.run,
+            log_end: keepers.log_end(identity),
+            protocol: rpc::grpc::PROTOCOL,
+        }
     }
 
     /// Tells the catalog that this worker is there and how far its log has come, until `stop`.
-    async fn beat(self: Arc<Self>, catalog: Arc<dyn CatalogApi>, cache: Arc<CatalogCache>, stop: CancellationToken) {
+    async fn beat(
+        self: Arc<Self>,
+        catalog: Arc<dyn CatalogApi>,
+        cache: Arc<CatalogCache>,
+        stop: CancellationToken,
+    ) {
         let (mut sent, mut due) = (self.heartbeat(), Instant::now() + HEARTBEAT);
         while stop.run_until_cancelled(tokio::time::sleep(PROGRESS)).await.is_some() {
             if Instant::now() >= due {
@@ -204,16 +260,21 @@ impl Registered {
             sent = self.heartbeat();
             match stop.run_until_cancelled(catalog.heartbeat(sent)).await {
                 Some(Err(error)) if error.sqlstate == MISMATCH => return cache.fail(error),
-                Some(Err(error)) => tracing::debug!(%error, "the catalog does not hear this worker"),
+                Some(Err(error)) => {
+                    tracing::debug!(%error, "the catalog does not hear this worker")
+                }
                 Some(Ok(())) | None => {}
             }
         }
-        if let Ok(Err(error)) = tokio::time::timeout(PROGRESS, catalog.heartbeat(self.heartbeat())).await {
+        if let Ok(Err(error)) =
+            tokio::time::timeout(PROGRESS, catalog.heartbeat(self.heartbeat())).await
+        {
             tracing::debug!(%error, "the catalog does not hear where this worker has stopped");
         }
     }
 
-    /// Notes the catalog's position on disk from time to time, and at `stop`. It is apart from [`Self::beat`], since an append may have to wait.
+    /// Notes the catalog's position on disk from time to time, and at `stop`. It is apart from
+    /// [`Self::beat`], since an append may have to wait.
     async fn note_catalog(self: Arc<Self>, cache: Arc<CatalogCache>, stop: CancellationToken) {
         while !stop.is_cancelled() {
             stop.run_until_cancelled(tokio::time::sleep(HEARTBEAT)).await;
@@ -223,7 +284,8 @@ impl Registered {
         }
     }
 
-    /// Notes a later catalog state on disk, so that a catalog from before it is refused after a restart too.
+    /// Notes a later catalog state on disk, so that a catalog from before it is refused after a
+    /// restart too.
     async fn note_seen(&self, position: CatalogPosition) -> Result<(), Report> {
         let _writing = self.writing.lock().await;
         let (keepers, identity) = self.stored.lock().clone();
@@ -243,5 +305,8 @@ fn metadata(key: &'static [u8], value: Vec<u8>) -> (ShardId, Record) {
 async fn append(engine: &Arc<Engine>, frame: Frame) -> Result<(), Report> {
     let engine = Arc::clone(engine);
     let appended = common::tasks::blocking(move || engine.append(&[frame])).await;
-    appended.map_err(|error| WorkerError::Background(error.to_string()))?.map(drop).map_err(|error| error.report())
+    appended
+        .map_err(|error| WorkerError::Background(error.to_string()))?
+        .map(drop)
+        .map_err(|error| error.report())
 }

@@ -1,16 +1,19 @@
 //! Secondary indexes.
 //!
-//! [`entries`] computes a row's index entries. Local indexes are maintained with each write ([`crate::txn::writes`]); [`build`] fills a new one.
+//! [`entries`] computes a row's index entries. Local indexes are maintained with each write
+//! ([`crate::txn::writes`]); [`build`] fills a new one.
 //!
-//! An asynchronous global index is maintained by *feeds*. Each worker that owns rows of the table reads its own log, and sends the changes to the
-//! workers that own the entries. A failing feed retains at most four log segments; after that, its entries are rebuilt from a snapshot.
+//! An asynchronous global index is maintained by *feeds*. Each worker that owns rows of the table
+//! reads its own log, and sends the changes to the workers that own the entries. A failing feed
+//! retains at most four log segments; after that, its entries are rebuilt from a snapshot.
 //!
 //! | side | state | operations |
 //! | --- | --- | --- |
 //! | owner of the rows | [`feed_progress`] | [`feed_source`] runs the feed, [`feed_log`] reads the log, [`feed_send`] sends, [`feed_lag`] reports the lag |
 //! | owner of the entries | [`watermarks`] | [`feed_target`] applies the changes and answers freshness checks |
 //!
-//! `feed_probe` spares a reader the wait for changes that it does not read. [`feed_handover`] keeps both sides right when rows or entries move to another group.
+//! `feed_probe` spares a reader the wait for changes that it does not read. [`feed_handover`] keeps
+//! both sides right when rows or entries move to another group.
 
 pub(crate) mod build;
 pub(crate) mod entries;

@@ -1,7 +1,9 @@
-//! Serves the partitions of one group: the whole of a worker in `partita start`, and in a cluster the leader of one group.
+//! Serves the partitions of one group: the whole of a worker in `partita start`, and in a cluster
+//! the leader of one group.
 //!
-//! A [`Worker`] lives for one term of leadership. To everybody else a failover looks like a restart: the next leader finds the group's log as the last
-//! one left it, aborts the transactions that were open, and gives the prepared ones their locks back.
+//! A [`Worker`] lives for one term of leadership. To everybody else a failover looks like a
+//! restart: the next leader finds the group's log as the last one left it, aborts the transactions
+//! that were open, and gives the prepared ones their locks back.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -18,10 +20,12 @@
 //! | `background` | periodic tasks |
 //! | `identity` | which worker of which cluster a data directory is; registration at the catalog |
 //!
-//! A part's state and its operations are in separate files. `core` imports the state, which knows nothing of `Core`. The operations import `core`, and
-//! most of them are `impl Core` blocks. Each folder says which of its files are which.
+//! A part's state and its operations are in separate files. `core` imports the state, which knows
+//! nothing of `Core`. The operations import `core`, and most of them are `impl Core` blocks. Each
+//! folder says which of its files are which.
 //!
-//! Invariant: stored state changes only through the log. Every append but those of `identity`, which leaves a replicated group alone, goes through the commit pipeline.
+//! Invariant: stored state changes only through the log. Every append but those of `identity`,
+//! which leaves a replicated group alone, goes through the commit pipeline.
 
 mod background;
 mod commit;

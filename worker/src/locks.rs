@@ -1,17 +1,23 @@
-//! Locks of rows, tables and advisory keys at this worker: first come first served, gone when nobody holds or wants them.
+//! Locks of rows, tables and advisory keys at this worker: first come first served, gone when
+//! nobody holds or wants them.
 //!
-//! State: this file has the lock table, built from [`shard`] and [`entry`]. [`writers`] tracks who writes each table, [`announcement`] marks a table that
-//! is being locked, and [`advisory_holders`] lists the sessions with advisory locks.
+//! State: this file has the lock table, built from [`shard`] and [`entry`]. [`writers`] tracks who
+//! writes each table, [`announcement`] marks a table that is being locked, and [`advisory_holders`]
+//! lists the sessions with advisory locks.
 //!
-//! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are requested in [`crate::txn::protocol`] and
-//! [`crate::txn::writes`]. The lock modes and their conflicts are in [`rpc::locks`].
+//! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are requested in
+//! [`crate::txn::protocol`] and [`crate::txn::writes`]. The lock modes and their conflicts are in
+//! [`rpc::locks`].
 //!
 //! # Invariants
 //!
-//! - No two hold one key in modes that conflict; an entry of the table exists exactly while its key is held.
-//! - A lock that is released goes straight to those who wait, in the order of [`entry`]: no wake-up is lost.
-//! - Who waits is in the list of waits, with what it waits for, until its wait is over: [`crate::locks::deadlocks`] reads the list of all workers
-//!   and ends the wait of one in each cycle.
+//! - No two hold one key in modes that conflict; an entry of the table exists exactly while its key
+//!   is held.
+//! - A lock that is released goes straight to those who wait, in the order of [`entry`]: no wake-up
+//!   is lost.
+//! - Who waits is in the list of waits, with what it waits for, until its wait is over:
+//!   [`crate::locks::deadlocks`] reads the list of all workers and ends the wait of one in each
+//!   cycle.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -22,7 +28,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::RelationId;
 use parking_lot::Mutex;
-use rpc::locks::{AdvisoryKey, EndOfWait, LockMode, LockTarget, LockWait, ModeSet, WaitLimit, WaitTicket};
+use rpc::locks::{
+    AdvisoryKey, EndOfWait, LockMode, LockTarget, LockWait, ModeSet, WaitLimit, WaitTicket,
+};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -43,7 +51,8 @@ use shard::{LockId, Shard};
 
 /// Parts of the table; a power of two.
 const SHARDS: usize = 64;
-/// The locks that an owner takes beyond these are kept in less memory ([`shard`]). Tests go there with few.
+/// The locks that an owner takes beyond these are kept in less memory ([`shard`]). Tests go there
+/// with few.
 const MANY: usize = if cfg!(test) { 1 } else { 65_536 };
 
 /// What is locked.
@@ -100,7 +109,17 @@ impl Wait {
     fn new(id: LockId, owner: Owner, target: LockTarget, mode: LockMode, wait: LockWait) -> Self {
         let since = Instant::now();
         let check_every = Duration::from_millis(u64::from(wait.deadlock_ms.max(1)));
-        Self { id, owner, target, mode, since, check_at: since + check_every, check_every, session: wait.session, other: None }
+        Self {
+            id,
+            owner,
+            target,
+            mode,
+            since,
+            check_at: since + check_every,
+            check_every,
+            session: wait.session,
+            other: None,
+        }
     }
 }
 
@@ -159,7 +178,10 @@ impl LockTable {
 
     /// An owner for one statement of a session.
     fn new_statement(&self, session: i32) -> Owner {
-        Owner::Statement { session: session.cast_unsigned(), number: self.statements.fetch_add(1, Ordering::Relaxed) }
+        Owner::Statement {
+            session: session.cast_unsigned(),
+            number: self.statements.fetch_add(1, Ordering::Relaxed),
+        }
     }
 
     /// How many keys are locked.
@@ -182,7 +204,14 @@ impl LockTable {
     }
 
     /// Takes the lock or enters its queue.
-    fn enter(self: &Arc<Self>, key: &LockKey, id: LockId, owner: Owner, mode: LockMode, wait: LockWait) -> Result<Waiting, Request> {
+    fn enter(
+        self: &Arc<Self>,
+        key: &LockKey,
+        id: LockId,
+        owner: Owner,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<Waiting, Request> {
         let ticket = self.tickets.fetch_add(1, Ordering::Relaxed);
         self.waits.lock().insert(ticket, Wait::new(id, owner, key.target(), mode, wait));
         let (wake, woken) = oneshot::channel();
@@ -247,17 +276,20 @@ impl LockTable {
             announced.remove(&relation);
         }
         self.announced_count.store(announced.len(), Ordering::SeqCst);
-        self.closed_count.store(announced.values().filter(|count| count.closing > 0).count(), Ordering::SeqCst);
+        self.closed_count
+            .store(announced.values().filter(|count| count.closing > 0).count(), Ordering::SeqCst);
     }
 
     /// Whether somebody keeps readers from the table, or wants to.
     pub(crate) fn is_table_closed(&self, relation: RelationId) -> bool {
-        self.closed_count.load(Ordering::SeqCst) > 0 && self.announced.lock().get(&relation).is_some_and(|count| count.closing > 0)
+        self.closed_count.load(Ordering::SeqCst) > 0
+            && self.announced.lock().get(&relation).is_some_and(|count| count.closing > 0)
     }
 
     /// Whether somebody locks the table, or wants to.
     pub(crate) fn is_table_announced(&self, relation: RelationId) -> bool {
-        self.announced_count.load(Ordering::SeqCst) > 0 && self.announced.lock().contains_key(&relation)
+        self.announced_count.load(Ordering::SeqCst) > 0
+            && self.announced.lock().contains_key(&relation)
     }
 
     /// The tables that somebody locks or wants to.
@@ -266,10 +298,19 @@ impl LockTable {
     }
 
     /// Notes a wait for something else than a lock of the table.
-    pub(crate) fn note_wait(self: &Arc<Self>, owner: Owner, target: LockTarget, mode: LockMode, wait: LockWait) -> NotedWait {
+    pub(crate) fn note_wait(
+        self: &Arc<Self>,
+        owner: Owner,
+        target: LockTarget,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> NotedWait {
         let ticket = self.tickets.fetch_add(1, Ordering::Relaxed);
         let (end, ended) = oneshot::channel();
-        let noted = Wait { other: Some(OtherWait { blockers: Vec::new(), end }), ..Wait::new(LockId(0), owner, target, mode, wait) };
+        let noted = Wait {
+            other: Some(OtherWait { blockers: Vec::new(), end }),
+            ..Wait::new(LockId(0), owner, target, mode, wait)
+        };
         self.waits.lock().insert(ticket, noted);
         self.waiting.notify_one();
         NotedWait { table: Arc::clone(self), ticket, ended }
@@ -298,8 +339,13 @@ impl LockTable {
 
     /// Ends all waits of a session.
     pub(crate) fn end_waits_of(&self, session: i32) {
-        let tickets: Vec<WaitTicket> =
-            self.waits.lock().iter().filter(|(_, wait)| wait.session == session).map(|(ticket, _)| *ticket).collect();
+        let tickets: Vec<WaitTicket> = self
+            .waits
+            .lock()
+            .iter()
+            .filter(|(_, wait)| wait.session == session)
+            .map(|(ticket, _)| *ticket)
+            .collect();
         for ticket in tickets {
             self.end_wait(ticket, EndOfWait::Canceled);
         }
@@ -314,8 +360,19 @@ impl LockTable {
             .iter()
             .map(|(ticket, w)| {
                 let waited = now.saturating_duration_since(w.since);
-                let blockers = w.other.as_ref().map(|other| other.blockers.clone()).unwrap_or_default();
-                (SeenWait { ticket: *ticket, owner: w.owner, target: w.target, mode: w.mode, waited, blockers }, w.id)
+                let blockers =
+                    w.other.as_ref().map(|other| other.blockers.clone()).unwrap_or_default();
+                (
+                    SeenWait {
+                        ticket: *ticket,
+                        owner: w.owner,
+                        target: w.target,
+                        mode: w.mode,
+                        waited,
+                        blockers,
+                    },
+                    w.id,
+                )
             })
             .collect();
         let blocked = |(wait, id): (SeenWait, LockId)| {
@@ -328,7 +385,8 @@ impl LockTable {
         noted.into_iter().map(blocked).filter(|wait| !wait.blockers.is_empty()).collect()
     }
 
-    /// Comes back when somebody has waited for as long as it wants before a deadlock is looked for; answers who.
+    /// Comes back when somebody has waited for as long as it wants before a deadlock is looked for;
+    /// answers who.
     pub(crate) async fn overdue(&self) -> Vec<WaitTicket> {
         loop {
             let begun = self.waiting.notified();
@@ -368,7 +426,8 @@ pub(crate) struct NotedWait {
 impl NotedWait {
     /// Who is waited for now.
     pub(crate) fn set_blockers(&mut self, blockers: Vec<Owner>) {
-        if let Some(OtherWait { blockers: noted, .. }) = self.table.waits.lock().get_mut(&self.ticket).and_then(|wait| wait.other.as_mut())
+        if let Some(OtherWait { blockers: noted, .. }) =
+            self.table.waits.lock().get_mut(&self.ticket).and_then(|wait| wait.other.as_mut())
         {
             *noted = blockers;
         }
@@ -424,7 +483,13 @@ pub(crate) struct Held {
 impl Held {
     /// No locks yet.
     pub(crate) fn new(table: &Arc<LockTable>, owner: Owner) -> Self {
-        Self { table: Arc::clone(table), owner, ids: Vec::new(), raised: Vec::new(), stages: Vec::new() }
+        Self {
+            table: Arc::clone(table),
+            owner,
+            ids: Vec::new(),
+            raised: Vec::new(),
+            stages: Vec::new(),
+        }
     }
 
     /// Locks for a statement by itself, of a session (0: nobody's).
@@ -439,7 +504,10 @@ impl Held {
 
     /// Whether the owner has a lock in that mode or a stronger one.
     pub(crate) fn holds(&self, key: &LockKey, mode: LockMode) -> bool {
-        self.table.holders(key).iter().any(|(owner, modes)| *owner == self.owner && modes.covers(mode))
+        self.table
+            .holders(key)
+            .iter()
+            .any(|(owner, modes)| *owner == self.owner && modes.covers(mode))
     }
 
     /// Takes a lock if nobody is in the way; tells whether it could.
@@ -459,28 +527,44 @@ impl Held {
     }
 
     /// Takes a lock, waiting as `wait` says. A lock that the owner has already is no wait.
-    pub(crate) async fn take(&mut self, key: LockKey, mode: LockMode, wait: LockWait) -> Result<()> {
+    pub(crate) async fn take(
+        &mut self,
+        key: LockKey,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<()> {
         if self.take_free(&key, mode) {
             return Ok(());
         }
         let limit = match wait.limit {
-            WaitLimit::No | WaitLimit::Skip => return Err(WorkerError::LockNotAvailable(key.target())),
+            WaitLimit::No | WaitLimit::Skip => {
+                return Err(WorkerError::LockNotAvailable(key.target()));
+            }
             WaitLimit::Millis(limit) => Some(Duration::from_millis(u64::from(limit))),
             WaitLimit::Forever => None,
         };
         let id = self.table.id(&key);
-        let before = self.table.holders(&key).into_iter().find(|(owner, _)| *owner == self.owner).map(|(_, modes)| modes);
+        let before = self
+            .table
+            .holders(&key)
+            .into_iter()
+            .find(|(owner, _)| *owner == self.owner)
+            .map(|(_, modes)| modes);
         let request = match self.table.enter(&key, id, self.owner, mode, wait) {
             Err(done) => done,
             Ok(mut waiting) => {
                 let woken = &mut waiting.woken;
                 let answer = match limit {
-                    Some(limit) => tokio::time::timeout(limit, woken).await.map_err(|_| WorkerError::LockTimeout)?,
+                    Some(limit) => tokio::time::timeout(limit, woken)
+                        .await
+                        .map_err(|_| WorkerError::LockTimeout)?,
                     None => woken.await,
                 };
                 match answer {
                     Ok(Ok(())) => {}
-                    Ok(Err(EndOfWait::Deadlock(detail))) => return Err(WorkerError::Deadlock { detail }),
+                    Ok(Err(EndOfWait::Deadlock(detail))) => {
+                        return Err(WorkerError::Deadlock { detail });
+                    }
                     Ok(Err(EndOfWait::Canceled)) | Err(_) => return Err(WorkerError::WaitCanceled),
                 }
                 waiting.is_taken = true;
@@ -509,10 +593,13 @@ impl Held {
         self.raised.append(&mut other.raised);
     }
 
-    /// As [`Self::absorb`], of locks that were taken in a stage of the transaction, which is not below the last one's.
+    /// As [`Self::absorb`], of locks that were taken in a stage of the transaction, which is not
+    /// below the last one's.
     pub(crate) fn absorb_in(&mut self, stage: u32, other: Self) {
         let before = (self.ids.len(), self.raised.len());
-        if (other.ids.is_empty() && other.raised.is_empty()) || self.stages.last().is_some_and(|(last, ..)| *last >= stage) {
+        if (other.ids.is_empty() && other.raised.is_empty())
+            || self.stages.last().is_some_and(|(last, ..)| *last >= stage)
+        {
             return self.absorb(other);
         }
         self.stages.push((stage, before.0, before.1));

@@ -1,11 +1,14 @@
-//! Reads: [`point`] serves rows by key and short ranges, `spans` the lookups of row plans, [`scan`] produces the column batches of a plan's leaf,
-//! [`fragments`] runs plan fragments, and [`reference`] keeps copies of other groups' reference tables for them.
+//! Reads: [`point`] serves rows by key and short ranges, `spans` the lookups of row plans, [`scan`]
+//! produces the column batches of a plan's leaf, [`fragments`] runs plan fragments, and
+//! [`reference`] keeps copies of other groups' reference tables for them.
 //!
-//! A read at snapshot T first waits until no batch of the commit pipeline that may get a timestamp at or below T is still in flight. A read of the
-//! newest state runs at the highest timestamp that is fully applied at this worker, and does not ask the oracle.
+//! A read at snapshot T first waits until no batch of the commit pipeline that may get a timestamp
+//! at or below T is still in flight. A read of the newest state runs at the highest timestamp that
+//! is fully applied at this worker, and does not ask the oracle.
 //!
-//! A scan whose snapshot is older than a schema change continues with its old plan, because dropped rows are removed only once no snapshot sees them.
-//! Any other request with an outdated partition map is refused, and the coordinator plans again.
+//! A scan whose snapshot is older than a schema change continues with its old plan, because dropped
+//! rows are removed only once no snapshot sees them. Any other request with an outdated partition
+//! map is refused, and the coordinator plans again.
 
 pub(crate) mod fragments;
 pub(crate) mod point;
@@ -19,11 +22,16 @@ use bytes::Bytes;
 use crate::error::{Result, WorkerError};
 
 /// Runs a read: here when it is short, on a thread that may block otherwise.
-pub(crate) async fn read<T: Send + 'static>(is_short: bool, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+pub(crate) async fn read<T: Send + 'static>(
+    is_short: bool,
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
     if is_short {
         return work();
     }
-    common::tasks::blocking(work).await.map_err(|error| WorkerError::Background(error.to_string()))?
+    common::tasks::blocking(work)
+        .await
+        .map_err(|error| WorkerError::Background(error.to_string()))?
 }
 
 /// The least key above `key`.

@@ -1,8 +1,9 @@
 //! How many rows and bytes each partition has, for the planner and the balancer.
 //!
-//! A partition is counted by a scan when somebody first asks, and every commit adds its difference from then on. A write that did not read what it
-//! replaced cannot tell its difference; when such writes have become many, the partition is counted again. A count is an estimate: changes that are
-//! committed while it runs may be counted once, twice or not at all.
+//! A partition is counted by a scan when somebody first asks, and every commit adds its difference
+//! from then on. A write that did not read what it replaced cannot tell its difference; when such
+//! writes have become many, the partition is counted again. A count is an estimate: changes that
+//! are committed while it runs may be counted once, twice or not at all.
 
 pub(crate) mod count;
 pub(crate) mod sample;
@@ -27,8 +28,16 @@ pub(crate) struct SizeChange {
 
 impl SizeChange {
     /// Adds one write.
-    pub(crate) fn count(&mut self, old_is_known: bool, key: &Bytes, old: Option<&Bytes>, new: Option<&Bytes>) {
-        let size = |row: Option<&Bytes>| row.map_or(0, |row| i64::try_from(row.len() + key.len()).unwrap_or(i64::MAX));
+    pub(crate) fn count(
+        &mut self,
+        old_is_known: bool,
+        key: &Bytes,
+        old: Option<&Bytes>,
+        new: Option<&Bytes>,
+    ) {
+        let size = |row: Option<&Bytes>| {
+            row.map_or(0, |row| i64::try_from(row.len() + key.len()).unwrap_or(i64::MAX))
+        };
         self.rows += i64::from(new.is_some()) - i64::from(old.is_some());
         self.bytes += size(new) - size(old);
         self.uncertain += u64::from(!old_is_known);
@@ -70,7 +79,9 @@ impl Sizes {
 
     /// Forgets partitions that are gone.
     pub(crate) fn forget_dropped(&self, state: &CatalogState) {
-        self.known.lock().retain(|partition, known| state.partition(known.relation, *partition).is_some());
+        self.known
+            .lock()
+            .retain(|partition, known| state.partition(known.relation, *partition).is_some());
     }
 
     /// Whether the partition must be counted; marks that it is being.
@@ -78,7 +89,8 @@ impl Sizes {
         let mut known = self.known.lock();
         let known = known.entry(partition).or_default();
         known.relation = relation;
-        let is_due = !known.complete || (known.uncertain > known.size.rows / 10 && now >= known.next);
+        let is_due =
+            !known.complete || (known.uncertain > known.size.rows / 10 && now >= known.next);
         let claimed = is_due && !known.counting;
         known.counting |= claimed;
         claimed

@@ -1,8 +1,10 @@
 //! Transactions at this worker.
 //!
-//! A transaction that writes at one worker commits with one message. One that writes at several takes one round of prepares: it is committed once all
-//! prepares are durable, and its commit timestamp is the largest prepare timestamp. A worker remembers a commit until every other participant has
-//! reported, through the catalog, that its prepares up to that timestamp are decided.
+//! A transaction that writes at one worker commits with one message. One that writes at several
+//! takes one round of prepares: it is committed once all prepares are durable, and its commit
+//! timestamp is the largest prepare timestamp. A worker remembers a commit until every other
+//! participant has reported, through the catalog, that its prepares up to that timestamp are
+//! decided.
 //!
 //! State:
 //! - [`participants`]: the open transactions, with their phases and locks.
@@ -12,7 +14,8 @@
 //!
 //! Operations:
 //! - [`row_locks`]: locks rows by key.
-//! - [`protocol`]: write, undo, commit, prepare and decide; resolving a prepared transaction without its coordinator.
+//! - [`protocol`]: write, undo, commit, prepare and decide; resolving a prepared transaction
+//!   without its coordinator.
 //! - [`writes`]: checks a request's preconditions and adds its local index entries.
 //! - [`validation`]: the commit check of serializable transactions.
 //! - [`recovery`]: transactions that were undecided at a restart.

@@ -25,13 +25,20 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::upkeep`].
     pub(crate) async fn upkeep(self: &Arc<Self>, request: UpkeepRequest) -> Result<UpkeepReply> {
         match request {
-            UpkeepRequest::Load => Ok(UpkeepReply::Load(self.activity.recent(self.clock.monotonic()))),
-            UpkeepRequest::Learn { version } => self.learn(version).await.map(|()| UpkeepReply::Done),
-            UpkeepRequest::Hurry { storage, unless } => Ok(self.hurry_feed(storage, unless).await),
-            UpkeepRequest::AwaitUsers { version, relation } => self.await_users(version, relation).await.map(|()| UpkeepReply::Done),
-            UpkeepRequest::HasChanged { context, relation, partition, since } => {
-                self.has_changed(context, relation, partition, since).await.map(UpkeepReply::HasChanged)
+            UpkeepRequest::Load => {
+                Ok(UpkeepReply::Load(self.activity.recent(self.clock.monotonic())))
             }
+            UpkeepRequest::Learn { version } => {
+                self.learn(version).await.map(|()| UpkeepReply::Done)
+            }
+            UpkeepRequest::Hurry { storage, unless } => Ok(self.hurry_feed(storage, unless).await),
+            UpkeepRequest::AwaitUsers { version, relation } => {
+                self.await_users(version, relation).await.map(|()| UpkeepReply::Done)
+            }
+            UpkeepRequest::HasChanged { context, relation, partition, since } => self
+                .has_changed(context, relation, partition, since)
+                .await
+                .map(UpkeepReply::HasChanged),
             UpkeepRequest::Verify(request) => self.verify(request).await,
             UpkeepRequest::Export { version, partition, wanted } => {
                 self.export(version, partition, wanted).await.map(UpkeepReply::Exported)
@@ -39,9 +46,9 @@ impl Core {
             UpkeepRequest::Sample { relation, share, bytes_max } => {
                 sample(self, relation, share, bytes_max as usize).await.map(UpkeepReply::Sample)
             }
-            UpkeepRequest::TakeScanned => {
-                Ok(UpkeepReply::Scanned(std::mem::take(&mut *self.activity.scanned.lock()).into_iter().collect()))
-            }
+            UpkeepRequest::TakeScanned => Ok(UpkeepReply::Scanned(
+                std::mem::take(&mut *self.activity.scanned.lock()).into_iter().collect(),
+            )),
         }
     }
 
@@ -50,26 +57,52 @@ impl Core {
         self.append_fenced(version, None, |_| Some(Frame::new())).await.map(drop)
     }
 
-    async fn await_users(self: &Arc<Self>, version: CatalogVersion, relation: RelationId) -> Result<()> {
+    async fn await_users(
+        self: &Arc<Self>,
+        version: CatalogVersion,
+        relation: RelationId,
+    ) -> Result<()> {
         self.learn(version).await?;
-        let partitions: Vec<_> = self.owned(&self.cache.current(), relation).into_iter().map(|owned| owned.id).collect();
-        let users: Vec<_> = self.users(&partitions).into_iter().filter_map(|id| self.participants.get(id)).collect();
+        let partitions: Vec<_> =
+            self.owned(&self.cache.current(), relation).into_iter().map(|owned| owned.id).collect();
+        let users: Vec<_> = self
+            .users(&partitions)
+            .into_iter()
+            .filter_map(|id| self.participants.get(id))
+            .collect();
         self.writers.wait_for_version(relation, version, OLD_WRITERS_LIMIT).await?;
         let ended = futures::future::join_all(users.iter().map(|user| user.ended()));
-        tokio::time::timeout(OLD_WRITERS_LIMIT, ended).await.map(drop).map_err(|_| WorkerError::OldWriters)
+        tokio::time::timeout(OLD_WRITERS_LIMIT, ended)
+            .await
+            .map(drop)
+            .map_err(|_| WorkerError::OldWriters)
     }
 
-    async fn has_changed(&self, context: ReadContext, relation: RelationId, partition: PartitionRef, since: Timestamp) -> Result<bool> {
+    async fn has_changed(
+        &self,
+        context: ReadContext,
+        relation: RelationId,
+        partition: PartitionRef,
+        since: Timestamp,
+    ) -> Result<bool> {
         self.admit_reads(&context, relation, partition).await?;
         let since = since.min(self.settle(relation, context.at).await?);
         let own = context.own.map_or(TransactionId(0), |own| own.transaction);
-        if self.participants.get(own).is_some_and(|reader| reader.written_relations().contains(&relation)) {
+        if self
+            .participants
+            .get(own)
+            .is_some_and(|reader| reader.written_relations().contains(&relation))
+        {
             return Ok(true);
         }
-        let (view, range) = (self.engine.view(partition.shard), ScanRange { relation, lo: &[], hi: None, reverse: false });
+        let (view, range) = (
+            self.engine.view(partition.shard),
+            ScanRange { relation, lo: &[], hi: None, reverse: false },
+        );
         // The deletions before the horizon may be gone.
         let is_unknown = self.refuse_old(since).is_err();
-        let has_changed = is_unknown || read(false, move || Ok(view.has_changed(range, since, own)?)).await?;
+        let has_changed =
+            is_unknown || read(false, move || Ok(view.has_changed(range, since, own)?)).await?;
         self.require_known(&context).map(|()| has_changed)
     }
 }

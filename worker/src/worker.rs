@@ -9,7 +9,9 @@ use async_trait::async_trait;
 use catalog::client::CatalogCache;
 use common::clock::Clock;
 use common::error::{Report, SqlError};
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId};
+use common::ids::{
+    CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId,
+};
 use query::scan::ScanSource;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
@@ -18,9 +20,10 @@ use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaite
 use rpc::reads::{ReadRequest, ReadResponse, Span};
 use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
-    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
+    IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
+    PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask, UndoRequest, Vote,
+    WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use storage::{Engine, EngineOptions};
 use tokio::task::JoinHandle;
@@ -49,7 +52,8 @@ pub struct Environment {
     pub clock: Arc<dyn Clock>,
 }
 
-/// A worker. Dropping it without [`Worker::shut_down`] is like a crash, except that what is queued is still written.
+/// A worker. Dropping it without [`Worker::shut_down`] is like a crash, except that what is queued
+/// is still written.
 #[derive(Debug)]
 pub struct Worker {
     core: Arc<Core>,
@@ -59,22 +63,34 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// A worker with one group that is never replicated: opens the storage, registers at the catalog, and [serves](Self::serve).
-    /// `address` is empty for a worker inside the catalog's process.
-    pub async fn open(options: EngineOptions, address: String, environment: Environment) -> Result<Arc<Self>, Report> {
+    /// A worker with one group that is never replicated: opens the storage, registers at the
+    /// catalog, and [serves](Self::serve). `address` is empty for a worker inside the catalog's
+    /// process.
+    pub async fn open(
+        options: EngineOptions,
+        address: String,
+        environment: Environment,
+    ) -> Result<Arc<Self>, Report> {
         let description = Description { address, shards: options.shards, ..Description::default() };
         let engine = common::tasks::blocking(move || Engine::open(options))
             .await
             .map_err(|error| WorkerError::Background(error.to_string()))?
             .map_err(|error| error.report())?;
         let keepers = Keepers { keeper: Arc::clone(&engine), journal: None };
-        let registered = Registered::register(keepers, environment.catalog.as_ref(), description).await?;
-        let worker = Self::serve(GroupId::founded_by(registered.id()), engine, None, environment).await?;
-        worker.tasks.lock().extend(registered.start(&worker.core.catalog, &worker.core.cache, &worker.stop));
+        let registered =
+            Registered::register(keepers, environment.catalog.as_ref(), description).await?;
+        let worker =
+            Self::serve(GroupId::founded_by(registered.id()), engine, None, environment).await?;
+        worker.tasks.lock().extend(registered.start(
+            &worker.core.catalog,
+            &worker.core.cache,
+            &worker.stop,
+        ));
         Ok(worker)
     }
 
-    /// Takes up the transactions that a group's engine has as undecided, and starts the tasks. With a `log`, nothing is written but through that.
+    /// Takes up the transactions that a group's engine has as undecided, and starts the tasks. With
+    /// a `log`, nothing is written but through that.
     pub async fn serve(
         id: GroupId,
         engine: Arc<Engine>,
@@ -87,12 +103,23 @@ impl Worker {
         Ok(Arc::new(worker))
     }
 
-    /// A worker without tasks, for reads at or below a replica's closed timestamp. Its `log` takes no frames.
-    pub fn follow(id: GroupId, engine: Arc<Engine>, log: Arc<dyn ReplicatedLog>, environment: Environment) -> Result<Arc<Self>, Report> {
+    /// A worker without tasks, for reads at or below a replica's closed timestamp. Its `log` takes
+    /// no frames.
+    pub fn follow(
+        id: GroupId,
+        engine: Arc<Engine>,
+        log: Arc<dyn ReplicatedLog>,
+        environment: Environment,
+    ) -> Result<Arc<Self>, Report> {
         Self::new(id, engine, Some(log), environment).map(Arc::new)
     }
 
-    fn new(id: GroupId, engine: Arc<Engine>, log: Option<Arc<dyn ReplicatedLog>>, environment: Environment) -> Result<Self, Report> {
+    fn new(
+        id: GroupId,
+        engine: Arc<Engine>,
+        log: Option<Arc<dyn ReplicatedLog>>,
+        environment: Environment,
+    ) -> Result<Self, Report> {
         let Environment { catalog, cache, directory, clock } = environment;
         let pipeline = Pipeline::start(Arc::clone(&engine), log, Arc::clone(&catalog))?;
         let locks = LockTable::new();
@@ -121,7 +148,12 @@ impl Worker {
             marks: Marks::default(),
         });
         let stop = CancellationToken::new();
-        Ok(Self { core, tasks: parking_lot::Mutex::default(), _stop_at_drop: stop.clone().drop_guard(), stop })
+        Ok(Self {
+            core,
+            tasks: parking_lot::Mutex::default(),
+            _stop_at_drop: stop.clone().drop_guard(),
+            stop,
+        })
     }
 
     /// The group that it serves.
@@ -129,10 +161,12 @@ impl Worker {
         self.core.id
     }
 
-    /// Whether a worker that [follows](Self::follow) can answer a read at a closed timestamp that was planned on that version: no partition may have
-    /// come or gone since either.
+    /// Whether a worker that [follows](Self::follow) can answer a read at a closed timestamp that
+    /// was planned on that version: no partition may have come or gone since either.
     pub fn can_follow(&self, at: Timestamp, version: CatalogVersion) -> bool {
-        let is_settled = |state: &_| Stored::load(&self.core.engine).is_ok_and(|fence| fence.is_settled_in(state));
+        let is_settled = |state: &_| {
+            Stored::load(&self.core.engine).is_ok_and(|fence| fence.is_settled_in(state))
+        };
         let state = self.core.cache.current();
         state.version() >= version && at >= state.last_switch().1 && is_settled(&state)
     }
@@ -144,7 +178,12 @@ impl Worker {
 
     /// Its reads and writes a second.
     pub fn load(&self) -> f64 {
-        self.core.activity.recent(self.core.clock.monotonic()).iter().map(|sample| sample.rate).sum()
+        self.core
+            .activity
+            .recent(self.core.clock.monotonic())
+            .iter()
+            .map(|sample| sample.rate)
+            .sum()
     }
 
     /// Whether no transaction holds anything here.
@@ -152,7 +191,8 @@ impl Worker {
         self.core.participants.is_empty()
     }
 
-    /// A recent timestamp at or below which every commit of the group is in the log, with its decision.
+    /// A recent timestamp at or below which every commit of the group is in the log, with its
+    /// decision.
     pub async fn closed_timestamp(&self) -> Result<Timestamp, Report> {
         Ok(Timestamp(self.core.decided_up_to().await?.0.saturating_sub(1)))
     }
@@ -217,12 +257,22 @@ impl WorkerApi for Worker {
         Ok(self.core.lock_table(request).await?)
     }
 
-    async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait) -> Answer<bool> {
+    async fn advisory_lock(
+        &self,
+        key: AdvisoryKey,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Answer<bool> {
         self.core.recover_advisory_locks(&[]).await;
         Ok(self.core.advisory_lock(key, mode, wait).await?)
     }
 
-    async fn advisory_unlock(&self, session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> Answer<()> {
+    async fn advisory_unlock(
+        &self,
+        session: i32,
+        key: AdvisoryKey,
+        keep: Option<LockMode>,
+    ) -> Answer<()> {
         self.core.recover_advisory_locks(&[session]).await;
         self.core.advisory_unlock(session, key, keep);
         Ok(())
@@ -307,7 +357,11 @@ impl WorkerApi for Worker {
         Ok(self.core.index_lag().await?)
     }
 
-    async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>> {
+    async fn build_index(
+        &self,
+        catalog_version: CatalogVersion,
+        index: Oid,
+    ) -> Answer<Result<u64, WriteOutcome>> {
         Ok(self.core.build_index(catalog_version, index).await?)
     }
 
@@ -319,7 +373,10 @@ impl WorkerApi for Worker {
         Ok(Box::pin(self.core.upkeep(request)).await?)
     }
 
-    async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
+    async fn sizes(
+        &self,
+        partitions: Vec<(RelationId, PartitionId)>,
+    ) -> Answer<Vec<PartitionSize>> {
         Ok(crate::sizes::count::sizes(&self.core, partitions).await)
     }
 

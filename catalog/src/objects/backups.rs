@@ -4,7 +4,8 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Keeps all versions of rows, and the catalog's history, from a backup's moment on: for that backup, and then for the next incremental one.
+/// Keeps all versions of rows, and the catalog's history, from a backup's moment on: for that
+/// backup, and then for the next incremental one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hold {
     pub name: String,

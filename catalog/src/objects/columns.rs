@@ -6,7 +6,8 @@ use common::ids::Oid;
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};
 
-/// A column of a table. A column's place in [`super::Table::columns`] is its place in the stored row, for ever.
+/// A column of a table. A column's place in [`super::Table::columns`] is its place in the stored
+/// row, for ever.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Column {
     /// pg_attribute.attnum: its place in [`super::Table::columns`] plus one.
@@ -19,7 +20,8 @@ pub struct Column {
     /// What the column reads as in rows that were stored before it was added.
     pub missing: Datum,
     pub dropped: bool,
-    /// The hidden row id of a table without a primary key: in the row, but in no `*` and under no name.
+    /// The hidden row id of a table without a primary key: in the row, but in no `*` and under no
+    /// name.
     pub hidden: bool,
     /// The domain whose conditions its values fulfil.
     #[serde(default)]
@@ -65,7 +67,8 @@ impl Inheritance {
 pub enum Generated {
     /// From the row's other columns, by the expression in [`Column::default`].
     Stored,
-    /// By a sequence of its own, which [`Column::default`] asks; a value may be given in its place only by OVERRIDING SYSTEM VALUE.
+    /// By a sequence of its own, which [`Column::default`] asks; a value may be given in its place
+    /// only by OVERRIDING SYSTEM VALUE.
     IdentityAlways,
     /// By a sequence of its own, unless a value is given.
     IdentityByDefault,

@@ -31,7 +31,8 @@ pub struct UniqueConstraint {
     /// The columns, by attnum.
     pub columns: Vec<i16>,
     pub enforced_by: Enforcement,
-    /// Of an exclusion constraint: for each column of its index, the operator by which two rows conflict.
+    /// Of an exclusion constraint: for each column of its index, the operator by which two rows
+    /// conflict.
     #[serde(default)]
     pub operators: Vec<String>,
 }
@@ -52,7 +53,8 @@ pub enum Enforcement {
     Index(Oid),
 }
 
-/// What happens to the rows that reference a row which is deleted, or whose referenced columns change.
+/// What happens to the rows that reference a row which is deleted, or whose referenced columns
+/// change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ReferentialAction {
     /// It is refused at the end of the statement, or of the transaction.
@@ -75,7 +77,8 @@ pub struct ForeignKey {
     pub referenced: Oid,
     /// The column of it that each of `columns` references, by attnum.
     pub referenced_columns: Vec<i16>,
-    /// What makes the referenced columns unique: the constraint when that is the table's own key, otherwise the index.
+    /// What makes the referenced columns unique: the constraint when that is the table's own key,
+    /// otherwise the index.
     pub unique: Oid,
     /// MATCH FULL; otherwise MATCH SIMPLE.
     pub is_full: bool,
@@ -90,7 +93,8 @@ pub struct ForeignKey {
     /// DISABLE TRIGGER ALL on the referencing table: its new rows are not checked.
     #[serde(default)]
     pub is_check_disabled: bool,
-    /// DISABLE TRIGGER ALL on the referenced table: changes of its rows are neither refused nor cascaded.
+    /// DISABLE TRIGGER ALL on the referenced table: changes of its rows are neither refused nor
+    /// cascaded.
     #[serde(default)]
     pub is_action_disabled: bool,
 }

@@ -18,7 +18,8 @@ pub const FIRST_COLLATE: &str = "C";
 /// What their letters are.
 pub const FIRST_CTYPE: &str = "C.UTF-8";
 
-/// What [`Database::connection_limit`] is while a database is being dropped: nobody may connect any more.
+/// What [`Database::connection_limit`] is while a database is being dropped: nobody may connect any
+/// more.
 pub const BEING_DROPPED: i32 = -2;
 
 /// A database.
@@ -31,7 +32,8 @@ pub struct Database {
     /// Whether everybody who may make databases may copy it.
     pub is_template: bool,
     pub allows_connections: bool,
-    /// Sessions at once; -1 for as many as come, [`BEING_DROPPED`] for a database whose end has begun.
+    /// Sessions at once; -1 for as many as come, [`BEING_DROPPED`] for a database whose end has
+    /// begun.
     pub connection_limit: i32,
     /// As it was named: the order of texts is that of code points in any case.
     pub collate: String,

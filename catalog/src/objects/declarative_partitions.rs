@@ -1,6 +1,8 @@
-//! Declarative partitions, as PostgreSQL has them: tables of their own that hold the rows of another one, each those whose key is within its bound.
+//! Declarative partitions, as PostgreSQL has them: tables of their own that hold the rows of
+//! another one, each those whose key is within its bound.
 //!
-//! How any table's rows are cut and dealt out to workers is another matter: [`crate::objects::Partitioning`].
+//! How any table's rows are cut and dealt out to workers is another matter:
+//! [`crate::objects::Partitioning`].
 
 use std::cmp::Ordering;
 
@@ -44,7 +46,8 @@ pub struct PartitionKey {
     pub strategy: PartitionStrategy,
     /// The columns, by attnum; 0 for the next of `expressions`.
     pub columns: Vec<i16>,
-    /// The rows are in partitions. Until there is the first of them a table holds its rows itself, unless it is divided by lists.
+    /// The rows are in partitions. Until there is the first of them a table holds its rows itself,
+    /// unless it is divided by lists.
     pub is_divided: bool,
     #[serde(default)]
     pub expressions: Vec<super::RowComputation>,
@@ -65,8 +68,18 @@ impl PartitionKey {
     pub fn parts<'a>(&'a self, table: &'a Table) -> Vec<KeyPart<'a>> {
         let mut expressions = self.expressions.iter();
         let part = |attnum: &i16| match table.column(*attnum) {
-            Some(column) => Some(KeyPart { name: &column.name, is_expression: false, ty: column.ty, collation: column.collation }),
-            None => expressions.next().map(|e| KeyPart { name: &e.text, is_expression: true, ty: e.ty, collation: None }),
+            Some(column) => Some(KeyPart {
+                name: &column.name,
+                is_expression: false,
+                ty: column.ty,
+                collation: column.collation,
+            }),
+            None => expressions.next().map(|e| KeyPart {
+                name: &e.text,
+                is_expression: true,
+                ty: e.ty,
+                collation: None,
+            }),
         };
         self.columns.iter().filter_map(part).collect()
     }
@@ -77,7 +90,12 @@ impl PartitionKey {
             return Ok(RowKey { values, hash: 0 });
         }
         let types = self.parts(table).into_iter().map(|part| KeyColumn::ascending(part.ty));
-        let schema = KeySchema { columns: types.collect(), hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
+        let schema = KeySchema {
+            columns: types.collect(),
+            hash_columns: 0,
+            hash_buckets: 0,
+            salts: Vec::new(),
+        };
         let hash = hash_of(&schema.key(&values)?);
         Ok(RowKey { values, hash })
     }
@@ -129,10 +147,15 @@ impl PartitionBound {
     /// Whether a row with that key belongs there; never for DEFAULT, which has what is left.
     pub fn accepts(&self, key: &RowKey) -> bool {
         match self {
-            Self::List(values) => key.values.first().is_some_and(|value| values.iter().any(|listed| is_same(listed, value))),
+            Self::List(values) => key
+                .values
+                .first()
+                .is_some_and(|value| values.iter().any(|listed| is_same(listed, value))),
             Self::Range { from, to } => {
                 let is_whole = !key.values.iter().any(Datum::is_null);
-                is_whole && compare_key(from, &key.values) != Ordering::Greater && compare_key(to, &key.values) == Ordering::Greater
+                is_whole
+                    && compare_key(from, &key.values) != Ordering::Greater
+                    && compare_key(to, &key.values) == Ordering::Greater
             }
             Self::Hash { modulus, remainder } => key.hash % modulus == *remainder,
             Self::Default => false,
@@ -142,11 +165,17 @@ impl PartitionBound {
     /// Whether a row may belong to both.
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::List(values), Self::List(others)) => values.iter().any(|value| others.iter().any(|other| is_same(value, other))),
-            (Self::Range { from, to }, Self::Range { from: other_from, to: other_to }) => {
-                compare_ends(from, other_to) == Ordering::Less && compare_ends(other_from, to) == Ordering::Less
+            (Self::List(values), Self::List(others)) => {
+                values.iter().any(|value| others.iter().any(|other| is_same(value, other)))
             }
-            (Self::Hash { modulus, remainder }, Self::Hash { modulus: other_modulus, remainder: other }) => {
+            (Self::Range { from, to }, Self::Range { from: other_from, to: other_to }) => {
+                compare_ends(from, other_to) == Ordering::Less
+                    && compare_ends(other_from, to) == Ordering::Less
+            }
+            (
+                Self::Hash { modulus, remainder },
+                Self::Hash { modulus: other_modulus, remainder: other },
+            ) => {
                 let smaller = (*modulus).min(*other_modulus).max(1);
                 remainder % smaller == other % smaller
             }
@@ -170,11 +199,19 @@ fn is_same(a: &Datum, b: &Datum) -> bool {
 
 /// How an end of a range stands to a key.
 fn compare_key(end: &[RangeEnd], key: &[Datum]) -> Ordering {
-    end.iter().zip(key).map(|(end, value)| end.compare(value)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+    end.iter()
+        .zip(key)
+        .map(|(end, value)| end.compare(value))
+        .find(|order| order.is_ne())
+        .unwrap_or(Ordering::Equal)
 }
 
 fn compare_ends(a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
-    a.iter().zip(b).map(|(a, b)| a.compare_end(b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+    a.iter()
+        .zip(b)
+        .map(|(a, b)| a.compare_end(b))
+        .find(|order| order.is_ne())
+        .unwrap_or(Ordering::Equal)
 }
 
 #[cfg(test)]

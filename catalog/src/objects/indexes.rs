@@ -21,11 +21,12 @@ pub enum Maintenance {
 /// Where an index lives.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum IndexScope {
-    /// Cut as its table is: each partition indexes its own rows. An entry's key is
-    /// `partition id (u64 BE) ++ indexed columns ++ table key`; a unique one has no table key (it is in the value).
+    /// Cut as its table is: each partition indexes its own rows. An entry's key is `partition id
+    /// (u64 BE) ++ indexed columns ++ table key`; a unique one has no table key (it is in the
+    /// value).
     Local,
-    /// Partitioned by the indexed columns. An entry's key is `indexed columns ++ table key`; a unique one's is the indexed columns alone
-    /// unless one of them is NULL.
+    /// Partitioned by the indexed columns. An entry's key is `indexed columns ++ table key`; a
+    /// unique one's is the indexed columns alone unless one of them is NULL.
     Global { partitioning: Partitioning, maintenance: Maintenance },
 }
 
@@ -39,7 +40,8 @@ pub struct RowComputation {
     pub ty: SqlType,
     /// The same over the stored row, bound: see `query::stored_expression`.
     pub code: Bytes,
-    /// It calls user-defined functions, which only a coordinator can run. `code` then only names the columns that it reads.
+    /// It calls user-defined functions, which only a coordinator can run. `code` then only names
+    /// the columns that it reads.
     #[serde(default)]
     pub calls_routines: bool,
 }
@@ -65,12 +67,23 @@ impl IndexColumn {
     /// The type of its values.
     pub fn ty(&self, table: &super::Table) -> SqlType {
         let of_table = || table.column(self.attnum).map(|column| column.ty);
-        self.expression.as_ref().map(|expression| expression.ty).or_else(of_table).unwrap_or(common::types::Scalar::Unknown.into())
+        self.expression
+            .as_ref()
+            .map(|expression| expression.ty)
+            .or_else(of_table)
+            .unwrap_or(common::types::Scalar::Unknown.into())
     }
 
     /// A column in ascending order.
     pub fn plain(attnum: i16) -> Self {
-        Self { attnum, descending: false, nulls_first: false, expression: None, operator_class: None, collation: None }
+        Self {
+            attnum,
+            descending: false,
+            nulls_first: false,
+            expression: None,
+            operator_class: None,
+            collation: None,
+        }
     }
 }
 
@@ -82,7 +95,8 @@ pub enum IndexState {
     Ready,
 }
 
-/// An index. The value of an entry is a row of this shape: the table key (bytea), then the `include` columns.
+/// An index. The value of an entry is a row of this shape: the table key (bytea), then the
+/// `include` columns.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Index {
     pub oid: Oid,
@@ -111,7 +125,8 @@ pub struct Index {
     /// What the last check has found wrong with these entries.
     #[serde(default)]
     pub damage: Option<Damage>,
-    /// It has the entries of a B-tree whatever its method: that of an exclusion constraint with an equality.
+    /// It has the entries of a B-tree whatever its method: that of an exclusion constraint with an
+    /// equality.
     #[serde(default)]
     pub is_ordered: bool,
 }
@@ -126,10 +141,12 @@ pub struct Damage {
 }
 
 impl Index {
-    /// Whether each row has an entry of its values. The methods that look into values have entries of tokens or none, and an index that calls
-    /// user-defined functions has entries only to be unique.
+    /// Whether each row has an entry of its values. The methods that look into values have entries
+    /// of tokens or none, and an index that calls user-defined functions has entries only to be
+    /// unique.
     pub fn has_entries(&self) -> bool {
-        (self.is_ordered || Self::has_entries_by(self.method.as_deref())) && (self.unique || !self.calls_routines())
+        (self.is_ordered || Self::has_entries_by(self.method.as_deref()))
+            && (self.unique || !self.calls_routines())
     }
 
     /// Whether rows can be found by their values in it.

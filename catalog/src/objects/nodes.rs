@@ -11,7 +11,8 @@ pub struct Worker {
     /// Where its rpc server listens; changes when it comes back elsewhere.
     pub address: String,
     pub state: WorkerState,
-    /// Those of the group that it has founded; 0 for a node that stores no partitions, and only runs the catalog.
+    /// Those of the group that it has founded; 0 for a node that stores no partitions, and only
+    /// runs the catalog.
     #[serde(rename = "groups")]
     pub shards: u32,
     /// Its failure domain; may be empty.
@@ -35,7 +36,17 @@ impl Worker {
     /// One that is up, stores partitions, and has no other role.
     pub fn new(id: WorkerId, address: String, shards: u32) -> Self {
         let (zone, sql_address) = Default::default();
-        Self { id, address, state: WorkerState::Up, shards, zone, sql_address, runs_catalog: false, is_removed: false, protocol: 0 }
+        Self {
+            id,
+            address,
+            state: WorkerState::Up,
+            shards,
+            zone,
+            sql_address,
+            runs_catalog: false,
+            is_removed: false,
+            protocol: 0,
+        }
     }
 
     /// Whether it may hold replicas of that group.
@@ -45,18 +56,21 @@ impl Worker {
     }
 }
 
-/// Where the copies of a group are, and where they should be. The catalog decides `wanted`; the group's leader follows, and reports `members`.
+/// Where the copies of a group are, and where they should be. The catalog decides `wanted`; the
+/// group's leader follows, and reports `members`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Group {
     pub id: GroupId,
     pub shards: u32,
-    /// It runs Raft, or its founder is about to begin. Until then its only copy is written directly. It never goes back.
+    /// It runs Raft, or its founder is about to begin. Until then its only copy is written
+    /// directly. It never goes back.
     pub is_replicated: bool,
     /// The voters that it should have, the preferred leader first.
     pub wanted: Vec<Replica>,
     /// Rises with each change of `wanted`.
     pub epoch: u64,
-    /// Replicas that were wanted, until a leader that knows this epoch reports that they are no members.
+    /// Replicas that were wanted, until a leader that knows this epoch reports that they are no
+    /// members.
     pub retiring: Vec<Replica>,
     pub members: Members,
     /// The highest id that a replica was given.
@@ -72,10 +86,21 @@ impl Group {
         let wanted = vec![Replica { id: ReplicaId::FIRST, worker }];
         let members = Members { voters: wanted.clone(), ..Members::default() };
         let (retiring, readers) = Default::default();
-        Self { id, shards, is_replicated: false, wanted, epoch: 0, retiring, members, last_replica: ReplicaId::FIRST, readers }
+        Self {
+            id,
+            shards,
+            is_replicated: false,
+            wanted,
+            epoch: 0,
+            retiring,
+            members,
+            last_replica: ReplicaId::FIRST,
+            readers,
+        }
     }
 
-    /// The same with these voters, the preferred leader first, and these read replicas. A worker that still has a replica keeps it.
+    /// The same with these voters, the preferred leader first, and these read replicas. A worker
+    /// that still has a replica keeps it.
     #[must_use]
     pub fn placed(&self, voters: &[WorkerId], readers: &[WorkerId]) -> Self {
         let mut last_replica = self.last_replica;
@@ -86,9 +111,22 @@ impl Group {
             })
         };
         let wanted: Vec<Replica> = voters.iter().map(&mut replica).collect();
-        let readers: Vec<Replica> = readers.iter().filter(|worker| !voters.contains(worker)).map(replica).collect();
-        let retiring = self.replicas().filter(|replica| !wanted.contains(replica) && !readers.contains(replica)).copied().collect();
-        Self { is_replicated: true, wanted, epoch: self.epoch + 1, retiring, last_replica, readers, ..self.clone() }
+        let readers: Vec<Replica> =
+            readers.iter().filter(|worker| !voters.contains(worker)).map(replica).collect();
+        let retiring = self
+            .replicas()
+            .filter(|replica| !wanted.contains(replica) && !readers.contains(replica))
+            .copied()
+            .collect();
+        Self {
+            is_replicated: true,
+            wanted,
+            epoch: self.epoch + 1,
+            retiring,
+            last_replica,
+            readers,
+            ..self.clone()
+        }
     }
 
     /// The worker that leads it while all is well.
@@ -127,7 +165,8 @@ pub struct ClusterSettings {
     /// Statements that take this long are logged, unless their session says otherwise.
     #[serde(default)]
     pub log_min_duration_ms: Option<u64>,
-    /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo a change that it has not seen.
+    /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo
+    /// a change that it has not seen.
     #[serde(default)]
     pub revision: u64,
 }

@@ -42,7 +42,8 @@ impl Operator {
 
     /// Whether another one has the same name and operands.
     pub fn is_same(&self, other: &Self) -> bool {
-        (self.schema, &self.name, &self.left, &self.right) == (other.schema, &other.name, &other.left, &other.right)
+        (self.schema, &self.name, &self.left, &self.right)
+            == (other.schema, &other.name, &other.left, &other.right)
     }
 }
 

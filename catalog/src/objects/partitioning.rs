@@ -37,7 +37,8 @@ pub struct Partitioning {
     pub policy: PartitionPolicy,
     /// The partition columns, by attnum: the first columns of the key.
     pub columns: Vec<i16>,
-    /// All columns of the key, by attnum: the partition columns, then the other primary-key columns.
+    /// All columns of the key, by attnum: the partition columns, then the other primary-key
+    /// columns.
     pub key_columns: Vec<i16>,
     /// How the key is encoded; one column for each of `key_columns`.
     pub key: KeySchema,
@@ -82,7 +83,8 @@ impl Partition {
         Self { id, lower, epoch: FIRST_EPOCH, group, shard, arrival: None, is_cut_by_policy: false }
     }
 
-    /// The id by which users know it. It survives a move, and stays with the left part in a split or merge.
+    /// The id by which users know it. It survives a move, and stays with the left part in a split
+    /// or merge.
     pub fn number(&self) -> PartitionId {
         self.arrival.map_or(self.id, |arrival| arrival.number)
     }
@@ -93,7 +95,8 @@ impl Partition {
     }
 }
 
-/// How a partition came to be. Each handover makes partitions with new ids, so an id stands for one range in one shard for ever.
+/// How a partition came to be. Each handover makes partitions with new ids, so an id stands for one
+/// range in one shard for ever.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Arrival {
     /// See [`Partition::number`].
@@ -104,7 +107,8 @@ pub struct Arrival {
     pub at: Timestamp,
 }
 
-/// The partition map of one relation (a table, or a global index), in key order. A local index has none: it lives in its table's.
+/// The partition map of one relation (a table, or a global index), in key order. A local index has
+/// none: it lives in its table's.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct PartitionMap {
     pub relation: RelationId,
@@ -112,7 +116,8 @@ pub struct PartitionMap {
     /// When the epochs rose last: snapshots below may go on with plans of the epoch before.
     #[serde(default)]
     pub raised_at: Timestamp,
-    /// Since this epoch, all have risen for the sake of writers alone: a read at a snapshot may name any of them.
+    /// Since this epoch, all have risen for the sake of writers alone: a read at a snapshot may
+    /// name any of them.
     #[serde(default)]
     pub readable_from: Option<Epoch>,
     /// Of a table whose partitioning was changed online.
@@ -156,7 +161,10 @@ impl PartitionMap {
 
     /// Whether a partition has moved, split or merged after that version.
     pub fn has_moved_since(&self, version: CatalogVersion) -> bool {
-        self.partitions.iter().filter_map(|partition| partition.arrival).any(|arrival| arrival.version > version)
+        self.partitions
+            .iter()
+            .filter_map(|partition| partition.arrival)
+            .any(|arrival| arrival.version > version)
     }
 
     /// The place of the partition that users know by this number.

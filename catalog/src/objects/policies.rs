@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::ViewQuery;
 
-/// A policy of a table. It counts only while the table's row security is on ([`crate::objects::roles::ObjectPrivileges::row_security`]).
+/// A policy of a table. It counts only while the table's row security is on
+/// ([`crate::objects::roles::ObjectPrivileges::row_security`]).
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Policy {
     pub oid: Oid,

@@ -1,4 +1,5 @@
-//! Who may do what with an object: access control lists, with PostgreSQL's rules of who may pass on and take back what.
+//! Who may do what with an object: access control lists, with PostgreSQL's rules of who may pass on
+//! and take back what.
 //!
 //! Everything here is arithmetic over lists; who is a member of whom is said by [`Members`].
 
@@ -152,7 +153,13 @@ impl ObjectClass {
     pub const fn all(self) -> Privileges {
         use Privileges as P;
         match self {
-            Self::Table => P::INSERT.and(P::SELECT).and(P::UPDATE).and(P::DELETE).and(P::TRUNCATE).and(P::REFERENCES).and(P::TRIGGER),
+            Self::Table => P::INSERT
+                .and(P::SELECT)
+                .and(P::UPDATE)
+                .and(P::DELETE)
+                .and(P::TRUNCATE)
+                .and(P::REFERENCES)
+                .and(P::TRIGGER),
             Self::Column => P::INSERT.and(P::SELECT).and(P::UPDATE).and(P::REFERENCES),
             Self::Sequence => P::USAGE.and(P::SELECT).and(P::UPDATE),
             Self::Database => P::CREATE.and(P::TEMPORARY).and(P::CONNECT),
@@ -180,7 +187,12 @@ impl ObjectClass {
         if self == Self::Column {
             return Acl::default();
         }
-        let item = |grantee, privileges| AclItem { grantee, grantor: owner, privileges, grantable: Privileges::NONE };
+        let item = |grantee, privileges| AclItem {
+            grantee,
+            grantor: owner,
+            privileges,
+            grantable: Privileges::NONE,
+        };
         let everybody = self.of_everybody();
         let mut items = Vec::new();
         if !everybody.is_empty() {
@@ -247,22 +259,41 @@ impl Acl {
     }
 
     /// The list without an item's privileges, and what others have by them.
-    pub fn revoked(&self, item: AclItem, owner: Oid, cascade: bool, members: &dyn Members) -> Changed {
-        let old = self.0.iter().find(|known| (known.grantee, known.grantor) == (item.grantee, item.grantor));
+    pub fn revoked(
+        &self,
+        item: AclItem,
+        owner: Oid,
+        cascade: bool,
+        members: &dyn Members,
+    ) -> Changed {
+        let old = self
+            .0
+            .iter()
+            .find(|known| (known.grantee, known.grantor) == (item.grantee, item.grantor));
         let lost = old.map_or(Privileges::NONE, |old| old.grantable.common(item.grantable));
         let list = self.with(item, |old| AclItem {
             privileges: old.privileges.without(item.privileges),
             grantable: old.grantable.without(item.grantable),
             ..old
         });
-        if lost.is_empty() { Ok(list) } else { list.without_dependents(item.grantee, lost, owner, cascade, members) }
+        if lost.is_empty() {
+            Ok(list)
+        } else {
+            list.without_dependents(item.grantee, lost, owner, cascade, members)
+        }
     }
 
-    /// The list with the item of the same grantee and grantor changed; one that is empty then is left out.
+    /// The list with the item of the same grantee and grantor changed; one that is empty then is
+    /// left out.
     fn with(&self, item: AclItem, change: impl FnOnce(AclItem) -> AclItem) -> Self {
         let mut items = self.0.clone();
-        let at = items.iter().position(|known| (known.grantee, known.grantor) == (item.grantee, item.grantor));
-        let old = at.map_or(AclItem { privileges: Privileges::NONE, grantable: Privileges::NONE, ..item }, |at| items[at]);
+        let at = items
+            .iter()
+            .position(|known| (known.grantee, known.grantor) == (item.grantee, item.grantor));
+        let old = at.map_or(
+            AclItem { privileges: Privileges::NONE, grantable: Privileges::NONE, ..item },
+            |at| items[at],
+        );
         let new = change(old);
         match at {
             Some(at) if new.privileges.is_empty() && new.grantable.is_empty() => {
@@ -276,31 +307,63 @@ impl Acl {
     }
 
     /// Takes back what somebody has passed on and may not pass on any more.
-    fn without_dependents(self, grantee: Oid, lost: Privileges, owner: Oid, cascade: bool, members: &dyn Members) -> Changed {
+    fn without_dependents(
+        self,
+        grantee: Oid,
+        lost: Privileges,
+        owner: Oid,
+        cascade: bool,
+        members: &dyn Members,
+    ) -> Changed {
         // An owner can pass on everything.
         if grantee == owner {
             return Ok(self);
         }
         let lost = lost.without(self.grantable(grantee, owner, lost, members));
         let mut list = self;
-        while let Some(passed) = list.0.iter().find(|item| item.grantor == grantee && !item.privileges.common(lost).is_empty()).copied() {
+        while let Some(passed) = list
+            .0
+            .iter()
+            .find(|item| item.grantor == grantee && !item.privileges.common(lost).is_empty())
+            .copied()
+        {
             if !cascade {
                 return Err(AclRefusal::DependentPrivileges);
             }
-            list = list.revoked(AclItem { privileges: lost, grantable: lost, ..passed }, owner, cascade, members)?;
+            list = list.revoked(
+                AclItem { privileges: lost, grantable: lost, ..passed },
+                owner,
+                cascade,
+                members,
+            )?;
         }
         Ok(list)
     }
 
     /// Nobody may have a grant option by way of himself.
-    fn refuse_circle(&self, item: AclItem, owner: Oid, members: &dyn Members) -> Result<(), AclRefusal> {
+    fn refuse_circle(
+        &self,
+        item: AclItem,
+        owner: Oid,
+        members: &dyn Members,
+    ) -> Result<(), AclRefusal> {
         if item.grantor == owner {
             return Ok(());
         }
         // What is left when all that the grantee can pass on is taken back.
         let mut list = self.clone();
-        while let Some(own) = list.0.iter().find(|known| known.grantee == item.grantee && !known.grantable.is_empty()).copied() {
-            list = list.revoked(AclItem { privileges: Privileges::NONE, ..own }, owner, true, members)?;
+        while let Some(own) = list
+            .0
+            .iter()
+            .find(|known| known.grantee == item.grantee && !known.grantable.is_empty())
+            .copied()
+        {
+            list = list.revoked(
+                AclItem { privileges: Privileges::NONE, ..own },
+                owner,
+                true,
+                members,
+            )?;
         }
         let left = list.grantable(item.grantor, owner, item.grantable, members);
         if left.has(item.grantable) { Ok(()) } else { Err(AclRefusal::Circular) }
@@ -308,17 +371,33 @@ impl Acl {
 
     /// Which of `wanted` a role has, be it by others whose rights it has.
     pub fn allowed(&self, role: Oid, wanted: Privileges, members: &dyn Members) -> Privileges {
-        let counts = |item: &&AclItem| item.grantee == PUBLIC || members.has_rights_of(role, item.grantee);
-        self.0.iter().filter(counts).fold(Privileges::NONE, |all, item| all.and(item.privileges)).common(wanted)
+        let counts =
+            |item: &&AclItem| item.grantee == PUBLIC || members.has_rights_of(role, item.grantee);
+        self.0
+            .iter()
+            .filter(counts)
+            .fold(Privileges::NONE, |all, item| all.and(item.privileges))
+            .common(wanted)
     }
 
     /// Which of `wanted` a role may pass on.
-    pub fn grantable(&self, role: Oid, owner: Oid, wanted: Privileges, members: &dyn Members) -> Privileges {
+    pub fn grantable(
+        &self,
+        role: Oid,
+        owner: Oid,
+        wanted: Privileges,
+        members: &dyn Members,
+    ) -> Privileges {
         if members.has_rights_of(role, owner) {
             return wanted;
         }
-        let counts = |item: &&AclItem| item.grantee != PUBLIC && members.has_rights_of(role, item.grantee);
-        self.0.iter().filter(counts).fold(Privileges::NONE, |all, item| all.and(item.grantable)).common(wanted)
+        let counts =
+            |item: &&AclItem| item.grantee != PUBLIC && members.has_rights_of(role, item.grantee);
+        self.0
+            .iter()
+            .filter(counts)
+            .fold(Privileges::NONE, |all, item| all.and(item.grantable))
+            .common(wanted)
     }
 
     /// Which of `wanted` a role was itself given the right to pass on.
@@ -330,8 +409,15 @@ impl Acl {
         own.fold(Privileges::NONE, |all, item| all.and(item.grantable)).common(wanted)
     }
 
-    /// In whose name a role passes on privileges, and which of `wanted` that one may: `rights` are the roles whose rights it has, itself first.
-    pub fn best_grantor(&self, rights: &[Oid], is_superuser: bool, owner: Oid, wanted: Privileges) -> (Oid, Privileges) {
+    /// In whose name a role passes on privileges, and which of `wanted` that one may: `rights` are
+    /// the roles whose rights it has, itself first.
+    pub fn best_grantor(
+        &self,
+        rights: &[Oid],
+        is_superuser: bool,
+        owner: Oid,
+        wanted: Privileges,
+    ) -> (Oid, Privileges) {
         let own = rights.first().copied().unwrap_or(owner);
         if is_superuser || own == owner {
             return (owner, wanted);
@@ -349,14 +435,19 @@ impl Acl {
         best
     }
 
-    /// The list after another role has become the owner: what the old one had and gave is the new one's.
+    /// The list after another role has become the owner: what the old one had and gave is the new
+    /// one's.
     #[must_use]
     pub fn owned_by(&self, old: Oid, new: Oid) -> Self {
         let moved = |role: Oid| if role == old { new } else { role };
         let mut items: Vec<AclItem> = Vec::with_capacity(self.0.len());
         for item in &self.0 {
-            let item = AclItem { grantee: moved(item.grantee), grantor: moved(item.grantor), ..*item };
-            match items.iter_mut().find(|known| (known.grantee, known.grantor) == (item.grantee, item.grantor)) {
+            let item =
+                AclItem { grantee: moved(item.grantee), grantor: moved(item.grantor), ..*item };
+            match items
+                .iter_mut()
+                .find(|known| (known.grantee, known.grantor) == (item.grantee, item.grantor))
+            {
                 Some(known) => {
                     known.privileges = known.privileges.and(item.privileges);
                     known.grantable = known.grantable.and(item.grantable);
@@ -380,7 +471,8 @@ impl Acl {
         self.0.iter().any(|item| item.grantee == role || item.grantor == role)
     }
 
-    /// The items as PostgreSQL writes them: `grantee=letters/grantor`, a `*` behind what may be passed on.
+    /// The items as PostgreSQL writes them: `grantee=letters/grantor`, a `*` behind what may be
+    /// passed on.
     pub fn texts(&self, name: impl Fn(Oid) -> String) -> Vec<String> {
         let text = |item: &AclItem| {
             let grantee = if item.grantee == PUBLIC { String::new() } else { name(item.grantee) };
@@ -429,7 +521,10 @@ mod tests {
         assert_eq!(list.texts(|oid| oid.to_string()), ["10=arwdDxt/10", "20=r*/10", "30=r/20"]);
         let all = AclItem { grantable: Privileges::SELECT, ..select(OWNER, A, true) };
         assert_eq!(list.revoked(all, OWNER, false, &Alone), Err(AclRefusal::DependentPrivileges));
-        assert_eq!(list.revoked(all, OWNER, true, &Alone).unwrap(), ObjectClass::Table.default_acl(OWNER));
+        assert_eq!(
+            list.revoked(all, OWNER, true, &Alone).unwrap(),
+            ObjectClass::Table.default_acl(OWNER)
+        );
     }
 
     #[test]

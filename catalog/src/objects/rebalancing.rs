@@ -1,4 +1,5 @@
-//! Plans of moves, splits and merges, the handovers that carry them out, and the partitions that those leave behind. See [`crate::rebalance`].
+//! Plans of moves, splits and merges, the handovers that carry them out, and the partitions that
+//! those leave behind. See [`crate::rebalance`].
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, Timestamp, WorkerId};
@@ -8,7 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::objects::Partition;
 
 /// The number of a plan, from 1.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct PlanId(pub u64);
 
 impl std::fmt::Display for PlanId {
@@ -88,7 +91,8 @@ pub struct Step {
     pub bytes: u64,
 }
 
-/// What a step does. Partitions are named by [`Partition::number`], and those that are co-located with them go along.
+/// What a step does. Partitions are named by [`Partition::number`], and those that are co-located
+/// with them go along.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Action {
     Move {
@@ -115,7 +119,9 @@ impl Action {
     /// The relation whose partitions it names.
     pub fn relation(&self) -> Option<RelationId> {
         match self {
-            Self::Move { relation, .. } | Self::Split { relation, .. } | Self::Merge { relation, .. } => Some(*relation),
+            Self::Move { relation, .. }
+            | Self::Split { relation, .. }
+            | Self::Merge { relation, .. } => Some(*relation),
             Self::Retire(_) => None,
         }
     }
@@ -140,14 +146,16 @@ impl Placed {
     }
 }
 
-/// Partitions of one group on their way to being replaced by partitions of the same or another group.
+/// Partitions of one group on their way to being replaced by partitions of the same or another
+/// group.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Handover {
     pub plan: PlanId,
     /// The version that began it, which is its name, and when that was made.
     pub id: CatalogVersion,
     pub began: Timestamp,
-    /// The version that began the present attempt at the switch. A group that is sealed for an earlier one serves again.
+    /// The version that began the present attempt at the switch. A group that is sealed for an
+    /// earlier one serves again.
     pub attempt: CatalogVersion,
     pub from: GroupId,
     pub to: GroupId,
@@ -157,7 +165,8 @@ pub struct Handover {
     pub parts: Vec<Part>,
 }
 
-/// What a handover does to one relation. Sources and targets are neighbours in key order, and cover the same keys.
+/// What a handover does to one relation. Sources and targets are neighbours in key order, and cover
+/// the same keys.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Part {
     pub relation: RelationId,
@@ -172,7 +181,8 @@ pub struct Part {
 pub struct Former {
     pub relation: RelationId,
     pub placed: Placed,
-    /// Snapshots below still read it. The horizon of garbage collection stays below until it has expired.
+    /// Snapshots below still read it. The horizon of garbage collection stays below until it has
+    /// expired.
     pub until: Timestamp,
     /// Nobody reads it, and its group is to remove the rows.
     pub is_expired: bool,

@@ -1,7 +1,8 @@
 //! Roles, their members and settings, and the owner and privileges of an object.
 //!
-//! Owners and access control lists are stored apart from the objects, by oid ([`ObjectPrivileges`]). An object without an entry belongs to
-//! [`BOOTSTRAP`] and has the default privileges of its class.
+//! Owners and access control lists are stored apart from the objects, by oid
+//! ([`ObjectPrivileges`]). An object without an entry belongs to [`BOOTSTRAP`] and has the default
+//! privileges of its class.
 
 use std::collections::BTreeMap;
 
@@ -119,7 +120,13 @@ pub struct ObjectPrivileges {
 impl ObjectPrivileges {
     /// Those of an object of which nothing was said.
     pub fn of_owner(object: Oid, owner: Oid) -> Self {
-        Self { object, owner, acl: None, columns: BTreeMap::new(), row_security: RowSecurity::default() }
+        Self {
+            object,
+            owner,
+            acl: None,
+            columns: BTreeMap::new(),
+            row_security: RowSecurity::default(),
+        }
     }
 
     /// Whether a role is named in a list of it.

@@ -1,4 +1,5 @@
-//! The definition of a sequence. Its current value is not part of the catalog state: see [`crate::sequences`].
+//! The definition of a sequence. Its current value is not part of the catalog state: see
+//! [`crate::sequences`].
 
 use common::ids::Oid;
 use common::types::SqlType;

@@ -1,4 +1,5 @@
-//! Extended statistics (CREATE STATISTICS). The catalog stores and shows their definitions; the planner does not use them.
+//! Extended statistics (CREATE STATISTICS). The catalog stores and shows their definitions; the
+//! planner does not use them.
 
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,8 @@ pub struct Statistics {
     pub table: Oid,
     /// In order.
     pub columns: Vec<i16>,
-    /// As pg_statistic_ext has them: `d` for distinct values, `f` for dependencies, `m` for common values.
+    /// As pg_statistic_ext has them: `d` for distinct values, `f` for dependencies, `m` for common
+    /// values.
     pub kinds: String,
     /// ALTER STATISTICS … SET STATISTICS.
     pub target: Option<i32>,

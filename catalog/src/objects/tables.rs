@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::declarative_partitions::{PartitionBound, PartitionKey};
 use crate::objects::triggers::{ConstraintTiming, Trigger};
-use crate::objects::{Check, Column, ForeignKey, Materialized, Partitioning, UniqueConstraint, View};
+use crate::objects::{
+    Check, Column, ForeignKey, Materialized, Partitioning, UniqueConstraint, View,
+};
 
 /// The storage parameter of [`Table::is_reference`].
 pub const REFERENCE: &str = "reference";
@@ -61,7 +63,8 @@ pub struct Table {
     pub mirroring: Option<Mirroring>,
 }
 
-/// A table's part in an online change of partitioning. The mirror has the same columns and rows under another key, and checks no constraint.
+/// A table's part in an online change of partitioning. The mirror has the same columns and rows
+/// under another key, and checks no constraint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Mirroring {
     /// Whoever writes or locks its rows does the same in that mirror.
@@ -99,7 +102,8 @@ impl Table {
     /// A materialized view as a view with the same query.
     pub fn as_view(&self) -> Option<View> {
         let query = self.materialized.as_ref()?.query.clone();
-        let columns = self.visible_columns().map(|column| (column.name.clone(), column.ty)).collect();
+        let columns =
+            self.visible_columns().map(|column| (column.name.clone(), column.ty)).collect();
         Some(View {
             oid: self.oid,
             schema: self.schema,
@@ -165,7 +169,9 @@ impl Table {
     /// Takes away what looks at deferrable keys that are there no more.
     pub fn forget_key_checks(&mut self) {
         let Self { triggers, uniques, .. } = self;
-        triggers.retain(|trigger| !trigger.is_of_key() || uniques.iter().any(|unique| unique.oid == trigger.oid));
+        triggers.retain(|trigger| {
+            !trigger.is_of_key() || uniques.iter().any(|unique| unique.oid == trigger.oid)
+        });
     }
 }
 

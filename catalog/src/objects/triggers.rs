@@ -69,11 +69,14 @@ pub struct ConstraintTiming {
 /// PostgreSQL's oid of `unique_key_recheck`.
 const KEY_CHECK: Oid = Oid(1250);
 
-/// The built-in trigger functions that keep a tsvector column up to date; the second takes its configuration from a column.
-pub const SEARCH_TRIGGERS: [(Oid, &str); 2] = [(Oid(3752), "tsvector_update_trigger"), (Oid(3753), "tsvector_update_trigger_column")];
+/// The built-in trigger functions that keep a tsvector column up to date; the second takes its
+/// configuration from a column.
+pub const SEARCH_TRIGGERS: [(Oid, &str); 2] =
+    [(Oid(3752), "tsvector_update_trigger"), (Oid(3753), "tsvector_update_trigger_column")];
 
 impl Trigger {
-    /// What looks at the rows of a deferrable key once they are written: it has the number of the constraint, and no name.
+    /// What looks at the rows of a deferrable key once they are written: it has the number of the
+    /// constraint, and no name.
     pub fn of_key(constraint: Oid, timing: ConstraintTiming) -> Self {
         Self {
             oid: constraint,

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::triggers::Trigger;
 
-/// A relation that a view reads, as it was when the view was made: names inside of the view stay what they were.
+/// A relation that a view reads, as it was when the view was made: names inside of the view stay
+/// what they were.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ViewUse {
     pub relation: Oid,
@@ -36,12 +37,14 @@ pub struct View {
     pub query: ViewQuery,
     /// Storage parameters as given, such as security_barrier.
     pub options: Vec<(String, String)>,
-    /// Whether each column is one of a table's that can be changed through it; empty for a view that cannot be changed through.
+    /// Whether each column is one of a table's that can be changed through it; empty for a view
+    /// that cannot be changed through.
     #[serde(default)]
     pub updatable: Vec<bool>,
     #[serde(default)]
     pub triggers: Vec<Trigger>,
-    /// SQL texts of what ALTER VIEW gives its columns for new rows; shorter than the columns where there is none.
+    /// SQL texts of what ALTER VIEW gives its columns for new rows; shorter than the columns where
+    /// there is none.
     #[serde(default)]
     pub defaults: Vec<Option<String>>,
 }

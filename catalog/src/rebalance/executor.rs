@@ -1,7 +1,7 @@
 //! Runs the stored plans, and removes the former partitions that nobody reads any more.
 //!
-//! It keeps nothing that the catalog does not have: each change is worked out from the newest state, and a new leader first ends the attempts of
-//! the last one.
+//! It keeps nothing that the catalog does not have: each change is worked out from the newest
+//! state, and a new leader first ends the attempts of the last one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,13 +36,14 @@ const PAUSE: Duration = Duration::from_millis(200);
 const FAILURE_LIMIT: Duration = Duration::from_secs(300);
 /// Between the beginning of a handover and its seal, so that the coordinators hear of it first.
 const NOTICE: Duration = Duration::from_millis(20);
-/// How long new transactions are held back for the old ones: doubled after every few failures, since those may all be slower.
+/// How long new transactions are held back for the old ones: doubled after every few failures,
+/// since those may all be slower.
 const PATIENCE: std::ops::RangeInclusive<u32> = 25..=1_600;
 const FAILURES_PER_DOUBLING: u32 = 3;
 /// The transactions that have kept a partition on a draining worker for this long are aborted.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(120);
-/// How long an unfinished index holds handovers up; its builder may have died. One that lives keeps the table in place by its lock, and begins again if
-/// a partition changes all the same.
+/// How long an unfinished index holds handovers up; its builder may have died. One that lives keeps
+/// the table in place by its lock, and begins again if a partition changes all the same.
 const BUILD_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a group may take to answer. A sealed range waits as long if the answer is lost.
 const SEAL_WAIT: Duration = Duration::from_secs(2);
@@ -71,9 +72,11 @@ impl Executor {
             let state = Arc::clone(&states.borrow_and_update());
             let mut taken = BTreeSet::new();
             for plan in state.plans().filter(|plan| plan.state == PlanState::Running) {
-                let is_first = relation_of(&state, plan).is_none_or(|relation| taken.insert(relation));
+                let is_first =
+                    relation_of(&state, plan).is_none_or(|relation| taken.insert(relation));
                 // A handover is never left waiting: it may be sealed.
-                let may_begin = state.handover_of(plan.id).is_some() || (is_first && running.len() < STEPS_AT_ONCE);
+                let may_begin = state.handover_of(plan.id).is_some()
+                    || (is_first && running.len() < STEPS_AT_ONCE);
                 if may_begin && running.insert(plan.id) {
                     steps.push(self.run_step(plan.id, plan.steps_done));
                 }
@@ -91,14 +94,22 @@ impl Executor {
         let (began, mut failing_since) = (Instant::now(), None);
         loop {
             let state = self.service.state();
-            let Some(plan) = state.plan(id).filter(|plan| plan.state == PlanState::Running && plan.steps_done == step) else { return id };
+            let Some(plan) = state
+                .plan(id)
+                .filter(|plan| plan.state == PlanState::Running && plan.steps_done == step)
+            else {
+                return id;
+            };
             let Err(error) = self.advance(&state, plan, began).await else {
                 failing_since = None;
                 continue;
             };
             tracing::debug!(plan = %id, %error, "a step of a plan is tried again");
-            let is_final = error.sqlstate == SqlState::PROGRAM_LIMIT_EXCEEDED || error.sqlstate == SqlState::DISK_FULL;
-            let change = match is_final || failing_since.get_or_insert_with(Instant::now).elapsed() > FAILURE_LIMIT {
+            let is_final = error.sqlstate == SqlState::PROGRAM_LIMIT_EXCEEDED
+                || error.sqlstate == SqlState::DISK_FULL;
+            let change = match is_final
+                || failing_since.get_or_insert_with(Instant::now).elapsed() > FAILURE_LIMIT
+            {
                 true => Some(failure(id, error.message)),
                 false => self.service.state().handover_of(id).map(|_| PlanChange::Abort(id)),
             };
@@ -110,7 +121,11 @@ impl Executor {
     }
 
     /// Makes a change that concerns a plan, if that still runs.
-    fn change(&self, id: PlanId, change: impl FnOnce(&CatalogState) -> Option<PlanChange>) -> Result<(), Report> {
+    fn change(
+        &self,
+        id: PlanId,
+        change: impl FnOnce(&CatalogState) -> Option<PlanChange>,
+    ) -> Result<(), Report> {
         self.service.change(|state| {
             let is_running = state.plan(id).is_some_and(|plan| plan.state == PlanState::Running);
             Ok(Vec::from_iter(is_running.then(|| change(state)).flatten().map(Into::into)))
@@ -118,15 +133,25 @@ impl Executor {
         Ok(())
     }
 
-    async fn advance(&self, state: &CatalogState, plan: &Plan, began: Instant) -> Result<(), Report> {
+    async fn advance(
+        &self,
+        state: &CatalogState,
+        plan: &Plan,
+        began: Instant,
+    ) -> Result<(), Report> {
         let id = plan.id;
         if let Some(handover) = state.handover_of(id) {
             self.change(id, |_| Some(PlanChange::Retry(id)))?;
             return self.carry_out(plan, handover, began).await;
         }
-        let next = state.steps(id).get(plan.steps_done).map_or(Next::Done, |step| resolve::next(state, plan, &step.action));
+        let next = state
+            .steps(id)
+            .get(plan.steps_done)
+            .map_or(Next::Done, |step| resolve::next(state, plan, &step.action));
         match next {
-            Next::Gone(why) if plan.kind == PlanKind::Manual || relation_of(state, plan).is_none() => {
+            Next::Gone(why)
+                if plan.kind == PlanKind::Manual || relation_of(state, plan).is_none() =>
+            {
                 self.change(id, |_| Some(failure(id, why)))
             }
             Next::Done | Next::Gone(_) => self.change(id, |_| Some(PlanChange::Skip(id))),
@@ -137,10 +162,17 @@ impl Executor {
                     return Ok(());
                 };
                 fail_point::reached("handover.begun");
-                tokio::try_join!(self.call(handover.from, HandoverRequest::Begin { handover: handover.id }, CALL_WAIT), async {
-                    sleep(NOTICE).await;
-                    Ok(())
-                })?;
+                tokio::try_join!(
+                    self.call(
+                        handover.from,
+                        HandoverRequest::Begin { handover: handover.id },
+                        CALL_WAIT
+                    ),
+                    async {
+                        sleep(NOTICE).await;
+                        Ok(())
+                    }
+                )?;
                 self.carry_out(plan, &handover, began).await
             }
         }
@@ -149,20 +181,33 @@ impl Executor {
     /// Whether a handover has to wait for a schema change.
     fn is_held_up(&self, state: &CatalogState, handover: &Handover) -> bool {
         let mut since = self.building.lock();
-        since.retain(|oid, _| state.index(*oid).is_some_and(|index| index.state == IndexState::Building));
-        let mut building = handover.parts.iter().flat_map(|part| resolve::building(state, part.relation));
+        since.retain(|oid, _| {
+            state.index(*oid).is_some_and(|index| index.state == IndexState::Building)
+        });
+        let mut building =
+            handover.parts.iter().flat_map(|part| resolve::building(state, part.relation));
         building.any(|oid| since.entry(oid).or_insert_with(Instant::now).elapsed() < BUILD_PATIENCE)
             || resolve::meets_schema_change(state, handover)
     }
 
     /// Records a handover, unless something is in its way.
-    async fn begin(&self, state: &CatalogState, handover: Handover) -> Result<Option<Arc<Handover>>, Report> {
+    async fn begin(
+        &self,
+        state: &CatalogState,
+        handover: Handover,
+    ) -> Result<Option<Arc<Handover>>, Report> {
         planning::require_protocol(state)?;
-        if let Some(group) = [handover.from, handover.to].into_iter().find(|group| !state.is_live(*group)) {
-            return Err(Report::new(SqlState::CONNECTION_FAILURE, format!("group {group} is down")));
+        if let Some(group) =
+            [handover.from, handover.to].into_iter().find(|group| !state.is_live(*group))
+        {
+            return Err(Report::new(
+                SqlState::CONNECTION_FAILURE,
+                format!("group {group} is down"),
+            ));
         }
         let is_free = |state: &CatalogState, handover: &Handover| {
-            !self.is_held_up(state, handover) && !handover.parts.iter().any(|part| state.is_moving(part.relation))
+            !self.is_held_up(state, handover)
+                && !handover.parts.iter().any(|part| state.is_moving(part.relation))
         };
         if !is_free(state, &handover) {
             return Ok(None);
@@ -170,22 +215,34 @@ impl Executor {
         self.expire()?;
         self.clean(handover.to).await?;
         let count = handover.parts.iter().map(|part| part.targets.len()).sum::<usize>();
-        let handover = resolve::numbered(handover, self.service.allocate_ids(u32::try_from(count).unwrap_or(u32::MAX)).await?);
+        let handover = resolve::numbered(
+            handover,
+            self.service.allocate_ids(u32::try_from(count).unwrap_or(u32::MAX)).await?,
+        );
         let plan = handover.plan;
         self.change(plan, |state| {
-            let may = is_free(state, &handover) && resolve::is_current(state, &handover) && !resolve::meets_former(state, &handover);
+            let may = is_free(state, &handover)
+                && resolve::is_current(state, &handover)
+                && !resolve::meets_former(state, &handover);
             may.then_some(PlanChange::Begin(handover))
         })?;
         Ok(self.service.state().handover_of(plan).cloned())
     }
 
     /// Copies, seals and switches. Returns when the handover has ended in any way.
-    async fn carry_out(&self, plan: &Plan, handover: &Handover, began: Instant) -> Result<(), Report> {
+    async fn carry_out(
+        &self,
+        plan: &Plan,
+        handover: &Handover,
+        began: Instant,
+    ) -> Result<(), Report> {
         let (id, mut pace, mut failures) = (plan.id, Pace::default(), 0);
         let mut caught_up = None;
         loop {
             let state = self.service.state();
-            let Some(attempt) = state.handover(handover.id).map(|handover| handover.attempt) else { return Ok(()) };
+            let Some(attempt) = state.handover(handover.id).map(|handover| handover.attempt) else {
+                return Ok(());
+            };
             if !resolve::is_current(&state, handover) {
                 return self.change(id, |_| Some(PlanChange::Abort(id)));
             }
@@ -199,9 +256,14 @@ impl Executor {
             }
             let waited = caught_up.get_or_insert_with(Instant::now).elapsed();
             let evicts = matches!(plan.kind, PlanKind::Drain(_)) && waited > DRAIN_DEADLINE;
-            let patience_ms = (PATIENCE.start() << (failures / FAILURES_PER_DOUBLING).min(16)).min(*PATIENCE.end());
-            let seal = HandoverRequest::Seal { handover: handover.id, attempt, patience_ms, evicts };
-            match self.call(handover.from, seal, SEAL_WAIT + Duration::from_millis(patience_ms.into())).await {
+            let patience_ms = (PATIENCE.start() << (failures / FAILURES_PER_DOUBLING).min(16))
+                .min(*PATIENCE.end());
+            let seal =
+                HandoverRequest::Seal { handover: handover.id, attempt, patience_ms, evicts };
+            match self
+                .call(handover.from, seal, SEAL_WAIT + Duration::from_millis(patience_ms.into()))
+                .await
+            {
                 Ok(HandoverReply::Done) => self.switch(handover, attempt, began)?,
                 Ok(HandoverReply::InUse) => {}
                 Ok(HandoverReply::Lost) => return Err(lost()),
@@ -216,10 +278,19 @@ impl Executor {
     }
 
     /// Has one chunk copied; answers whether the copy has caught up.
-    async fn copy(&self, state: &CatalogState, handover: &Handover, pace: &mut Pace) -> Result<bool, Report> {
-        let (rate, began) = (state.cluster_settings().rebalance_rate_kb.saturating_mul(1 << 10), Instant::now());
-        let copy = HandoverRequest::Copy { handover: handover.id, bytes_max: pace.chunk_bytes(rate) };
-        let HandoverReply::Copied { bytes, is_caught_up, has_clients } = self.call(handover.from, copy, CALL_WAIT).await? else {
+    async fn copy(
+        &self,
+        state: &CatalogState,
+        handover: &Handover,
+        pace: &mut Pace,
+    ) -> Result<bool, Report> {
+        let (rate, began) =
+            (state.cluster_settings().rebalance_rate_kb.saturating_mul(1 << 10), Instant::now());
+        let copy =
+            HandoverRequest::Copy { handover: handover.id, bytes_max: pace.chunk_bytes(rate) };
+        let HandoverReply::Copied { bytes, is_caught_up, has_clients } =
+            self.call(handover.from, copy, CALL_WAIT).await?
+        else {
             return Err(lost());
         };
         pace.has_clients = has_clients;
@@ -230,7 +301,12 @@ impl Executor {
         Ok(is_caught_up)
     }
 
-    fn switch(&self, handover: &Handover, attempt: CatalogVersion, began: Instant) -> Result<(), Report> {
+    fn switch(
+        &self,
+        handover: &Handover,
+        attempt: CatalogVersion,
+        began: Instant,
+    ) -> Result<(), Report> {
         fail_point::reached("handover.sealed");
         let plan = handover.plan;
         self.change(plan, |state| {
@@ -247,7 +323,10 @@ impl Executor {
 
     /// The end of a drain. A worker inside the catalog's process is only emptied.
     async fn remove(&self, state: &CatalogState, plan: PlanId, id: WorkerId) -> Result<(), Report> {
-        let Some(worker) = state.worker(id).filter(|worker| !worker.address.is_empty() && state.holds_replicas(id)) else {
+        let Some(worker) = state
+            .worker(id)
+            .filter(|worker| !worker.address.is_empty() && state.holds_replicas(id))
+        else {
             return self.change(plan, |_| Some(PlanChange::Skip(plan)));
         };
         if !worker.is_removed {
@@ -267,9 +346,14 @@ impl Executor {
                 tracing::warn!(%error, "former partitions could not be marked as expired");
             }
             let state = self.service.state();
-            let groups: BTreeSet<GroupId> =
-                state.formers().filter(|former| former.is_expired).map(|former| former.placed.partition.group).collect();
-            for cleaned in futures::future::join_all(groups.into_iter().map(|group| self.clean(group))).await {
+            let groups: BTreeSet<GroupId> = state
+                .formers()
+                .filter(|former| former.is_expired)
+                .map(|former| former.placed.partition.group)
+                .collect();
+            for cleaned in
+                futures::future::join_all(groups.into_iter().map(|group| self.clean(group))).await
+            {
                 if let Err(error) = cleaned {
                     tracing::debug!(%error, "former partitions could not be removed yet");
                 }
@@ -277,12 +361,16 @@ impl Executor {
         }
     }
 
-    /// Marks the former partitions that no snapshot reads, and that no handover may be copying onto.
+    /// Marks the former partitions that no snapshot reads, and that no handover may be copying
+    /// onto.
     fn expire(&self) -> Result<(), Report> {
         let unread_below = self.service.unread_below();
         self.service.change(|state| {
-            let due =
-                state.formers().filter(|former| !former.is_expired && former.until <= unread_below && !state.is_moving(former.relation));
+            let due = state.formers().filter(|former| {
+                !former.is_expired
+                    && former.until <= unread_below
+                    && !state.is_moving(former.relation)
+            });
             let due: Vec<PartitionId> = due.map(|former| former.placed.partition.id).collect();
             Ok(if due.is_empty() { Vec::new() } else { vec![PlanChange::Expire(due).into()] })
         })?;
@@ -292,20 +380,28 @@ impl Executor {
     /// Has a group remove the rows of its expired partitions, and forgets these.
     async fn clean(&self, group: GroupId) -> Result<(), Report> {
         let state = self.service.state();
-        let expired = state.formers().filter(|former| former.is_expired && former.placed.partition.group == group);
+        let expired = state
+            .formers()
+            .filter(|former| former.is_expired && former.placed.partition.group == group);
         let expired: Vec<PartitionId> = expired.map(|former| former.placed.partition.id).collect();
         if expired.is_empty() {
             return Ok(());
         }
         if state.group(group).is_some() {
-            self.call(group, HandoverRequest::Clean { version: state.version() }, CALL_WAIT).await?;
+            self.call(group, HandoverRequest::Clean { version: state.version() }, CALL_WAIT)
+                .await?;
         }
         fail_point::reached("handover.cleaned");
         self.service.change(|_| Ok(vec![PlanChange::Forget(expired).into()]))?;
         Ok(())
     }
 
-    async fn call(&self, group: GroupId, request: HandoverRequest, limit: Duration) -> Result<HandoverReply, Report> {
+    async fn call(
+        &self,
+        group: GroupId,
+        request: HandoverRequest,
+        limit: Duration,
+    ) -> Result<HandoverReply, Report> {
         survey::call(self.directory.as_ref(), group, request, limit).await
     }
 }
@@ -321,5 +417,8 @@ fn failure(plan: PlanId, why: String) -> PlanChange {
 }
 
 fn lost() -> Report {
-    Report::new(SqlState::CONNECTION_FAILURE, "the source of a handover has lost its place in the copy")
+    Report::new(
+        SqlState::CONNECTION_FAILURE,
+        "the source of a handover has lost its place in the copy",
+    )
 }

@@ -21,7 +21,8 @@ use crate::state::rebalancing::PlanChange;
 
 /// The load of a table with fewer requests a second than this is not worth a move.
 const LOAD_MIN: u64 = 1_000;
-/// Smaller tables without partitioning stay together, so that their transactions commit in one group.
+/// Smaller tables without partitioning stay together, so that their transactions commit in one
+/// group.
 const AT_HOME_BYTES_MAX: u64 = 64 << 20;
 
 /// A plan that has no number yet.
@@ -38,7 +39,8 @@ impl Draft {
         Self { kind, reason, steps, imbalance: None }
     }
 
-    /// The change that stores it as the next plan of a state, proposed or running, and its number. Without steps it is done at once.
+    /// The change that stores it as the next plan of a state, proposed or running, and its number.
+    /// Without steps it is done at once.
     pub fn submission(&self, state: &CatalogState, as_state: PlanState) -> (PlanId, Change) {
         let plan = Plan {
             id: state.next_plan(),
@@ -56,25 +58,43 @@ impl Draft {
 
 /// Refuses a cluster with a node that cannot take part in a handover, or read one in the catalog.
 pub fn require_protocol(state: &CatalogState) -> Result<(), Report> {
-    let Some(old) = state.hosts().find(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed) else { return Ok(()) };
+    let Some(old) =
+        state.hosts().find(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed)
+    else {
+        return Ok(());
+    };
     let message = format!("partitions cannot move while worker {} runs an earlier release", old.id);
-    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint("Upgrade all nodes first."))
+    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Upgrade all nodes first."))
 }
 
 /// Refuses to take a worker away that the copies of some group need.
 pub(super) fn require_spare_nodes(state: &CatalogState, id: WorkerId) -> Result<(), Report> {
     let refused = |why: String| {
-        let report = Report::new(SqlState::OBJECT_IN_USE, format!("worker {id} cannot be drained: {why}"));
+        let report =
+            Report::new(SqlState::OBJECT_IN_USE, format!("worker {id} cannot be drained: {why}"));
         Err(report.with_hint("Add a node first, or lower partita.replicas."))
     };
     if state.homes().iter().all(|(worker, _)| *worker == id) {
         return refused("no other worker can take its partitions".to_owned());
     }
     let is_removable = state.worker(id).is_some_and(|worker| !worker.address.is_empty());
-    for group in state.all_groups().filter(|group| is_removable && group.wanted.iter().any(|replica| replica.worker == id)) {
-        let others = state.hosts().filter(|other| other.id != id && other.may_hold(group.id) && !state.is_draining(other.id)).count();
+    for group in state
+        .all_groups()
+        .filter(|group| is_removable && group.wanted.iter().any(|replica| replica.worker == id))
+    {
+        let others = state
+            .hosts()
+            .filter(|other| {
+                other.id != id && other.may_hold(group.id) && !state.is_draining(other.id)
+            })
+            .count();
         if others < group.wanted.len() {
-            return refused(format!("too few nodes would be left for the {} copies of {}", group.wanted.len(), Named(group.id)));
+            return refused(format!(
+                "too few nodes would be left for the {} copies of {}",
+                group.wanted.len(),
+                Named(group.id)
+            ));
         }
     }
     Ok(())
@@ -84,7 +104,9 @@ pub(super) fn require_spare_nodes(state: &CatalogState, id: WorkerId) -> Result<
 fn find(state: &CatalogState, number: PartitionId) -> Result<(&Arc<PartitionMap>, usize), Report> {
     let mut public = state.partition_maps().filter(|map| state.creator_of(map.relation).is_none());
     let found = public.find_map(|map| Some((map, map.position(number)?)));
-    found.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("partition {number} does not exist")))
+    found.ok_or_else(|| {
+        Report::new(SqlState::UNDEFINED_OBJECT, format!("partition {number} does not exist"))
+    })
 }
 
 fn name(state: &CatalogState, relation: RelationId) -> &str {
@@ -93,12 +115,23 @@ fn name(state: &CatalogState, relation: RelationId) -> &str {
 
 fn require_worker(state: &CatalogState, id: WorkerId) -> Result<(), Report> {
     let is_there = state.workers().any(|worker| worker.id == id && !worker.is_removed);
-    if is_there { Ok(()) } else { Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("worker {id} does not exist"))) }
+    if is_there {
+        Ok(())
+    } else {
+        Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("worker {id} does not exist")))
+    }
 }
 
 /// The bytes of a partition with its co-located ones.
-async fn bytes_at(state: &CatalogState, directory: &dyn WorkerDirectory, map: &PartitionMap, place: usize) -> Result<u64, Report> {
-    let one = |map: &Arc<PartitionMap>| Arc::new(PartitionMap::new(map.relation, vec![map.partitions[place].clone()]));
+async fn bytes_at(
+    state: &CatalogState,
+    directory: &dyn WorkerDirectory,
+    map: &PartitionMap,
+    place: usize,
+) -> Result<u64, Report> {
+    let one = |map: &Arc<PartitionMap>| {
+        Arc::new(PartitionMap::new(map.relation, vec![map.partitions[place].clone()]))
+    };
     let Some(family) = Family::of(state, map.relation) else { return Ok(0) };
     let families = [Family { maps: family.maps.iter().map(one).collect() }];
     Ok(Sizes::ask(directory, &families).await?.at(&families[0], 0))
@@ -113,27 +146,51 @@ pub async fn move_partition(
 ) -> Result<Draft, Report> {
     let (map, place) = find(state, number)?;
     require_worker(state, worker)?;
-    let unfit = |why: &str| Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("worker {worker} {why}"));
+    let unfit = |why: &str| {
+        Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("worker {worker} {why}"))
+    };
     let home = state.homes().into_iter().find(|(home, _)| *home == worker);
-    let (_, to) = home.ok_or_else(|| unfit(if state.is_draining(worker) { "is being drained" } else { "leads no group" }))?;
+    let (_, to) = home.ok_or_else(|| {
+        unfit(if state.is_draining(worker) { "is being drained" } else { "leads no group" })
+    })?;
     if !state.is_live(to) {
         return Err(unfit("is down"));
     }
     let from = map.partitions[place].group;
     let bytes = if from == to { 0 } else { bytes_at(state, directory, map, place).await? };
-    let step = Step { action: Action::Move { relation: map.relation, partition: number, from, to }, bytes };
-    Ok(Draft::new(PlanKind::Manual, format!("move partition {number} of {} to worker {worker}", name(state, map.relation)), vec![step]))
+    let step = Step {
+        action: Action::Move { relation: map.relation, partition: number, from, to },
+        bytes,
+    };
+    Ok(Draft::new(
+        PlanKind::Manual,
+        format!("move partition {number} of {} to worker {worker}", name(state, map.relation)),
+        vec![step],
+    ))
 }
 
 /// Splits a partition in the middle of its bytes.
-pub async fn split_partition(state: &CatalogState, directory: &dyn WorkerDirectory, number: PartitionId) -> Result<Draft, Report> {
+pub async fn split_partition(
+    state: &CatalogState,
+    directory: &dyn WorkerDirectory,
+    number: PartitionId,
+) -> Result<Draft, Report> {
     let (map, place) = find(state, number)?;
     let Some(at) = survey::middle(state, directory, map, place).await? else {
-        let report = Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("partition {number} cannot be split"));
-        return Err(report.with_detail("It has fewer than two different values of the partition columns."));
+        let report = Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("partition {number} cannot be split"),
+        );
+        return Err(
+            report.with_detail("It has fewer than two different values of the partition columns.")
+        );
     };
     let step = Step { action: Action::Split { relation: map.relation, at }, bytes: 0 };
-    Ok(Draft::new(PlanKind::Manual, format!("split partition {number} of {}", name(state, map.relation)), vec![step]))
+    Ok(Draft::new(
+        PlanKind::Manual,
+        format!("split partition {number} of {}", name(state, map.relation)),
+        vec![step],
+    ))
 }
 
 /// Merges two neighbours, in either order.
@@ -145,24 +202,39 @@ pub async fn merge_partitions(
 ) -> Result<Draft, Report> {
     let ((map, place), (others, other_place)) = (find(state, one)?, find(state, other)?);
     if map.relation != others.relation || place.abs_diff(other_place) != 1 {
-        let report = Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("partitions {one} and {other} are not neighbours"));
-        return Err(report.with_detail("One must begin where the other ends, in the same table or index."));
+        let report = Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("partitions {one} and {other} are not neighbours"),
+        );
+        return Err(
+            report.with_detail("One must begin where the other ends, in the same table or index.")
+        );
     }
     let right = place.max(other_place);
     let action = Action::Merge { relation: map.relation, at: map.partitions[right].lower.clone() };
     let step = Step { action, bytes: bytes_at(state, directory, map, right).await? };
-    Ok(Draft::new(PlanKind::Manual, format!("merge partitions {one} and {other} of {}", name(state, map.relation)), vec![step]))
+    Ok(Draft::new(
+        PlanKind::Manual,
+        format!("merge partitions {one} and {other} of {}", name(state, map.relation)),
+        vec![step],
+    ))
 }
 
 /// Makes these keys bounds of a relation.
 pub fn split_at(state: &CatalogState, relation: RelationId, keys: Vec<Bytes>) -> Draft {
-    let steps = keys.into_iter().map(|at| Step { action: Action::Split { relation, at }, bytes: 0 }).collect();
+    let steps = keys
+        .into_iter()
+        .map(|at| Step { action: Action::Split { relation, at }, bytes: 0 })
+        .collect();
     Draft::new(PlanKind::Manual, format!("split {}", name(state, relation)), steps)
 }
 
 /// Takes these bounds of a relation away.
 pub fn merge_at(state: &CatalogState, relation: RelationId, keys: Vec<Bytes>) -> Draft {
-    let steps = keys.into_iter().map(|at| Step { action: Action::Merge { relation, at }, bytes: 0 }).collect();
+    let steps = keys
+        .into_iter()
+        .map(|at| Step { action: Action::Merge { relation, at }, bytes: 0 })
+        .collect();
     Draft::new(PlanKind::Manual, format!("merge partitions of {}", name(state, relation)), steps)
 }
 
@@ -181,14 +253,20 @@ impl Spread {
         homes: Vec<(WorkerId, GroupId)>,
         families: Vec<Family>,
     ) -> Result<Self, Report> {
-        let (sizes, activity) = tokio::join!(Sizes::ask(directory, &families), Activity::ask(state, directory));
+        let (sizes, activity) =
+            tokio::join!(Sizes::ask(directory, &families), Activity::ask(state, directory));
         let sizes = sizes?;
-        let owner =
-            |group: GroupId| homes.iter().position(|(worker, _)| state.group(group).and_then(|group| group.home()) == Some(*worker));
-        let owners: HashMap<GroupId, usize> = state.groups().filter_map(|group| Some((group.id, owner(group.id)?))).collect();
+        let owner = |group: GroupId| {
+            homes.iter().position(|(worker, _)| {
+                state.group(group).and_then(|group| group.home()) == Some(*worker)
+            })
+        };
+        let owners: HashMap<GroupId, usize> =
+            state.groups().filter_map(|group| Some((group.id, owner(group.id)?))).collect();
         let units = |family: &Family| {
             let places = || family.lead().partitions.iter().enumerate();
-            let is_busy = places().map(|(place, _)| activity.load(family, place)).sum::<u64>() >= LOAD_MIN;
+            let is_busy =
+                places().map(|(place, _)| activity.load(family, place)).sum::<u64>() >= LOAD_MIN;
             let units = places().map(|(place, partition)| Unit {
                 owner: owners.get(&partition.group).copied().unwrap_or(usize::MAX),
                 bytes: sizes.at(family, place),
@@ -199,22 +277,35 @@ impl Spread {
         Ok(Self { units: families.iter().map(units).collect(), homes, families })
     }
 
-    /// Whether a family belongs in the home group: nobody has asked for its partitions, and neither its size nor its load does.
+    /// Whether a family belongs in the home group: nobody has asked for its partitions, and neither
+    /// its size nor its load does.
     fn stays_at_home(&self, state: &CatalogState, at: usize) -> bool {
-        let is_unasked = state.table_of_storage(self.families[at].lead().relation).is_some_and(|table| table.partitioning.is_unasked());
-        is_unasked && matches!(self.units[at][..], [only] if only.bytes < AT_HOME_BYTES_MAX && only.load == 0)
+        let is_unasked = state
+            .table_of_storage(self.families[at].lead().relation)
+            .is_some_and(|table| table.partitioning.is_unasked());
+        is_unasked
+            && matches!(self.units[at][..], [only] if only.bytes < AT_HOME_BYTES_MAX && only.load == 0)
     }
 
     fn draft(&self, kind: PlanKind, reason: String, moves: &[Move]) -> Draft {
         let step = |step: &Move| {
             let map = self.families[step.table].lead();
             let partition = &map.partitions[step.partition];
-            let action =
-                Action::Move { relation: map.relation, partition: partition.number(), from: partition.group, to: self.homes[step.to].1 };
+            let action = Action::Move {
+                relation: map.relation,
+                partition: partition.number(),
+                from: partition.group,
+                to: self.homes[step.to].1,
+            };
             Step { action, bytes: self.units[step.table][step.partition].bytes }
         };
         let imbalance = |moves| balance::imbalance(&self.units, self.homes.len(), moves);
-        Draft { kind, reason, steps: moves.iter().map(step).collect(), imbalance: Some((imbalance(&[]), imbalance(moves))) }
+        Draft {
+            kind,
+            reason,
+            steps: moves.iter().map(step).collect(),
+            imbalance: Some((imbalance(&[]), imbalance(moves))),
+        }
     }
 }
 
@@ -223,16 +314,27 @@ fn all_families(state: &CatalogState) -> Vec<Family> {
 }
 
 /// Evens the workers out. Relations with the policy `per_node` see to that themselves.
-pub async fn rebalance(state: &CatalogState, directory: &dyn WorkerDirectory) -> Result<Draft, Report> {
+pub async fn rebalance(
+    state: &CatalogState,
+    directory: &dyn WorkerDirectory,
+) -> Result<Draft, Report> {
     let homes = state.homes();
-    if let Some((down, _)) = homes.iter().find(|(id, _)| state.worker(*id).is_some_and(|worker| worker.state != WorkerState::Up)) {
-        let report =
-            Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("the cluster is not rebalanced while worker {down} is down"));
+    if let Some((down, _)) = homes
+        .iter()
+        .find(|(id, _)| state.worker(*id).is_some_and(|worker| worker.state != WorkerState::Up))
+    {
+        let report = Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("the cluster is not rebalanced while worker {down} is down"),
+        );
         return Err(report.with_hint("Start it, drain it, or remove it."));
     }
     let mut families = all_families(state);
     families.retain(|family| {
-        !matches!(state.partitioned(family.lead().relation).map(|(_, cut)| cut.policy), Some(PartitionPolicy::PerNode(_)))
+        !matches!(
+            state.partitioned(family.lead().relation).map(|(_, cut)| cut.policy),
+            Some(PartitionPolicy::PerNode(_))
+        )
     });
     let mut spread = Spread::survey(state, directory, homes, families).await?;
     for at in 0..spread.families.len() {
@@ -245,17 +347,26 @@ pub async fn rebalance(state: &CatalogState, directory: &dyn WorkerDirectory) ->
 }
 
 /// Empties a worker, and removes it.
-pub async fn drain(state: &CatalogState, directory: &dyn WorkerDirectory, id: WorkerId) -> Result<Draft, Report> {
+pub async fn drain(
+    state: &CatalogState,
+    directory: &dyn WorkerDirectory,
+    id: WorkerId,
+) -> Result<Draft, Report> {
     require_worker(state, id)?;
     require_spare_nodes(state, id)?;
     let mut homes = state.homes();
     homes.retain(|(worker, group)| *worker != id && state.is_live(*group));
     let spread = Spread::survey(state, directory, homes, all_families(state)).await?;
     let mut moves = balance::evacuate(&spread.units, spread.homes.len());
-    let home_of = |step: &Move| state.group(spread.families[step.table].lead().partitions[step.partition].group)?.home();
+    let home_of = |step: &Move| {
+        state.group(spread.families[step.table].lead().partitions[step.partition].group)?.home()
+    };
     moves.retain(|step| home_of(step) == Some(id));
     let home = (0..spread.homes.len()).min_by_key(|at| spread.homes[*at].1).unwrap_or_default();
-    moves.iter_mut().filter(|step| spread.stays_at_home(state, step.table)).for_each(|step| step.to = home);
+    moves
+        .iter_mut()
+        .filter(|step| spread.stays_at_home(state, step.table))
+        .for_each(|step| step.to = home);
     let mut draft = spread.draft(PlanKind::Drain(id), format!("drain worker {id}"), &moves);
     draft.steps.push(Step { action: Action::Retire(id), bytes: 0 });
     Ok(draft)
@@ -270,8 +381,10 @@ pub fn outgrown(state: &CatalogState, plan: &Plan) -> Option<String> {
     state.steps(plan.id).iter().find_map(|step| {
         let Action::Move { relation, partition, from, .. } = step.action else { return None };
         let map = state.partition_map(relation);
-        let known =
-            groups.entry(relation).or_insert_with(|| map.iter().flat_map(|map| &map.partitions).map(|p| (p.number(), p.group)).collect());
-        (known.get(&partition) != Some(&from)).then(|| format!("partition {partition} has moved or is gone"))
+        let known = groups.entry(relation).or_insert_with(|| {
+            map.iter().flat_map(|map| &map.partitions).map(|p| (p.number(), p.group)).collect()
+        });
+        (known.get(&partition) != Some(&from))
+            .then(|| format!("partition {partition} has moved or is gone"))
     })
 }

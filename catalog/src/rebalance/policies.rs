@@ -1,7 +1,8 @@
-//! The plans that nobody asks for: splits and merges by a relation's policy, and the cluster's proposals when it is uneven.
+//! The plans that nobody asks for: splits and merges by a relation's policy, and the cluster's
+//! proposals when it is uneven.
 //!
-//! Co-located tables follow the policy of the oldest. Only relations that are written much, that are busy, or whose policy has been named are
-//! looked at, so idle tables cost nothing.
+//! Co-located tables follow the policy of the oldest. Only relations that are written much, that
+//! are busy, or whose policy has been named are looked at, so idle tables cost nothing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -27,16 +28,19 @@ const SPLIT_BYTES_DEFAULT: u64 = 256 << 20;
 pub const SPLIT_BYTES_MIN: u64 = 8 << 10;
 /// A partition splits at this many requests a second.
 const SPLIT_LOAD: u64 = 10_000;
-/// Two neighbours merge below this part of the size and of the load at which they would split again.
+/// Two neighbours merge below this part of the size and of the load at which they would split
+/// again.
 const MERGE_PART: u64 = 4;
-/// A relation is measured once this part of its split size has been written to it, and otherwise every so many looks while it is in use.
+/// A relation is measured once this part of its split size has been written to it, and otherwise
+/// every so many looks while it is in use.
 const WRITTEN_PART: u64 = 16;
 const LOOKS_PER_SWEEP: u64 = 50;
 /// Steps of one plan.
 const STEPS_MAX: usize = 64;
 /// Between looks.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Between looks at the balance while workers and partitions stay as they are. Those propose only plans of some size.
+/// Between looks at the balance while workers and partitions stay as they are. Those propose only
+/// plans of some size.
 const BALANCE_PAUSE: Duration = Duration::from_secs(300);
 const BALANCE_BYTES_MIN: u64 = 64 << 20;
 /// The cluster proposes a plan that lowers the imbalance by this much.
@@ -45,19 +49,31 @@ const GAIN_MIN: f64 = 0.1;
 /// The bytes of a size such as `256MB`.
 pub fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim();
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let power = ["b", "kb", "mb", "gb", "tb"].iter().position(|known| known.eq_ignore_ascii_case(unit.trim_start()));
+    let (number, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let power = ["b", "kb", "mb", "gb", "tb"]
+        .iter()
+        .position(|known| known.eq_ignore_ascii_case(unit.trim_start()));
     number.parse::<u64>().ok()?.checked_mul(1 << (10 * power.or(unit.is_empty().then_some(0))?))
 }
 
 fn given_split_size(state: &CatalogState, relation: RelationId) -> Option<u64> {
     let table = state.table_of_storage(relation)?;
-    let options = state.indexes_of(&table).find(|index| index.storage == relation).map_or(&table.options, |index| &index.options);
-    options.iter().rev().find(|(name, _)| name == SPLIT_SIZE).and_then(|(_, value)| parse_size(value))
+    let options = state
+        .indexes_of(&table)
+        .find(|index| index.storage == relation)
+        .map_or(&table.options, |index| &index.options);
+    options
+        .iter()
+        .rev()
+        .find(|(name, _)| name == SPLIT_SIZE)
+        .and_then(|(_, value)| parse_size(value))
 }
 
 fn policy(state: &CatalogState, relation: RelationId) -> PartitionPolicy {
-    state.partitioned(relation).map_or(PartitionPolicy::Fixed, |(_, partitioning)| partitioning.policy)
+    state
+        .partitioned(relation)
+        .map_or(PartitionPolicy::Fixed, |(_, partitioning)| partitioning.policy)
 }
 
 /// What the balance was last looked at for.
@@ -79,7 +95,15 @@ struct Watcher<'a> {
 /// Looks at the cluster for ever.
 pub(super) async fn watch(service: &CatalogService, directory: &dyn WorkerDirectory) {
     let (watched, uncut) = Default::default();
-    let mut watcher = Watcher { service, directory, looks: 0, watched, uncut, seen: None, balanced: (None, Instant::now()) };
+    let mut watcher = Watcher {
+        service,
+        directory,
+        looks: 0,
+        watched,
+        uncut,
+        seen: None,
+        balanced: (None, Instant::now()),
+    };
     loop {
         tokio::time::sleep(PAUSE).await;
         watcher.looks += 1;
@@ -94,7 +118,11 @@ pub(super) async fn watch(service: &CatalogService, directory: &dyn WorkerDirect
 impl Watcher<'_> {
     fn submit(&self, draft: &Draft, as_state: PlanState) -> Result<(), Report> {
         self.service.change(|state| Ok(vec![draft.submission(state, as_state).1]))?;
-        tracing::info!(reason = draft.reason, state = as_state.name(), "the cluster has made a plan");
+        tracing::info!(
+            reason = draft.reason,
+            state = as_state.name(),
+            "the cluster has made a plan"
+        );
         Ok(())
     }
 
@@ -102,11 +130,16 @@ impl Watcher<'_> {
         let activity = Activity::ask(&self.service.state(), self.directory).await;
         let state = self.service.state();
         let running = state.plans().filter(|plan| plan.state == PlanState::Running);
-        let planned = running.flat_map(|plan| state.steps(plan.id).iter().skip(plan.steps_done)).filter_map(|step| step.action.relation());
+        let planned = running
+            .flat_map(|plan| state.steps(plan.id).iter().skip(plan.steps_done))
+            .filter_map(|step| step.action.relation());
         let planned: BTreeSet<RelationId> = planned.collect();
         let mut result = Ok(());
         for family in Family::all_of(&state, self.due(&state, &activity).into_iter()) {
-            if !family.maps.iter().any(|map| planned.contains(&map.relation) || !resolve::building(&state, map.relation).is_empty()) {
+            if !family.maps.iter().any(|map| {
+                planned.contains(&map.relation)
+                    || !resolve::building(&state, map.relation).is_empty()
+            }) {
                 result = result.and(self.follow_policy(&state, family, &activity).await);
             }
         }
@@ -119,20 +152,30 @@ impl Watcher<'_> {
                 PartitionPolicy::Fixed => false,
                 PartitionPolicy::PerNode(_) => true,
                 PartitionPolicy::Dynamic => {
-                    given_split_size(state, map.relation).is_some() || map.partitions.iter().any(|p| p.is_cut_by_policy)
+                    given_split_size(state, map.relation).is_some()
+                        || map.partitions.iter().any(|p| p.is_cut_by_policy)
                 }
             });
             self.watched = (state.schema_version(), watched.map(|map| map.relation).collect());
-            self.uncut.retain(|(relation, id), _| state.range_of(*relation, *id).is_some() && state.former(*id).is_none());
+            self.uncut.retain(|(relation, id), _| {
+                state.range_of(*relation, *id).is_some() && state.former(*id).is_none()
+            });
         }
         let is_sweep = self.looks.is_multiple_of(LOOKS_PER_SWEEP);
         let active = activity.0.values().filter(|active| {
-            (is_sweep && active.written > 0) || active.written >= SPLIT_BYTES_DEFAULT / WRITTEN_PART || active.load >= SPLIT_LOAD
+            (is_sweep && active.written > 0)
+                || active.written >= SPLIT_BYTES_DEFAULT / WRITTEN_PART
+                || active.load >= SPLIT_LOAD
         });
         active.map(|active| active.relation).chain(self.watched.1.iter().copied()).collect()
     }
 
-    async fn follow_policy(&mut self, state: &CatalogState, family: Family, activity: &Activity) -> Result<(), Report> {
+    async fn follow_policy(
+        &mut self,
+        state: &CatalogState,
+        family: Family,
+        activity: &Activity,
+    ) -> Result<(), Report> {
         let (relation, families) = (family.lead().relation, [family]);
         let policy = policy(state, relation);
         if policy == PartitionPolicy::Fixed {
@@ -140,47 +183,92 @@ impl Watcher<'_> {
         }
         let (sizes, [family]) = (Sizes::ask(self.directory, &families).await?, &families);
         let (name, steps) = match policy {
-            PartitionPolicy::PerNode(each) => ("per_node", self.per_node(state, family, &sizes, each as usize).await?),
-            PartitionPolicy::Dynamic | PartitionPolicy::Fixed => ("dynamic", self.dynamic(state, family, &sizes, activity).await?),
+            PartitionPolicy::PerNode(each) => {
+                ("per_node", self.per_node(state, family, &sizes, each as usize).await?)
+            }
+            PartitionPolicy::Dynamic | PartitionPolicy::Fixed => {
+                ("dynamic", self.dynamic(state, family, &sizes, activity).await?)
+            }
         };
-        let reason = format!("policy {name} of {}", state.partitioned(relation).map_or("", |(name, _)| name));
-        if steps.is_empty() { Ok(()) } else { self.submit(&Draft::new(PlanKind::Policy, reason, steps), PlanState::Running) }
+        let reason = format!(
+            "policy {name} of {}",
+            state.partitioned(relation).map_or("", |(name, _)| name)
+        );
+        if steps.is_empty() {
+            Ok(())
+        } else {
+            self.submit(&Draft::new(PlanKind::Policy, reason, steps), PlanState::Running)
+        }
     }
 
-    /// The split of a place in the middle of its largest member, unless that has not grown much since it had no cut.
-    async fn split(&mut self, state: &CatalogState, family: &Family, sizes: &Sizes, place: usize) -> Result<Option<Step>, Report> {
-        let (id, bytes) = ((family.lead().relation, family.lead().partitions[place].id), sizes.at(family, place));
-        let Some(largest) = family.maps.iter().max_by_key(|map| sizes.of(map.partitions[place].id)) else { return Ok(None) };
+    /// The split of a place in the middle of its largest member, unless that has not grown much
+    /// since it had no cut.
+    async fn split(
+        &mut self,
+        state: &CatalogState,
+        family: &Family,
+        sizes: &Sizes,
+        place: usize,
+    ) -> Result<Option<Step>, Report> {
+        let (id, bytes) =
+            ((family.lead().relation, family.lead().partitions[place].id), sizes.at(family, place));
+        let Some(largest) = family.maps.iter().max_by_key(|map| sizes.of(map.partitions[place].id))
+        else {
+            return Ok(None);
+        };
         if self.uncut.get(&id).is_some_and(|then| bytes <= then + then / 4) {
             return Ok(None);
         }
         let at = survey::middle(state, self.directory, largest, place).await?;
         self.uncut.extend(at.is_none().then_some((id, bytes)));
-        Ok(at.map(|at| Step { action: Action::Split { relation: family.lead().relation, at }, bytes: 0 }))
+        Ok(at.map(|at| Step {
+            action: Action::Split { relation: family.lead().relation, at },
+            bytes: 0,
+        }))
     }
 
-    async fn dynamic(&mut self, state: &CatalogState, family: &Family, sizes: &Sizes, activity: &Activity) -> Result<Vec<Step>, Report> {
+    async fn dynamic(
+        &mut self,
+        state: &CatalogState,
+        family: &Family,
+        sizes: &Sizes,
+        activity: &Activity,
+    ) -> Result<Vec<Step>, Report> {
         let (map, mut steps) = (family.lead(), Vec::new());
         let limit = given_split_size(state, map.relation).unwrap_or(SPLIT_BYTES_DEFAULT);
-        // The horizon trails by ten seconds or more. A partition that is younger has not shown its size and load yet.
+        // The horizon trails by ten seconds or more. A partition that is younger has not shown its
+        // size and load yet.
         let horizon = self.service.unread_below();
-        let is_settled = |place: usize| map.partitions[place].arrival.is_none_or(|arrival| arrival.at < horizon);
+        let is_settled =
+            |place: usize| map.partitions[place].arrival.is_none_or(|arrival| arrival.at < horizon);
         let mut place = 0;
         while place < map.partitions.len() && steps.len() < STEPS_MAX {
             let is_small_pair = || {
                 let pair = [place, place + 1];
                 pair.into_iter().all(is_settled)
-                    && pair.iter().map(|place| sizes.at(family, *place)).sum::<u64>() < limit / MERGE_PART
-                    && pair.iter().map(|place| activity.load(family, *place)).sum::<u64>() < SPLIT_LOAD / MERGE_PART
+                    && pair.iter().map(|place| sizes.at(family, *place)).sum::<u64>()
+                        < limit / MERGE_PART
+                    && pair.iter().map(|place| activity.load(family, *place)).sum::<u64>()
+                        < SPLIT_LOAD / MERGE_PART
             };
             if sizes.at(family, place) > limit {
                 steps.extend(self.split(state, family, sizes, place).await?);
             } else if activity.load(family, place) >= SPLIT_LOAD && state.homes().len() > 1 {
-                let busiest =
-                    family.maps.iter().filter_map(|map| activity.0.get(&map.partitions[place].id)).max_by_key(|active| active.load);
-                let at = busiest.and_then(|active| survey::cut_near(state, map, place, Some(active.median.as_ref()?)));
-                steps.extend(at.map(|at| Step { action: Action::Split { relation: map.relation, at }, bytes: 0 }));
-            } else if map.partitions.get(place + 1).is_some_and(|next| next.is_cut_by_policy) && is_small_pair() {
+                let busiest = family
+                    .maps
+                    .iter()
+                    .filter_map(|map| activity.0.get(&map.partitions[place].id))
+                    .max_by_key(|active| active.load);
+                let at = busiest.and_then(|active| {
+                    survey::cut_near(state, map, place, Some(active.median.as_ref()?))
+                });
+                steps.extend(at.map(|at| Step {
+                    action: Action::Split { relation: map.relation, at },
+                    bytes: 0,
+                }));
+            } else if map.partitions.get(place + 1).is_some_and(|next| next.is_cut_by_policy)
+                && is_small_pair()
+            {
                 place += 1;
                 steps.push(merge(family, sizes, place));
             }
@@ -189,15 +277,24 @@ impl Watcher<'_> {
         Ok(steps)
     }
 
-    /// Splits or merges until there are so many partitions for each worker, and then deals them out.
-    async fn per_node(&mut self, state: &CatalogState, family: &Family, sizes: &Sizes, each: usize) -> Result<Vec<Step>, Report> {
+    /// Splits or merges until there are so many partitions for each worker, and then deals them
+    /// out.
+    async fn per_node(
+        &mut self,
+        state: &CatalogState,
+        family: &Family,
+        sizes: &Sizes,
+        each: usize,
+    ) -> Result<Vec<Step>, Report> {
         let (homes, partitions) = (state.homes(), &family.lead().partitions);
         if !is_steady(state) {
             return Ok(Vec::new());
         }
         let (wanted, mut steps) = ((each * homes.len()).max(1), Vec::new());
         let mut places: Vec<usize> = (0..partitions.len()).collect();
-        places.sort_by_key(|place| (std::cmp::Reverse(sizes.at(family, *place)), partitions[*place].handovers()));
+        places.sort_by_key(|place| {
+            (std::cmp::Reverse(sizes.at(family, *place)), partitions[*place].handovers())
+        });
         for place in places {
             if partitions.len() + steps.len() < wanted && steps.len() < STEPS_MAX {
                 steps.extend(self.split(state, family, sizes, place).await?);
@@ -207,7 +304,10 @@ impl Watcher<'_> {
         bounds.sort_by_key(|place| sizes.at(family, place - 1) + sizes.at(family, *place));
         let mut merged = BTreeSet::new();
         for place in bounds {
-            if partitions.len() > wanted + steps.len() && !merged.contains(&(place - 1)) && !merged.contains(&place) {
+            if partitions.len() > wanted + steps.len()
+                && !merged.contains(&(place - 1))
+                && !merged.contains(&place)
+            {
                 merged.extend([place - 1, place]);
                 steps.push(merge(family, sizes, place));
             }
@@ -219,9 +319,17 @@ impl Watcher<'_> {
     async fn balance(&mut self) -> Result<(), Report> {
         self.service.change(|state| {
             let proposed = state.plans().filter(|plan| plan.state == PlanState::Proposed);
-            let outgrown = proposed.filter_map(|plan| Some((plan.id, planning::outgrown(state, plan)?)));
-            let outdate =
-                |(plan, why)| PlanChange::Advance { plan, from: PlanState::Proposed, to: PlanState::Outdated, error: Some(why) }.into();
+            let outgrown =
+                proposed.filter_map(|plan| Some((plan.id, planning::outgrown(state, plan)?)));
+            let outdate = |(plan, why)| {
+                PlanChange::Advance {
+                    plan,
+                    from: PlanState::Proposed,
+                    to: PlanState::Outdated,
+                    error: Some(why),
+                }
+                .into()
+            };
             Ok(outgrown.map(outdate).collect())
         })?;
         let state = self.service.state();
@@ -229,8 +337,10 @@ impl Watcher<'_> {
         let now = || Circumstances(state.homes(), state.last_switch().0, mode);
         // Nodes often join one soon after the other.
         let is_settled = self.seen.replace(now()) == Some(now());
-        let is_in_the_way =
-            |plan: &PlanState| *plan == PlanState::Running || (*plan == PlanState::Proposed && mode == RebalanceMode::Approve);
+        let is_in_the_way = |plan: &PlanState| {
+            *plan == PlanState::Running
+                || (*plan == PlanState::Proposed && mode == RebalanceMode::Approve)
+        };
         let is_busy = state.plans().any(|plan| is_in_the_way(&plan.state));
         if mode == RebalanceMode::Manual || !is_settled || is_busy || !is_steady(&state) {
             return Ok(());
@@ -240,9 +350,19 @@ impl Watcher<'_> {
         let has_changed = self.balanced.0.as_ref().map_or(looks_uneven, |then| *then != now());
         if counts().count() > 1 && (has_changed || self.balanced.1.elapsed() >= BALANCE_PAUSE) {
             let draft = planning::rebalance(&state, self.directory).await?;
-            let is_large = draft.steps.iter().map(|step| step.bytes).sum::<u64>() >= BALANCE_BYTES_MIN;
-            if draft.imbalance.is_some_and(|(before, after)| before - after >= GAIN_MIN) && (has_changed || is_large) {
-                self.submit(&draft, if mode == RebalanceMode::Auto { PlanState::Running } else { PlanState::Proposed })?;
+            let is_large =
+                draft.steps.iter().map(|step| step.bytes).sum::<u64>() >= BALANCE_BYTES_MIN;
+            if draft.imbalance.is_some_and(|(before, after)| before - after >= GAIN_MIN)
+                && (has_changed || is_large)
+            {
+                self.submit(
+                    &draft,
+                    if mode == RebalanceMode::Auto {
+                        PlanState::Running
+                    } else {
+                        PlanState::Proposed
+                    },
+                )?;
             }
             self.balanced.1 = Instant::now();
         }
@@ -253,39 +373,66 @@ impl Watcher<'_> {
 
 /// Whether all workers are up, and none is on its way out.
 fn is_steady(state: &CatalogState) -> bool {
-    state.workers().all(|worker| worker.state == WorkerState::Up && !worker.is_removed && !state.is_draining(worker.id))
+    state.workers().all(|worker| {
+        worker.state == WorkerState::Up && !worker.is_removed && !state.is_draining(worker.id)
+    })
 }
 
 /// Merges a place into the one before it.
 fn merge(family: &Family, sizes: &Sizes, place: usize) -> Step {
     let map = family.lead();
-    Step { action: Action::Merge { relation: map.relation, at: map.partitions[place].lower.clone() }, bytes: sizes.at(family, place) }
+    Step {
+        action: Action::Merge { relation: map.relation, at: map.partitions[place].lower.clone() },
+        bytes: sizes.at(family, place),
+    }
 }
 
-/// The moves after which the workers have the same number of a family's partitions. Each brings its receiver's bytes as near to the mean as it can.
-fn deal(state: &CatalogState, family: &Family, sizes: &Sizes, homes: &[(WorkerId, GroupId)]) -> Vec<Step> {
+/// The moves after which the workers have the same number of a family's partitions. Each brings its
+/// receiver's bytes as near to the mean as it can.
+fn deal(
+    state: &CatalogState,
+    family: &Family,
+    sizes: &Sizes,
+    homes: &[(WorkerId, GroupId)],
+) -> Vec<Step> {
     let map = family.lead();
-    let mut held: BTreeMap<WorkerId, Vec<usize>> = homes.iter().map(|(worker, _)| (*worker, Vec::new())).collect();
+    let mut held: BTreeMap<WorkerId, Vec<usize>> =
+        homes.iter().map(|(worker, _)| (*worker, Vec::new())).collect();
     for (place, partition) in map.partitions.iter().enumerate() {
-        if let Some(places) = state.group(partition.group).and_then(|group| held.get_mut(&group.home()?)) {
+        if let Some(places) =
+            state.group(partition.group).and_then(|group| held.get_mut(&group.home()?))
+        {
             places.push(place);
         }
     }
     let bytes = |places: &[usize]| places.iter().map(|place| sizes.at(family, *place)).sum::<u64>();
-    let (share, mean) =
-        (map.partitions.len() / homes.len().max(1), held.values().map(|places| bytes(places)).sum::<u64>() / homes.len().max(1) as u64);
+    let (share, mean) = (
+        map.partitions.len() / homes.len().max(1),
+        held.values().map(|places| bytes(places)).sum::<u64>() / homes.len().max(1) as u64,
+    );
     let mut steps = Vec::new();
-    while let Some((from, _)) = homes.iter().max_by_key(|(worker, _)| (held[worker].len(), bytes(&held[worker])))
+    while let Some((from, _)) =
+        homes.iter().max_by_key(|(worker, _)| (held[worker].len(), bytes(&held[worker])))
         && let Some((to, group)) = homes.iter().min_by_key(|(worker, _)| held[worker].len())
         && held[from].len() > held[to].len() + 1
         && steps.len() < STEPS_MAX
     {
-        let best = mean.saturating_sub(bytes(&held[to])) / share.saturating_sub(held[to].len()).max(1) as u64;
-        let Some(place) = held[from].iter().copied().min_by_key(|place| sizes.at(family, *place).abs_diff(best)) else { break };
+        let best = mean.saturating_sub(bytes(&held[to]))
+            / share.saturating_sub(held[to].len()).max(1) as u64;
+        let Some(place) =
+            held[from].iter().copied().min_by_key(|place| sizes.at(family, *place).abs_diff(best))
+        else {
+            break;
+        };
         held.entry(*from).or_default().retain(|other| *other != place);
         held.entry(*to).or_default().push(place);
         let partition = &map.partitions[place];
-        let action = Action::Move { relation: map.relation, partition: partition.number(), from: partition.group, to: *group };
+        let action = Action::Move {
+            relation: map.relation,
+            partition: partition.number(),
+            from: partition.group,
+            to: *group,
+        };
         steps.push(Step { action, bytes: sizes.at(family, place) });
     }
     steps

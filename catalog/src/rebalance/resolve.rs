@@ -1,7 +1,9 @@
 //! From a step of a plan to its next handover. Pure.
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId};
+use common::ids::{
+    CatalogVersion, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId,
+};
 
 use crate::objects::rebalancing::{Action, Handover, Part, Placed, Plan, PlanKind};
 use crate::objects::{IndexState, Partition, PartitionMap};
@@ -30,7 +32,9 @@ enum Shape {
 
 pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
     let relation = match action {
-        Action::Move { relation, .. } | Action::Split { relation, .. } | Action::Merge { relation, .. } => *relation,
+        Action::Move { relation, .. }
+        | Action::Split { relation, .. }
+        | Action::Merge { relation, .. } => *relation,
         Action::Retire(worker) => return retire(state, plan, *worker),
     };
     let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation)) else {
@@ -38,16 +42,24 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
     };
     let (place, shape, ends_step) = match action {
         Action::Move { partition, from, to, .. } => {
-            let Some(place) = map.position(*partition) else { return Next::Gone(format!("partition {partition} was merged away")) };
+            let Some(place) = map.position(*partition) else {
+                return Next::Gone(format!("partition {partition} was merged away"));
+            };
             let group = map.partitions[place].group;
             if group == *to || (group != *from && plan.kind != PlanKind::Manual) {
                 return Next::Done;
             }
-            let Some(shape) = move_to(state, *to) else { return Next::Gone(format!("group {to} does not exist any more")) };
+            let Some(shape) = move_to(state, *to) else {
+                return Next::Gone(format!("group {to} does not exist any more"));
+            };
             (place, shape, true)
         }
-        Action::Split { at, .. } if map.partitions[bounds.route(at)].lower != at => (bounds.route(at), Shape::Split(at.clone()), true),
-        Action::Merge { at, .. } if !at.is_empty() && map.partitions[bounds.route(at)].lower == at => {
+        Action::Split { at, .. } if map.partitions[bounds.route(at)].lower != at => {
+            (bounds.route(at), Shape::Split(at.clone()), true)
+        }
+        Action::Merge { at, .. }
+            if !at.is_empty() && map.partitions[bounds.route(at)].lower == at =>
+        {
             let place = bounds.route(at);
             match &map.partitions[place - 1] {
                 left if left.group == map.partitions[place].group => (place, Shape::Merge, true),
@@ -60,27 +72,45 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
 }
 
 fn move_to(state: &CatalogState, to: GroupId) -> Option<Shape> {
-    let shard = u32::try_from(state.partitions_on(to)).unwrap_or(0) % state.group(to)?.shards.max(1);
+    let shard =
+        u32::try_from(state.partitions_on(to)).unwrap_or(0) % state.group(to)?.shards.max(1);
     Some(Shape::Move(to, ShardId(shard)))
 }
 
 fn retire(state: &CatalogState, plan: &Plan, worker: WorkerId) -> Next {
-    let is_own = |partition: &Partition| state.group(partition.group).is_some_and(|group| group.home() == Some(worker));
-    let left = state.partition_maps().find_map(|map| Some((map, map.partitions.iter().position(is_own)?)));
-    let Some((map, place)) = left.filter(|_| state.worker(worker).is_some_and(|worker| !worker.is_removed)) else {
+    let is_own = |partition: &Partition| {
+        state.group(partition.group).is_some_and(|group| group.home() == Some(worker))
+    };
+    let left =
+        state.partition_maps().find_map(|map| Some((map, map.partitions.iter().position(is_own)?)));
+    let Some((map, place)) =
+        left.filter(|_| state.worker(worker).is_some_and(|worker| !worker.is_removed))
+    else {
         return Next::Remove(worker);
     };
     let homes = state.homes().into_iter().map(|(_, group)| group);
-    match homes.min_by_key(|group| (!state.is_live(*group), state.partitions_on(*group))).and_then(|to| move_to(state, to)) {
+    match homes
+        .min_by_key(|group| (!state.is_live(*group), state.partitions_on(*group)))
+        .and_then(|to| move_to(state, to))
+    {
         Some(shape) => Next::Handover(handover(state, plan, map, place, &shape, false)),
         None => Next::Gone("no other worker can take its partitions".to_owned()),
     }
 }
 
-fn handover(state: &CatalogState, plan: &Plan, map: &PartitionMap, place: usize, shape: &Shape, ends_step: bool) -> Handover {
+fn handover(
+    state: &CatalogState,
+    plan: &Plan,
+    map: &PartitionMap,
+    place: usize,
+    shape: &Shape,
+    ends_step: bool,
+) -> Handover {
     let part = |map: &PartitionMap| {
-        let placed =
-            |at: usize| Placed { partition: map.partitions[at].clone(), upper: map.partitions.get(at + 1).map(|next| next.lower.clone()) };
+        let placed = |at: usize| Placed {
+            partition: map.partitions[at].clone(),
+            upper: map.partitions.get(at + 1).map(|next| next.lower.clone()),
+        };
         let own = placed(place);
         let (sources, targets) = match shape {
             Shape::Move(group, shard) => {
@@ -88,17 +118,49 @@ fn handover(state: &CatalogState, plan: &Plan, map: &PartitionMap, place: usize,
                 (vec![own.clone()], vec![Placed { partition, ..own }])
             }
             Shape::Split(at) => {
-                let right = Partition { lower: at.clone(), is_cut_by_policy: plan.kind == PlanKind::Policy, ..own.partition.clone() };
-                (vec![own.clone()], vec![Placed { upper: Some(at.clone()), ..own.clone() }, Placed { partition: right, ..own }])
+                let right = Partition {
+                    lower: at.clone(),
+                    is_cut_by_policy: plan.kind == PlanKind::Policy,
+                    ..own.partition.clone()
+                };
+                (
+                    vec![own.clone()],
+                    vec![
+                        Placed { upper: Some(at.clone()), ..own.clone() },
+                        Placed { partition: right, ..own },
+                    ],
+                )
             }
-            Shape::Merge => (vec![placed(place - 1), own.clone()], vec![Placed { upper: own.upper, ..placed(place - 1) }]),
+            Shape::Merge => (
+                vec![placed(place - 1), own.clone()],
+                vec![Placed { upper: own.upper, ..placed(place - 1) }],
+            ),
         };
-        Part { relation: map.relation, indexes: state.local_indexes(map.relation), sources, targets }
+        Part {
+            relation: map.relation,
+            indexes: state.local_indexes(map.relation),
+            sources,
+            targets,
+        }
     };
-    let parts = state.family(map.relation).into_iter().filter_map(|member| state.partition_map(member)).map(|map| part(&map)).collect();
+    let parts = state
+        .family(map.relation)
+        .into_iter()
+        .filter_map(|member| state.partition_map(member))
+        .map(|map| part(&map))
+        .collect();
     let from = map.partitions[place].group;
     let to = if let Shape::Move(to, _) = shape { *to } else { from };
-    Handover { plan: plan.id, id: CatalogVersion(0), began: Timestamp::MIN, attempt: CatalogVersion(0), from, to, ends_step, parts }
+    Handover {
+        plan: plan.id,
+        id: CatalogVersion(0),
+        began: Timestamp::MIN,
+        attempt: CatalogVersion(0),
+        from,
+        to,
+        ends_step,
+        parts,
+    }
 }
 
 /// The handover with new ids for its targets, from `first` on.
@@ -111,8 +173,11 @@ pub(super) fn numbered(mut handover: Handover, first: u64) -> Handover {
 /// Whether the relations are still as they were when the handover was worked out.
 pub(super) fn is_current(state: &CatalogState, handover: &Handover) -> bool {
     let is_unchanged = |part: &Part| {
-        let has_sources = |map: &PartitionMap| part.sources.iter().all(|source| map.partitions.contains(&source.partition));
-        state.partition_map(part.relation).is_some_and(|map| has_sources(&map)) && state.local_indexes(part.relation) == part.indexes
+        let has_sources = |map: &PartitionMap| {
+            part.sources.iter().all(|source| map.partitions.contains(&source.partition))
+        };
+        state.partition_map(part.relation).is_some_and(|map| has_sources(&map))
+            && state.local_indexes(part.relation) == part.indexes
     };
     let relations: Vec<RelationId> = handover.parts.iter().map(|part| part.relation).collect();
     state.group(handover.to).is_some()
@@ -135,20 +200,34 @@ pub(super) fn meets_schema_change(state: &CatalogState, handover: &Handover) -> 
 /// The indexes of a relation's table that are being built, or whose builder has died.
 pub(super) fn building(state: &CatalogState, relation: RelationId) -> Vec<Oid> {
     let Some(table) = state.table_of_storage(relation) else { return Vec::new() };
-    state.indexes_of(&table).filter(|index| index.state == IndexState::Building).map(|index| index.oid).collect()
+    state
+        .indexes_of(&table)
+        .filter(|index| index.state == IndexState::Building)
+        .map(|index| index.oid)
+        .collect()
 }
 
-/// Whether the target group has rows that the copy must not be written onto: those that are about to be removed, and those of an asynchronous index,
-/// whose late deletions the source may have collected already.
+/// Whether the target group has rows that the copy must not be written onto: those that are about
+/// to be removed, and those of an asynchronous index, whose late deletions the source may have
+/// collected already.
 pub(super) fn meets_former(state: &CatalogState, handover: &Handover) -> bool {
     handover.parts.iter().any(|part| {
-        let is_asynchronous = state.asynchronous_indexes().any(|index| index.storage == part.relation);
+        let is_asynchronous =
+            state.asynchronous_indexes().any(|index| index.storage == part.relation);
         let is_copied_onto = |former: &Placed| {
-            let mut targets = part.targets.iter().filter(|target| former.is_beside(&target.partition));
+            let mut targets =
+                part.targets.iter().filter(|target| former.is_beside(&target.partition));
             let is_met = |source: &Placed| !source.range().intersect(&former.range()).is_empty();
-            targets.any(|target| part.sources.iter().any(|source| !source.is_beside(&target.partition) && is_met(source)))
+            targets.any(|target| {
+                part.sources
+                    .iter()
+                    .any(|source| !source.is_beside(&target.partition) && is_met(source))
+            })
         };
-        let mut formers = state.formers_of(part.relation).filter(|former| former.placed.partition.group == handover.to);
-        formers.any(|former| former.is_expired || (is_asynchronous && is_copied_onto(&former.placed)))
+        let mut formers = state
+            .formers_of(part.relation)
+            .filter(|former| former.placed.partition.group == handover.to);
+        formers
+            .any(|former| former.is_expired || (is_asynchronous && is_copied_onto(&former.placed)))
     })
 }

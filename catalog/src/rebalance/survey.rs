@@ -30,20 +30,33 @@ pub(super) struct Family {
 impl Family {
     /// That of a relation with a map.
     pub(super) fn of(state: &CatalogState, relation: RelationId) -> Option<Self> {
-        let mut maps: Vec<_> = state.family(relation).into_iter().filter_map(|member| state.partition_map(member)).collect();
+        let mut maps: Vec<_> = state
+            .family(relation)
+            .into_iter()
+            .filter_map(|member| state.partition_map(member))
+            .collect();
         maps.sort_by_key(|map| state.table_of_storage(map.relation).map(|table| table.oid));
         (!maps.is_empty()).then_some(Self { maps })
     }
 
-    /// Those of these relations, each once; without the relations that have no rows or will soon be gone.
-    pub(super) fn all_of(state: &CatalogState, relations: impl Iterator<Item = RelationId>) -> Vec<Self> {
+    /// Those of these relations, each once; without the relations that have no rows or will soon be
+    /// gone.
+    pub(super) fn all_of(
+        state: &CatalogState,
+        relations: impl Iterator<Item = RelationId>,
+    ) -> Vec<Self> {
         let is_lasting = |relation: &RelationId| {
-            let table = state.table_of_storage(*relation).filter(|table| !table.is_divided() && state.creator_of(*relation).is_none());
-            table.and_then(|table| state.schema(table.schema)).is_some_and(|schema| schema.owner.is_none())
+            let table = state
+                .table_of_storage(*relation)
+                .filter(|table| !table.is_divided() && state.creator_of(*relation).is_none());
+            table
+                .and_then(|table| state.schema(table.schema))
+                .is_some_and(|schema| schema.owner.is_none())
         };
         let (mut families, mut seen) = (Vec::new(), HashSet::new());
         for relation in relations.filter(is_lasting) {
-            if let Some(family) = seen.insert(relation).then(|| Self::of(state, relation)).flatten() {
+            if let Some(family) = seen.insert(relation).then(|| Self::of(state, relation)).flatten()
+            {
                 seen.extend(family.maps.iter().map(|map| map.relation));
                 families.push(family);
             }
@@ -68,7 +81,10 @@ pub(super) struct Sizes(HashMap<PartitionId, u64>);
 
 impl Sizes {
     /// Of all partitions of these families. Fails unless all their groups answer.
-    pub(super) async fn ask(directory: &dyn WorkerDirectory, families: &[Family]) -> Result<Self, Report> {
+    pub(super) async fn ask(
+        directory: &dyn WorkerDirectory,
+        families: &[Family],
+    ) -> Result<Self, Report> {
         let mut asked: BTreeMap<GroupId, Vec<(RelationId, PartitionId)>> = BTreeMap::new();
         for map in families.iter().flat_map(|family| &family.maps) {
             for partition in &map.partitions {
@@ -77,8 +93,16 @@ impl Sizes {
         }
         let answers = asked.into_iter().map(|(group, partitions)| async move {
             let leader = directory.leader(group)?;
-            let sizes = tokio::time::timeout(ANSWER_WAIT, leader.sizes(partitions.clone())).await.map_err(|_| silent(group))??;
-            Ok::<_, Report>(partitions.into_iter().zip(sizes).map(|((_, id), size)| (id, size.bytes)).collect::<Vec<_>>())
+            let sizes = tokio::time::timeout(ANSWER_WAIT, leader.sizes(partitions.clone()))
+                .await
+                .map_err(|_| silent(group))??;
+            Ok::<_, Report>(
+                partitions
+                    .into_iter()
+                    .zip(sizes)
+                    .map(|((_, id), size)| (id, size.bytes))
+                    .collect::<Vec<_>>(),
+            )
         });
         Ok(Self(try_join_all(answers).await?.into_iter().flatten().collect()))
     }
@@ -99,9 +123,19 @@ pub(super) struct Activity(pub(super) BTreeMap<PartitionId, PartitionActivity>);
 
 impl Activity {
     pub(super) async fn ask(state: &CatalogState, directory: &dyn WorkerDirectory) -> Self {
-        let groups: Vec<GroupId> = state.live_groups().map(|group| group.id).filter(|group| state.partitions_on(*group) > 0).collect();
+        let groups: Vec<GroupId> = state
+            .live_groups()
+            .map(|group| group.id)
+            .filter(|group| state.partitions_on(*group) > 0)
+            .collect();
         let mut all = BTreeMap::new();
-        for answer in join_all(groups.into_iter().map(|group| call(directory, group, HandoverRequest::Activity, ANSWER_WAIT))).await {
+        for answer in join_all(
+            groups
+                .into_iter()
+                .map(|group| call(directory, group, HandoverRequest::Activity, ANSWER_WAIT)),
+        )
+        .await
+        {
             if let Ok(HandoverReply::Activity(active)) = answer {
                 all.extend(active.into_iter().map(|activity| (activity.partition, activity)));
             }
@@ -115,7 +149,8 @@ impl Activity {
     }
 }
 
-/// The cut of a partition that is nearest to the middle of its bytes; `None` if all its rows have the same values of the partition columns.
+/// The cut of a partition that is nearest to the middle of its bytes; `None` if all its rows have
+/// the same values of the partition columns.
 pub(super) async fn middle(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
@@ -123,19 +158,40 @@ pub(super) async fn middle(
     place: usize,
 ) -> Result<Option<Bytes>, Report> {
     let partition = &map.partitions[place];
-    let request = HandoverRequest::Sample { version: state.version(), relation: map.relation, partition: partition.id };
-    let HandoverReply::Sample(keys) = call(directory, partition.group, request, SAMPLE_WAIT).await? else { return Ok(None) };
+    let request = HandoverRequest::Sample {
+        version: state.version(),
+        relation: map.relation,
+        partition: partition.id,
+    };
+    let HandoverReply::Sample(keys) =
+        call(directory, partition.group, request, SAMPLE_WAIT).await?
+    else {
+        return Ok(None);
+    };
     let mut nearest: Vec<usize> = (0..keys.len()).collect();
     nearest.sort_by_key(|at| at.abs_diff(keys.len() / 2));
     let has_rows_below = |cut: &Bytes| keys.first().is_some_and(|first| first < cut);
-    let between_rows = nearest.into_iter().filter_map(|at| cut_near(state, map, place, Some(&keys[at]))).find(has_rows_below);
+    let between_rows = nearest
+        .into_iter()
+        .filter_map(|at| cut_near(state, map, place, Some(&keys[at])))
+        .find(has_rows_below);
     Ok(between_rows.or_else(|| cut_near(state, map, place, None)))
 }
 
 /// See [`partition::cut::near`].
-pub(super) fn cut_near(state: &CatalogState, map: &PartitionMap, place: usize, key: Option<&[u8]>) -> Option<Bytes> {
+pub(super) fn cut_near(
+    state: &CatalogState,
+    map: &PartitionMap,
+    place: usize,
+    key: Option<&[u8]>,
+) -> Option<Bytes> {
     let (_, partitioning) = state.partitioned(map.relation)?;
-    partition::cut::near(&partitioning.key, partitioning.columns.len(), &state.bounds(map.relation)?.range(place), key)
+    partition::cut::near(
+        &partitioning.key,
+        partitioning.columns.len(),
+        &state.bounds(map.relation)?.range(place),
+        key,
+    )
 }
 
 pub(super) async fn call(
@@ -144,7 +200,9 @@ pub(super) async fn call(
     request: HandoverRequest,
     limit: Duration,
 ) -> Result<HandoverReply, Report> {
-    tokio::time::timeout(limit, directory.leader(group)?.handover(request)).await.map_err(|_| silent(group))?
+    tokio::time::timeout(limit, directory.leader(group)?.handover(request))
+        .await
+        .map_err(|_| silent(group))?
 }
 
 fn silent(group: GroupId) -> Report {

@@ -1,7 +1,9 @@
 //! The garbage-collection horizon: the oldest snapshot that anybody in the cluster may still read.
 //!
-//! Nodes report their oldest snapshots every few seconds. One that was taken since a node's last report is safe because the horizon trails the oracle by
-//! [`VERSIONS_KEPT`]. That is measured in the catalog's own running time, so neither a restart, nor a pause, nor a step of the clock moves the horizon.
+//! Nodes report their oldest snapshots every few seconds. One that was taken since a node's last
+//! report is safe because the horizon trails the oracle by [`VERSIONS_KEPT`]. That is measured in
+//! the catalog's own running time, so neither a restart, nor a pause, nor a step of the clock moves
+//! the horizon.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -14,7 +16,8 @@ pub(super) const SNAPSHOT_SILENCE: Duration = Duration::from_secs(60);
 const VERSIONS_KEPT: Duration = Duration::from_secs(10);
 /// Between samples of the oracle, at least.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
-/// Some node reports at least this often; of a longer gap, the rest does not count: the catalog was paused or cut off.
+/// Some node reports at least this often; of a longer gap, the rest does not count: the catalog was
+/// paused or cut off.
 const GAP_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -29,14 +32,22 @@ pub(super) struct Horizon {
 }
 
 impl Horizon {
-    /// The horizon of a catalog that has just started: until they report, the coordinators of its last run may read anything.
+    /// The horizon of a catalog that has just started: until they report, the coordinators of its
+    /// last run may read anything.
     pub(super) fn new(now: Duration, coordinators: impl Iterator<Item = String>) -> Self {
         let snapshots = coordinators.map(|name| (name, (Timestamp::MIN, Duration::ZERO))).collect();
         Self { reported: now, running: Duration::ZERO, snapshots, samples: VecDeque::new() }
     }
 
-    /// Takes a node's report, and returns the horizon. All later timestamps of the oracle are above `newest`.
-    pub(super) fn report(&mut self, now: Duration, newest: Timestamp, node: String, oldest: Timestamp) -> Timestamp {
+    /// Takes a node's report, and returns the horizon. All later timestamps of the oracle are above
+    /// `newest`.
+    pub(super) fn report(
+        &mut self,
+        now: Duration,
+        newest: Timestamp,
+        node: String,
+        oldest: Timestamp,
+    ) -> Timestamp {
         self.running += now.saturating_sub(self.reported).min(GAP_MAX);
         self.reported = self.reported.max(now);
         let running = self.running;
@@ -49,7 +60,8 @@ impl Horizon {
         while self.samples.get(1).filter(is_old).is_some() {
             self.samples.pop_front();
         }
-        let kept = self.samples.front().filter(is_old).map_or(Timestamp::MIN, |(_, sample)| *sample);
+        let kept =
+            self.samples.front().filter(is_old).map_or(Timestamp::MIN, |(_, sample)| *sample);
         self.snapshots.values().map(|(oldest, _)| *oldest).fold(kept, Timestamp::min)
     }
 }
@@ -70,12 +82,18 @@ mod tests {
     #[test]
     fn it_trails_the_oracle_from_the_start() {
         let mut horizon = Horizon::new(Duration::from_secs(100), std::iter::empty());
-        assert_eq!(worker_reports(&mut horizon, 100..=112), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 100, 101, 102]);
+        assert_eq!(
+            worker_reports(&mut horizon, 100..=112),
+            [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 100, 101, 102]
+        );
     }
 
     #[test]
     fn after_a_restart_it_waits_for_the_known_coordinators() {
-        let mut horizon = Horizon::new(Duration::from_secs(100), ["back".to_owned(), "gone".to_owned()].into_iter());
+        let mut horizon = Horizon::new(
+            Duration::from_secs(100),
+            ["back".to_owned(), "gone".to_owned()].into_iter(),
+        );
         assert_eq!(worker_reports(&mut horizon, 100..=130).last(), Some(&0));
         assert_eq!(report(&mut horizon, 130, "back", Timestamp(7)), 0);
         assert_eq!(worker_reports(&mut horizon, 131..=160).last(), Some(&7));

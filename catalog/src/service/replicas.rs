@@ -1,7 +1,8 @@
-//! Decides where the copies of each group should be ([`partition::replicas`]), and when a worker is gone for good.
+//! Decides where the copies of each group should be ([`partition::replicas`]), and when a worker is
+//! gone for good.
 //!
-//! The catalog only states what it wants. A worker creates the replicas that it is given, and each group's leader changes the group's membership
-//! and reports it.
+//! The catalog only states what it wants. A worker creates the replicas that it is given, and each
+//! group's leader changes the group's membership and reports it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -22,11 +23,21 @@ impl CatalogService {
         self.change(|state| Ok(placement(state)))
     }
 
-    pub(super) fn note_members(&self, id: GroupId, epoch: u64, members: Members) -> Result<(), CatalogError> {
+    pub(super) fn note_members(
+        &self,
+        id: GroupId,
+        epoch: u64,
+        members: Members,
+    ) -> Result<(), CatalogError> {
         self.change(|state| {
-            let Some(known) = state.group(id).filter(|known| known.members.version <= members.version) else { return Ok(Vec::new()) };
+            let Some(known) =
+                state.group(id).filter(|known| known.members.version <= members.version)
+            else {
+                return Ok(Vec::new());
+            };
             let mut group = Group { members, ..Group::clone(known) };
-            let members: Vec<Replica> = group.members.voters.iter().chain(&group.members.learners).copied().collect();
+            let members: Vec<Replica> =
+                group.members.voters.iter().chain(&group.members.learners).copied().collect();
             if epoch == group.epoch {
                 group.retiring.retain(|replica| members.contains(replica));
             }
@@ -41,8 +52,9 @@ impl CatalogService {
         self.place_replicas().map(drop)
     }
 
-    /// Removes a worker that has been silent for longer than the cluster's setting, if its copies can be rebuilt elsewhere. While more than a third of
-    /// the nodes are down the cause is more likely the network, and nobody is removed.
+    /// Removes a worker that has been silent for longer than the cluster's setting, if its copies
+    /// can be rebuilt elsewhere. While more than a third of the nodes are down the cause is more
+    /// likely the network, and nobody is removed.
     pub(super) fn remove_dead_workers(&self) -> Result<(), CatalogError> {
         let state = self.state();
         let limit = Duration::from_millis(state.cluster_settings().dead_after_ms);
@@ -51,7 +63,9 @@ impl CatalogService {
         if limit.is_zero() || 3 * down().count() > members().count() {
             return Ok(());
         }
-        if let Some(dead) = down().find(|worker| self.silence(worker.id) > limit && can_be_replaced(&state, worker.id)) {
+        if let Some(dead) = down()
+            .find(|worker| self.silence(worker.id) > limit && can_be_replaced(&state, worker.id))
+        {
             self.change(|state| Ok(removal(state, dead.id, false).unwrap_or_default()))?;
             if self.state().worker(dead.id).is_some_and(|worker| worker.is_removed) {
                 tracing::warn!(worker = %dead.id, "a worker was silent for longer than partita.dead_after, and is removed");
@@ -65,23 +79,39 @@ impl CatalogService {
 fn can_be_replaced(state: &CatalogState, id: WorkerId) -> bool {
     let setting = state.cluster_settings().replicas as usize;
     state.all_groups().filter(|group| group.replica_on(id).is_some()).all(|group| {
-        let others = state.hosts().filter(|worker| worker.id != id && worker.may_hold(group.id)).count();
+        let others =
+            state.hosts().filter(|worker| worker.id != id && worker.may_hold(group.id)).count();
         group.is_replicated && others > 0 && copies(setting, others) >= group.wanted.len()
     })
 }
 
-/// The changes that remove a worker. One that `is_running` hands its copies over; without one that is not, each group must keep a majority.
-pub(super) fn removal(state: &CatalogState, id: WorkerId, is_running: bool) -> Result<Vec<Change>, CatalogError> {
+/// The changes that remove a worker. One that `is_running` hands its copies over; without one that
+/// is not, each group must keep a majority.
+pub(super) fn removal(
+    state: &CatalogState,
+    id: WorkerId,
+    is_running: bool,
+) -> Result<Vec<Change>, CatalogError> {
     let worker = state.worker(id).ok_or(CatalogError::MissingWorker(id))?;
     if worker.is_removed {
         return Ok(Vec::new());
     }
-    for group in state.all_groups().filter(|group| group.members.voters.iter().any(|voter| voter.worker == id)) {
+    for group in state
+        .all_groups()
+        .filter(|group| group.members.voters.iter().any(|voter| voter.worker == id))
+    {
         let voters = &group.members.voters;
-        let staying = voters.iter().filter(|voter| voter.worker != id && !is_gone(state, voter.worker)).count();
-        let has_successor =
-            is_running && state.hosts().any(|other| other.id != id && other.may_hold(group.id)) && !worker.address.is_empty();
-        if !(has_successor || 2 * staying > voters.len() || (!is_running && is_empty(state, group.id))) {
+        let staying = voters
+            .iter()
+            .filter(|voter| voter.worker != id && !is_gone(state, voter.worker))
+            .count();
+        let has_successor = is_running
+            && state.hosts().any(|other| other.id != id && other.may_hold(group.id))
+            && !worker.address.is_empty();
+        if !(has_successor
+            || 2 * staying > voters.len()
+            || (!is_running && is_empty(state, group.id)))
+        {
             return Err(CatalogError::NeededWorker { worker: id, group: group.id });
         }
     }
@@ -97,11 +127,15 @@ fn is_empty(state: &CatalogState, group: GroupId) -> bool {
     group != GroupId::CATALOG && state.partitions_on(group) == 0
 }
 
-/// The changes that give each group the replicas that it should have, and drop the empty groups that have lost their majority for good.
+/// The changes that give each group the replicas that it should have, and drop the empty groups
+/// that have lost their majority for good.
 fn placement(state: &CatalogState) -> Vec<Change> {
     let setting = state.cluster_settings().replicas as usize;
     let mut loads: HashMap<WorkerId, usize> = HashMap::new();
-    state.groups().flat_map(|group| &group.wanted).for_each(|replica| *loads.entry(replica.worker).or_default() += 1);
+    state
+        .groups()
+        .flat_map(|group| &group.wanted)
+        .for_each(|replica| *loads.entry(replica.worker).or_default() += 1);
     let mut changes = Vec::new();
     for group in state.all_groups() {
         let voters = &group.members.voters;
@@ -110,21 +144,31 @@ fn placement(state: &CatalogState) -> Vec<Change> {
             continue;
         }
         // Others cannot reach a copy inside a process without an address.
-        let is_reachable = voters.iter().all(|voter| state.worker(voter.worker).is_some_and(|worker| !worker.address.is_empty()));
+        let is_reachable = voters.iter().all(|voter| {
+            state.worker(voter.worker).is_some_and(|worker| !worker.address.is_empty())
+        });
         if !(group.is_replicated || (is_reachable && state.is_live(group.id))) {
             continue;
         }
         let load = |id| loads.get(&id).copied().unwrap_or(0);
         let nodes = state.hosts().filter(|worker| worker.may_hold(group.id));
         let nodes: Vec<Node<'_>> = nodes
-            .map(|worker| Node { id: worker.id, zone: &worker.zone, is_up: worker.state == WorkerState::Up, load: load(worker.id) })
+            .map(|worker| Node {
+                id: worker.id,
+                zone: &worker.zone,
+                is_up: worker.state == WorkerState::Up,
+                load: load(worker.id),
+            })
             .collect();
         let current: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
         let next = place(&current, &nodes, setting);
         let readers = group.readers.iter().map(|reader| reader.worker);
-        let readers: Vec<WorkerId> = readers.filter(|id| nodes.iter().any(|node| node.id == *id)).collect();
+        let readers: Vec<WorkerId> =
+            readers.filter(|id| nodes.iter().any(|node| node.id == *id)).collect();
         if next != current || readers.len() != group.readers.len() {
-            next.iter().filter(|id| !current.contains(id)).for_each(|id| *loads.entry(*id).or_default() += 1);
+            next.iter()
+                .filter(|id| !current.contains(id))
+                .for_each(|id| *loads.entry(*id).or_default() += 1);
             changes.push(Change::PutGroup(group.placed(&next, &readers)));
         }
     }

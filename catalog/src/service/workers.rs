@@ -1,4 +1,5 @@
-//! The workers as the catalog knows them: which directory each is, whether it lives, and how far its log has come.
+//! The workers as the catalog knows them: which directory each is, whether it lives, and how far
+//! its log has come.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -38,21 +39,39 @@ impl Nodes {
     }
 
     /// The worker that a directory is, or is to become.
-    fn identify(&self, state: &CatalogState, request: &RegisterRequest) -> Result<WorkerId, Mismatch> {
-        let by_directory = self.records.iter().find(|(_, record)| record.node == request.node).map(|(id, _)| *id);
+    fn identify(
+        &self,
+        state: &CatalogState,
+        request: &RegisterRequest,
+    ) -> Result<WorkerId, Mismatch> {
+        let by_directory =
+            self.records.iter().find(|(_, record)| record.node == request.node).map(|(id, _)| *id);
         let Some(id) = request.id.or(by_directory) else {
             let is_alike = |id: &WorkerId| (id.0 > CATALOG_NODES) == (request.shards == 0);
-            let last = state.contents().workers.values().map(|worker| worker.id).chain(self.records.keys().copied()).filter(is_alike).max();
-            return Ok(WorkerId(last.map_or(if request.shards == 0 { CATALOG_NODES } else { 0 }, |last| last.0) + 1));
+            let last = state
+                .contents()
+                .workers
+                .values()
+                .map(|worker| worker.id)
+                .chain(self.records.keys().copied())
+                .filter(is_alike)
+                .max();
+            return Ok(WorkerId(
+                last.map_or(if request.shards == 0 { CATALOG_NODES } else { 0 }, |last| last.0) + 1,
+            ));
         };
         require_member(state, id)?;
         match self.records.get(&id) {
-            Some(record) if record.node != request.node => {
-                Err(Mismatch::OtherDirectory { worker: id, found: request.node, known: record.node })
-            }
-            Some(record) if request.log_end < record.log_end => {
-                Err(Mismatch::OldDirectory { worker: id, found: request.log_end, known: record.log_end })
-            }
+            Some(record) if record.node != request.node => Err(Mismatch::OtherDirectory {
+                worker: id,
+                found: request.node,
+                known: record.node,
+            }),
+            Some(record) if request.log_end < record.log_end => Err(Mismatch::OldDirectory {
+                worker: id,
+                found: request.log_end,
+                known: record.log_end,
+            }),
             None if state.worker(id).is_none() => Err(Mismatch::UnknownWorker(id)),
             // Without a record, the worker has not started since the upgrade from format 1.
             Some(_) | None => Ok(id),
@@ -62,30 +81,64 @@ impl Nodes {
 
 /// Refuses a worker that was removed, once its replicas are elsewhere.
 fn require_member(state: &CatalogState, id: WorkerId) -> Result<(), Mismatch> {
-    let has_left = state.worker(id).is_some_and(|worker| worker.is_removed) && !state.holds_replicas(id);
+    let has_left =
+        state.worker(id).is_some_and(|worker| worker.is_removed) && !state.holds_replicas(id);
     if has_left { Err(Mismatch::Removed(id)) } else { Ok(()) }
 }
 
-/// The changes that remove the worker at whose address a new directory has appeared: its own is lost.
+/// The changes that remove the worker at whose address a new directory has appeared: its own is
+/// lost.
 fn replacement(state: &CatalogState, address: &str) -> Result<Vec<Change>, Mismatch> {
-    let Some(known) = state.hosts().find(|worker| !address.is_empty() && worker.address == address) else { return Ok(Vec::new()) };
-    replicas::removal(state, known.id, false).map_err(|_| Mismatch::EmptyDirectory { worker: known.id, address: address.to_owned() })?;
+    let Some(known) = state.hosts().find(|worker| !address.is_empty() && worker.address == address)
+    else {
+        return Ok(Vec::new());
+    };
+    replicas::removal(state, known.id, false)
+        .map_err(|_| Mismatch::EmptyDirectory { worker: known.id, address: address.to_owned() })?;
     Ok(vec![lost(known)])
 }
 
 fn lost(worker: &Worker) -> Change {
-    Change::PutWorker(Worker { address: String::new(), state: WorkerState::Down, is_removed: true, ..worker.clone() })
+    Change::PutWorker(Worker {
+        address: String::new(),
+        state: WorkerState::Down,
+        is_removed: true,
+        ..worker.clone()
+    })
 }
 
 /// What a registration changes.
-fn registration(state: &CatalogState, id: WorkerId, request: RegisterRequest) -> Result<Vec<Change>, Mismatch> {
+fn registration(
+    state: &CatalogState,
+    id: WorkerId,
+    request: RegisterRequest,
+) -> Result<Vec<Change>, Mismatch> {
     let known = state.worker(id);
-    let mut changes = if known.is_none() { replacement(state, &request.address)? } else { Vec::new() };
-    let listed = request.lost.iter().filter_map(|id| state.worker(*id)).filter(|worker| worker.id != id && !worker.address.is_empty());
+    let mut changes =
+        if known.is_none() { replacement(state, &request.address)? } else { Vec::new() };
+    let listed = request
+        .lost
+        .iter()
+        .filter_map(|id| state.worker(*id))
+        .filter(|worker| worker.id != id && !worker.address.is_empty());
     changes.extend(listed.map(|worker| lost(worker)));
-    for group in request.adopted.iter().filter_map(|group| state.group(*group)).filter(|group| !group.is_replicated) {
-        changes.extend(group.wanted.iter().filter_map(|replica| state.worker(replica.worker)).map(|worker| lost(worker)));
-        changes.push(Change::PutGroup(Group { is_replicated: true, ..Group::founded(group.id, id, group.shards) }));
+    for group in request
+        .adopted
+        .iter()
+        .filter_map(|group| state.group(*group))
+        .filter(|group| !group.is_replicated)
+    {
+        changes.extend(
+            group
+                .wanted
+                .iter()
+                .filter_map(|replica| state.worker(replica.worker))
+                .map(|worker| lost(worker)),
+        );
+        changes.push(Change::PutGroup(Group {
+            is_replicated: true,
+            ..Group::founded(group.id, id, group.shards)
+        }));
     }
     if request.catalog_role == CatalogRole::Founder && state.group(GroupId::CATALOG).is_none() {
         changes.push(Change::PutGroup(Group::founded(GroupId::CATALOG, id, 1)));
@@ -99,12 +152,16 @@ fn registration(state: &CatalogState, id: WorkerId, request: RegisterRequest) ->
         protocol: known.map_or(rpc::grpc::PROTOCOL, |known| known.protocol),
         ..Worker::new(id, request.address, request.shards)
     };
-    changes.extend(known.is_none_or(|known| **known != worker).then_some(Change::PutWorker(worker)));
+    changes
+        .extend(known.is_none_or(|known| **known != worker).then_some(Change::PutWorker(worker)));
     Ok(changes)
 }
 
 impl CatalogService {
-    pub(super) fn register_worker(&self, request: RegisterRequest) -> Result<Registration, CatalogError> {
+    pub(super) fn register_worker(
+        &self,
+        request: RegisterRequest,
+    ) -> Result<Registration, CatalogError> {
         let cluster = self.cluster();
         if let Some(found) = request.cluster.filter(|found| *found != cluster) {
             return Err(Mismatch::Cluster { found, known: cluster }.into());
@@ -114,17 +171,26 @@ impl CatalogService {
         let id = nodes.identify(&self.state(), &request)?;
         registration(&self.state(), id, request.clone())?;
         self.oracle.advance_beyond(request.last_timestamp);
-        let record = NodeRecord { node: request.node, run: RunId::random(), log_end: request.log_end };
+        let record =
+            NodeRecord { node: request.node, run: RunId::random(), log_end: request.log_end };
         self.store.set_nodes(&[(id, record)])?;
         nodes.records.insert(id, record);
         nodes.starting.insert(id);
         self.heard.lock().insert(id, self.clock.monotonic());
         self.change(|state| Ok(registration(state, id, request)?))?;
         let version = self.place_replicas()?;
-        Ok(Registration { id, cluster, run: record.run, position: CatalogPosition { run: self.store.run(), version } })
+        Ok(Registration {
+            id,
+            cluster,
+            run: record.run,
+            position: CatalogPosition { run: self.store.run(), version },
+        })
     }
 
-    pub(super) fn heard_of(&self, Heartbeat { worker: id, run, log_end, protocol }: Heartbeat) -> Result<(), CatalogError> {
+    pub(super) fn heard_of(
+        &self,
+        Heartbeat { worker: id, run, log_end, protocol }: Heartbeat,
+    ) -> Result<(), CatalogError> {
         require_member(&self.state(), id)?;
         let is_first = {
             let nodes = &mut *self.nodes.lock();
@@ -145,8 +211,14 @@ impl CatalogService {
         }
         self.mark_silent_workers()?;
         let news = |state: &CatalogState| {
-            let known = state.worker(id).filter(|worker| worker.state != WorkerState::Up || worker.protocol != protocol)?;
-            Some(Change::PutWorker(Worker { state: WorkerState::Up, protocol, ..Worker::clone(known) }))
+            let known = state
+                .worker(id)
+                .filter(|worker| worker.state != WorkerState::Up || worker.protocol != protocol)?;
+            Some(Change::PutWorker(Worker {
+                state: WorkerState::Up,
+                protocol,
+                ..Worker::clone(known)
+            }))
         };
         if news(&self.state()).is_some() {
             self.change(|state| Ok(Vec::from_iter(news(state))))?;
@@ -156,18 +228,23 @@ impl CatalogService {
 
     /// For how long a worker has not been heard of, at least.
     pub(super) fn silence(&self, id: WorkerId) -> Duration {
-        self.heard.lock().get(&id).map_or(Duration::ZERO, |heard| self.clock.monotonic().saturating_sub(*heard))
+        self.heard
+            .lock()
+            .get(&id)
+            .map_or(Duration::ZERO, |heard| self.clock.monotonic().saturating_sub(*heard))
     }
 
     /// Whether a worker is running, for all that is known.
     pub(super) fn is_heard(&self, id: WorkerId) -> bool {
-        self.silence(id) < RUNNING_SILENCE && self.state().worker(id).is_some_and(|worker| worker.state == WorkerState::Up)
+        self.silence(id) < RUNNING_SILENCE
+            && self.state().worker(id).is_some_and(|worker| worker.state == WorkerState::Up)
     }
 
     /// Stores how far the workers' logs have come.
     pub(super) fn save_nodes(&self) -> Result<(), CatalogError> {
         let mut nodes = self.nodes.lock();
-        let unsaved: Vec<_> = nodes.unsaved.iter().filter_map(|id| Some((*id, *nodes.records.get(id)?))).collect();
+        let unsaved: Vec<_> =
+            nodes.unsaved.iter().filter_map(|id| Some((*id, *nodes.records.get(id)?))).collect();
         if !unsaved.is_empty() {
             self.store.set_nodes(&unsaved)?;
             nodes.unsaved.clear();
@@ -175,7 +252,8 @@ impl CatalogService {
         Ok(())
     }
 
-    /// Marks workers down that were not heard of lately. Runs with every heartbeat; [`Self::watch_workers`] runs it by time.
+    /// Marks workers down that were not heard of lately. Runs with every heartbeat;
+    /// [`Self::watch_workers`] runs it by time.
     pub(super) fn mark_silent_workers(&self) -> Result<(), CatalogError> {
         if self.silent_workers(&self.state.load()).is_empty() {
             return Ok(());
@@ -192,7 +270,9 @@ impl CatalogService {
             w.state == WorkerState::Up && now.saturating_sub(last) > WORKER_SILENCE
         };
         let silent = state.hosts().filter(|w| is_silent(w));
-        silent.map(|w| Change::PutWorker(Worker { state: WorkerState::Down, ..Worker::clone(w) })).collect()
+        silent
+            .map(|w| Change::PutWorker(Worker { state: WorkerState::Down, ..Worker::clone(w) }))
+            .collect()
     }
 }
 
@@ -211,8 +291,10 @@ mod tests {
     }
 
     fn new_worker(number: u32) -> RegisterRequest {
-        let (node, address, log_end) = (NodeId(number.into()), format!("127.0.0.1:{number}"), LogPosition(10));
-        let (id, cluster, seen, sql_address, zone, catalog_role, lost, adopted) = Default::default();
+        let (node, address, log_end) =
+            (NodeId(number.into()), format!("127.0.0.1:{number}"), LogPosition(10));
+        let (id, cluster, seen, sql_address, zone, catalog_role, lost, adopted) =
+            Default::default();
         RegisterRequest {
             id,
             node,
@@ -243,7 +325,8 @@ mod tests {
         let service = open(&directory);
         let register = |number: u32| service.register_worker(new_worker(number)).unwrap().id;
         let mut ids: Vec<WorkerId> = std::thread::scope(|scope| {
-            let threads: Vec<_> = (0..8).map(|number| scope.spawn(move || register(number))).collect();
+            let threads: Vec<_> =
+                (0..8).map(|number| scope.spawn(move || register(number))).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
         });
         assert_eq!(register(3), ids[3], "a worker that did not hear the answer gets the same one");
@@ -255,7 +338,8 @@ mod tests {
     fn only_the_directory_that_was_there_last_is_accepted() {
         let directory = tempfile::tempdir().unwrap();
         let first = open(&directory).register_worker(new_worker(1)).unwrap();
-        let beat = Heartbeat { worker: first.id, run: first.run, log_end: LogPosition(50), protocol: 0 };
+        let beat =
+            Heartbeat { worker: first.id, run: first.run, log_end: LogPosition(50), protocol: 0 };
         let service = open(&directory);
         service.heard_of(beat).unwrap();
         service.shut_down();
@@ -269,13 +353,34 @@ mod tests {
             change(&mut request);
             refusal(&service, request)
         };
-        assert!(matches!(with(|request| request.cluster = Some(ClusterId(1))), Mismatch::Cluster { .. }));
-        assert!(matches!(with(|request| request.node = NodeId(2)), Mismatch::OtherDirectory { .. }));
-        assert!(matches!(with(|request| request.id = Some(WorkerId(2))), Mismatch::UnknownWorker(_)));
-        assert!(matches!(with(|request| request.log_end = LogPosition(49)), Mismatch::OldDirectory { .. }));
-        assert!(matches!(with(|request| request.seen.as_mut().unwrap().run = RunId(1)), Mismatch::OldCatalog { .. }));
-        assert!(matches!(with(|request| request.seen.as_mut().unwrap().version = CatalogVersion(99)), Mismatch::OldCatalog { .. }));
+        assert!(matches!(
+            with(|request| request.cluster = Some(ClusterId(1))),
+            Mismatch::Cluster { .. }
+        ));
+        assert!(matches!(
+            with(|request| request.node = NodeId(2)),
+            Mismatch::OtherDirectory { .. }
+        ));
+        assert!(matches!(
+            with(|request| request.id = Some(WorkerId(2))),
+            Mismatch::UnknownWorker(_)
+        ));
+        assert!(matches!(
+            with(|request| request.log_end = LogPosition(49)),
+            Mismatch::OldDirectory { .. }
+        ));
+        assert!(matches!(
+            with(|request| request.seen.as_mut().unwrap().run = RunId(1)),
+            Mismatch::OldCatalog { .. }
+        ));
+        assert!(matches!(
+            with(|request| request.seen.as_mut().unwrap().version = CatalogVersion(99)),
+            Mismatch::OldCatalog { .. }
+        ));
         service.register_worker(same).unwrap();
-        assert!(matches!(service.heard_of(beat), Err(CatalogError::Mismatch(Mismatch::Superseded(_)))));
+        assert!(matches!(
+            service.heard_of(beat),
+            Err(CatalogError::Mismatch(Mismatch::Superseded(_)))
+        ));
     }
 }

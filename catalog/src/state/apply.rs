@@ -10,7 +10,10 @@ use crate::objects::{Comment, Index, Mirroring, PartitionMap, Schema, Sequence, 
 use crate::state::changes::Change;
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
-use crate::state::{CatalogState, backups, comment_key, databases, pending, rebalancing, roles, row_types, statistics};
+use crate::state::{
+    CatalogState, backups, comment_key, databases, pending, rebalancing, roles, row_types,
+    statistics,
+};
 
 /// Dropped key spaces that are remembered for workers that were away.
 const DROPPED_MAX: usize = 100_000;
@@ -33,7 +36,10 @@ impl CatalogState {
 }
 
 /// Makes changes one after another; when one cannot be made, `next` is worth nothing any more.
-pub(crate) fn apply_all<'a>(next: &mut Contents, changes: impl IntoIterator<Item = &'a Change>) -> Result<(), CatalogError> {
+pub(crate) fn apply_all<'a>(
+    next: &mut Contents,
+    changes: impl IntoIterator<Item = &'a Change>,
+) -> Result<(), CatalogError> {
     let start = next.clone();
     let mut drops = false;
     for change in changes {
@@ -81,11 +87,16 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::DropComment(object, attnum) => drop_comment(next, *object, *attnum),
         Change::ExchangeStorage { tables, indexes } => exchange_storage(next, *tables, indexes)?,
         Change::Reassign { tables, indexes } => reassign(next, tables, indexes)?,
-        Change::SetReaders { group, epoch, readers } => cluster::set_readers(next, *group, *epoch, readers)?,
+        Change::SetReaders { group, epoch, readers } => {
+            cluster::set_readers(next, *group, *epoch, readers)?
+        }
         Change::RenameSchema(oid, name) => rename_schema(next, *oid, name)?,
         Change::PutRoutine(routine) => put_routine(next, routine)?,
         Change::DropRoutine(oid) => require(next.routines.remove(oid).is_some(), *oid)?,
-        Change::PutOperator(_) | Change::DropOperator(_) | Change::PutCast(_) | Change::DropCast(_) => apply_to_operators(next, change)?,
+        Change::PutOperator(_)
+        | Change::DropOperator(_)
+        | Change::PutCast(_)
+        | Change::DropCast(_) => apply_to_operators(next, change)?,
         Change::PutStatistics(_) | Change::DropStatistics(_) => statistics::apply(next, change)?,
         Change::OfRoles(change) => roles::apply(next, change)?,
         Change::OfPlans(change) => rebalancing::apply(next, change)?,
@@ -101,7 +112,9 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::PutHold(hold) => backups::put_hold(next, hold),
         Change::DropHold(name) => drop(next.holds.remove(name)),
         Change::BeginRestore(entries) => super::delta::apply_entries(next, entries)?,
-        Change::PutRestore(restore) => drop(next.restores.insert(restore.name.clone(), restore.clone())),
+        Change::PutRestore(restore) => {
+            drop(next.restores.insert(restore.name.clone(), restore.clone()))
+        }
         Change::DropRestore(name) => drop(next.restores.remove(name)),
         Change::PutWorker(worker) => cluster::put_worker(next, worker),
         Change::PutGroup(group) => drop(next.groups.insert(group.id, group.clone())),
@@ -113,13 +126,16 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         | Change::DropExtension(_)
         | Change::PutSearchObject(_)
         | Change::DropSearchObject(_) => apply_to_plain_objects(next, change)?,
-        Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => apply_to_types(next, change)?,
+        Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => {
+            apply_to_types(next, change)?
+        }
     }
     Ok(())
 }
 
 fn put_partition_map(next: &mut Contents, map: &PartitionMap) {
-    let raised_at = if next.maps.contains_key(&map.relation) { next.made_at } else { map.raised_at };
+    let raised_at =
+        if next.maps.contains_key(&map.relation) { next.made_at } else { map.raised_at };
     next.maps.insert(map.relation, PartitionMap { raised_at, ..map.clone() });
 }
 
@@ -174,13 +190,19 @@ fn apply_to_plain_objects(next: &mut Contents, change: &Change) -> Result<(), Ca
             require(next.schemas.contains_key(&collation.schema), collation.schema)?;
             next.collations.insert(collation.oid, collation.clone());
         }
-        Change::PutExtension(extension) => drop(next.extensions.insert(extension.oid, extension.clone())),
-        Change::DropExtension(oid) => drop(next.extensions.remove(oid).ok_or(CatalogError::MissingObject(*oid))?),
+        Change::PutExtension(extension) => {
+            drop(next.extensions.insert(extension.oid, extension.clone()))
+        }
+        Change::DropExtension(oid) => {
+            drop(next.extensions.remove(oid).ok_or(CatalogError::MissingObject(*oid))?)
+        }
         Change::PutSearchObject(object) => {
             require(next.schemas.contains_key(&object.schema), object.schema)?;
             next.text_search.insert(object.oid, object.clone());
         }
-        Change::DropSearchObject(oid) => drop(next.text_search.remove(oid).ok_or(CatalogError::MissingObject(*oid))?),
+        Change::DropSearchObject(oid) => {
+            drop(next.text_search.remove(oid).ok_or(CatalogError::MissingObject(*oid))?)
+        }
         Change::DropCollation(oid) => {
             next.collations.remove(oid).ok_or(CatalogError::MissingObject(*oid))?;
         }
@@ -227,9 +249,11 @@ fn alter_table(next: &mut Contents, table: &Table) -> Result<(), CatalogError> {
         next.drop_storage(old.storage);
     }
     // A mirror that is left over cannot follow other rows or columns.
-    let mirroring = table.mirroring.filter(|_| old.storage == table.storage && old.columns == table.columns);
+    let mirroring =
+        table.mirroring.filter(|_| old.storage == table.storage && old.columns == table.columns);
     // Which indexes it has is for the changes of indexes to say.
-    next.tables.insert(table.oid, Table { indexes: old.indexes.clone(), mirroring, ..table.clone() });
+    next.tables
+        .insert(table.oid, Table { indexes: old.indexes.clone(), mirroring, ..table.clone() });
     // A row type is interned for the life of the process, so none is made that nothing uses.
     if next.uses_row_type(table.oid)
         && let Some(ty) = row_types::of_table(next, table)
@@ -249,8 +273,14 @@ fn create_schema(next: &mut Contents, schema: &Schema) -> Result<(), CatalogErro
 
 fn drop_schema(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     let term = Term::within(oid);
-    let has_relations = next.tables.has(term) || next.indexes.has(term) || next.sequences.has(term) || next.views.has(term);
-    let in_use = has_relations || next.types.has(term) || next.routines.has(term) || next.operators.has(term);
+    let has_relations = next.tables.has(term)
+        || next.indexes.has(term)
+        || next.sequences.has(term)
+        || next.views.has(term);
+    let in_use = has_relations
+        || next.types.has(term)
+        || next.routines.has(term)
+        || next.operators.has(term);
     let schema = next.schemas.remove(&oid).ok_or(CatalogError::MissingObject(oid))?;
     if in_use {
         return Err(CatalogError::SchemaNotEmpty(schema.name.clone()));
@@ -286,13 +316,18 @@ fn put_routine(next: &mut Contents, routine: &Routine) -> Result<(), CatalogErro
     Ok(())
 }
 
-fn exchange_storage(next: &mut Contents, tables: (Oid, Oid), indexes: &[(Oid, Oid)]) -> Result<(), CatalogError> {
+fn exchange_storage(
+    next: &mut Contents,
+    tables: (Oid, Oid),
+    indexes: &[(Oid, Oid)],
+) -> Result<(), CatalogError> {
     let table = |oid| next.tables.get(&oid).cloned().ok_or(CatalogError::MissingObject(oid));
     let (a, b) = (table(tables.0)?, table(tables.1)?);
     next.tables.insert(a.oid, Table { storage: b.storage, ..Table::clone(&a) });
     next.tables.insert(b.oid, Table { storage: a.storage, ..Table::clone(&b) });
     for (a, b) in indexes {
-        let index = |oid: &Oid| next.indexes.get(oid).cloned().ok_or(CatalogError::MissingObject(*oid));
+        let index =
+            |oid: &Oid| next.indexes.get(oid).cloned().ok_or(CatalogError::MissingObject(*oid));
         let (a, b) = (index(a)?, index(b)?);
         next.indexes.insert(a.oid, Index { storage: b.storage, ..Index::clone(&a) });
         next.indexes.insert(b.oid, Index { storage: a.storage, ..Index::clone(&b) });
@@ -302,7 +337,8 @@ fn exchange_storage(next: &mut Contents, tables: (Oid, Oid), indexes: &[(Oid, Oi
 
 fn reassign(next: &mut Contents, tables: &[Table], indexes: &[Index]) -> Result<(), CatalogError> {
     for table in tables {
-        let old = next.tables.get(&table.oid).cloned().ok_or(CatalogError::MissingObject(table.oid))?;
+        let old =
+            next.tables.get(&table.oid).cloned().ok_or(CatalogError::MissingObject(table.oid))?;
         old.indexes.iter().for_each(|index| drop(next.indexes.remove(index)));
         next.tables.insert(table.oid, Table { indexes: Vec::new(), ..table.clone() });
     }

@@ -25,6 +25,9 @@ impl CatalogState {
 
 /// A new hold begins with the version that it is put into.
 pub(super) fn put_hold(next: &mut Contents, hold: &Hold) {
-    let (version, at) = next.holds.get(&hold.name).map_or((next.version, next.made_at), |known| (known.version, known.at));
+    let (version, at) = next
+        .holds
+        .get(&hold.name)
+        .map_or((next.version, next.made_at), |known| (known.version, known.at));
     next.holds.insert(hold.name.clone(), Hold { version, at, ..hold.clone() });
 }

@@ -16,7 +16,10 @@ use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
-use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
+use crate::objects::{
+    ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table,
+    View, Worker,
+};
 use crate::state::delta::Entry;
 use crate::state::pending::Step;
 use crate::state::rebalancing::PlanChange;
@@ -36,7 +39,8 @@ pub enum Change {
     CreateIndex(Index),
     AlterIndex(Index),
     DropIndex(Oid),
-    /// How a relation is cut and who owns the parts: of a new relation, or in place of the former map.
+    /// How a relation is cut and who owns the parts: of a new relation, or in place of the former
+    /// map.
     PutPartitionMap(PartitionMap),
     /// All epochs of a relation rise: what was planned before is refused.
     RaiseEpochs(RelationId),
@@ -48,7 +52,8 @@ pub enum Change {
     DropGroup(GroupId),
     PutClusterSettings(ClusterSettings),
     PutCoordinator(Coordinator),
-    /// It is gone; what its open transactions have put into the catalog goes too, unless it is prepared.
+    /// It is gone; what its open transactions have put into the catalog goes too, unless it is
+    /// prepared.
     DropCoordinator(String),
     CreateType(UserType),
     /// A new definition of a type that exists. Columns of the type take it on.
@@ -91,11 +96,13 @@ pub enum Change {
     PutDatabase(Database),
     /// It goes with all that is in it.
     DropDatabase(Oid),
-    /// What a transaction that changes the schema does with the catalog ([`crate::state::pending`]).
+    /// What a transaction that changes the schema does with the catalog
+    /// ([`crate::state::pending`]).
     OfTransaction(TransactionId, Step),
     /// Of plans and their handovers.
     OfPlans(Box<PlanChange>),
-    /// A table and its mirror exchange their partitionings and key spaces. These are their new definitions, and all their indexes.
+    /// A table and its mirror exchange their partitionings and key spaces. These are their new
+    /// definitions, and all their indexes.
     Reassign {
         tables: Vec<Table>,
         indexes: Vec<Index>,

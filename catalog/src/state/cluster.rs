@@ -20,7 +20,10 @@ impl CatalogState {
 
     /// All nodes with a directory that belong to the cluster or still hold a replica, by id.
     pub fn hosts(&self) -> impl Iterator<Item = &Arc<Worker>> {
-        self.contents().workers.values().filter(|worker| !worker.is_removed || self.holds_replicas(worker.id))
+        self.contents()
+            .workers
+            .values()
+            .filter(|worker| !worker.is_removed || self.holds_replicas(worker.id))
     }
 
     /// Those of [`Self::hosts`] that store partitions.
@@ -62,24 +65,43 @@ impl CatalogState {
 
     /// The cluster's settings.
     pub fn cluster_settings(&self) -> ClusterSettings {
-        self.contents().settings.get(&SETTINGS.to_owned()).map(|settings| ClusterSettings::clone(settings)).unwrap_or_default()
+        self.contents()
+            .settings
+            .get(&SETTINGS.to_owned())
+            .map(|settings| ClusterSettings::clone(settings))
+            .unwrap_or_default()
     }
 }
 
 /// Replaces the settings, unless they have changed since the proposer read them.
-pub(crate) fn put_settings(contents: &mut Contents, settings: &ClusterSettings) -> Result<(), CatalogError> {
-    if contents.settings.get(&SETTINGS.to_owned()).map_or(0, |known| known.revision) != settings.revision {
+pub(crate) fn put_settings(
+    contents: &mut Contents,
+    settings: &ClusterSettings,
+) -> Result<(), CatalogError> {
+    if contents.settings.get(&SETTINGS.to_owned()).map_or(0, |known| known.revision)
+        != settings.revision
+    {
         let current = CatalogVersion(contents.version.0.saturating_sub(1));
-        return Err(CatalogError::Stale { proposed_on: CatalogVersion(current.0.saturating_sub(1)), current });
+        return Err(CatalogError::Stale {
+            proposed_on: CatalogVersion(current.0.saturating_sub(1)),
+            current,
+        });
     }
-    contents.settings.insert(SETTINGS.to_owned(), ClusterSettings { revision: settings.revision + 1, ..settings.clone() });
+    contents.settings.insert(
+        SETTINGS.to_owned(),
+        ClusterSettings { revision: settings.revision + 1, ..settings.clone() },
+    );
     Ok(())
 }
 
-/// Adds or changes a worker. A new one founds a group, whose shards follow the worker's until it is replicated.
+/// Adds or changes a worker. A new one founds a group, whose shards follow the worker's until it is
+/// replicated.
 pub(crate) fn put_worker(contents: &mut Contents, worker: &Worker) {
     let id = GroupId::founded_by(worker.id);
-    let follows = contents.groups.get(&id).is_none_or(|group| !group.is_replicated && group.shards != worker.shards);
+    let follows = contents
+        .groups
+        .get(&id)
+        .is_none_or(|group| !group.is_replicated && group.shards != worker.shards);
     if follows && worker.shards > 0 && !worker.is_removed {
         contents.groups.insert(id, Group::founded(id, worker.id, worker.shards));
     }
@@ -88,15 +110,25 @@ pub(crate) fn put_worker(contents: &mut Contents, worker: &Worker) {
 
 /// Gives each worker of a state from before format 3 the group that it has founded.
 pub(crate) fn add_founded_groups(contents: &mut Contents) {
-    let lacks_group = |worker: &&Arc<Worker>| !contents.groups.contains_key(&GroupId::founded_by(worker.id));
+    let lacks_group =
+        |worker: &&Arc<Worker>| !contents.groups.contains_key(&GroupId::founded_by(worker.id));
     for worker in contents.workers.values().filter(lacks_group).cloned().collect::<Vec<_>>() {
         put_worker(contents, &worker);
     }
 }
 
 /// Gives a group these read replicas.
-pub(super) fn set_readers(next: &mut Contents, id: GroupId, epoch: u64, readers: &[WorkerId]) -> Result<(), CatalogError> {
-    let group = next.groups.get(&id).filter(|group| group.epoch == epoch).ok_or(CatalogError::ChangedGroup(id))?;
+pub(super) fn set_readers(
+    next: &mut Contents,
+    id: GroupId,
+    epoch: u64,
+    readers: &[WorkerId],
+) -> Result<(), CatalogError> {
+    let group = next
+        .groups
+        .get(&id)
+        .filter(|group| group.epoch == epoch)
+        .ok_or(CatalogError::ChangedGroup(id))?;
     let voters: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
     let placed = group.placed(&voters, readers);
     next.groups.insert(id, placed);

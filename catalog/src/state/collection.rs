@@ -1,7 +1,7 @@
 //! The objects of one kind, as a persistent map with a secondary index.
 //!
-//! A copy costs a pointer, a change costs a path through the tree, and copies share everything else. Two related collections are compared in time
-//! proportional to their difference.
+//! A copy costs a pointer, a change costs a path through the tree, and copies share everything
+//! else. Two related collections are compared in time proportional to their difference.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +22,8 @@ pub(crate) struct Collection<K, T> {
     by_term: OrdMap<(Term, K), ()>,
 }
 
-/// An object as it was inserted. Equality is identity: comparing values would cost time, and miss a new version of a user-defined type.
+/// An object as it was inserted. Equality is identity: comparing values would cost time, and miss a
+/// new version of a user-defined type.
 struct Slot<T>(Arc<Inserted<T>>);
 
 struct Inserted<T> {
@@ -64,7 +65,8 @@ impl<K: Key, T> Collection<K, T> {
         self.slots.is_empty()
     }
 
-    /// What identifies the present definition of an object within this process; 0 when there is none.
+    /// What identifies the present definition of an object within this process; 0 when there is
+    /// none.
     pub(crate) fn stamp(&self, key: &K) -> u64 {
         self.slots.get(key).map_or(0, |slot| slot.0.stamp)
     }
@@ -79,7 +81,9 @@ impl<K: Key, T> Collection<K, T> {
 
     /// The keys of the objects that give a term, in order.
     pub(crate) fn keys_of(&self, term: Term) -> impl DoubleEndedIterator<Item = &K> {
-        self.by_term.range((term, K::default())..(term.successor(), K::default())).map(|((_, key), ())| key)
+        self.by_term
+            .range((term, K::default())..(term.successor(), K::default()))
+            .map(|((_, key), ())| key)
     }
 
     /// The objects that give a term, by key.
@@ -93,10 +97,15 @@ impl<K: Key, T> Collection<K, T> {
     }
 
     /// What was inserted or removed on the way from `old` to this collection, by key.
-    pub(crate) fn differences<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Difference<'a, K, T>> {
+    pub(crate) fn differences<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, K, T>> {
         old.slots.diff(&self.slots).map(|item| match item {
             DiffItem::Add(key, new) => Difference { key, old: None, new: Some(&new.0.object) },
-            DiffItem::Update { old: (_, old), new: (key, new) } => Difference { key, old: Some(&old.0.object), new: Some(&new.0.object) },
+            DiffItem::Update { old: (_, old), new: (key, new) } => {
+                Difference { key, old: Some(&old.0.object), new: Some(&new.0.object) }
+            }
             DiffItem::Remove(key, old) => Difference { key, old: Some(&old.0.object), new: None },
         })
     }
@@ -121,12 +130,19 @@ impl<K: Key, T> Collection<K, T> {
     }
 
     /// Takes over what `source` has under each of the keys, or nothing where `is_kept` refuses it.
-    pub(crate) fn copy_from<'a>(&mut self, source: &Self, keys: impl IntoIterator<Item = &'a K>, is_kept: impl Fn(&T) -> bool)
-    where
+    pub(crate) fn copy_from<'a>(
+        &mut self,
+        source: &Self,
+        keys: impl IntoIterator<Item = &'a K>,
+        is_kept: impl Fn(&T) -> bool,
+    ) where
         K: 'a,
     {
         for key in keys {
-            self.replace(key, source.slots.get(key).filter(|slot| is_kept(&slot.0.object)).cloned());
+            self.replace(
+                key,
+                source.slots.get(key).filter(|slot| is_kept(&slot.0.object)).cloned(),
+            );
         }
     }
 
@@ -156,7 +172,14 @@ impl<K: Key, T: Indexed> Collection<K, T> {
         let mut terms = object.terms();
         terms.sort_unstable();
         terms.dedup();
-        self.replace(&key, Some(Slot(Arc::new(Inserted { object: Arc::new(object), stamp: new_stamp(), terms: terms.into() }))))
+        self.replace(
+            &key,
+            Some(Slot(Arc::new(Inserted {
+                object: Arc::new(object),
+                stamp: new_stamp(),
+                terms: terms.into(),
+            }))),
+        )
     }
 
     /// Replaces an object, if it exists, with an edited copy.

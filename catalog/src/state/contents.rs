@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use common::collations::CollationDefinition;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{
+    CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId,
+};
 use common::user_types::UserType;
 use common::user_types::extensions::InstalledExtension;
 use common::user_types::text_search::SearchObject;
@@ -17,7 +19,10 @@ use crate::objects::rebalancing::{Former, Handover, Plan, PlanId, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
-use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
+use crate::objects::{
+    ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table,
+    View, Worker,
+};
 use crate::state::Dropped;
 use crate::state::collection::Collection;
 use crate::state::pending::{PendingChanges, PendingStorage, PendingTable};
@@ -82,33 +87,69 @@ pub(crate) struct Contents {
 
 impl Contents {
     pub(crate) fn schema_named(&self, database: Oid, name: &str) -> Option<&Arc<Schema>> {
-        self.schemas.find(Term::name(database, name)).find(|schema| schema.database == database && schema.name == name)
+        self.schemas
+            .find(Term::name(database, name))
+            .find(|schema| schema.database == database && schema.name == name)
     }
 
     /// Tables, indexes, sequences and views share one name space in each schema.
     pub(crate) fn relation_named(&self, schema: Oid, name: &str) -> Option<Oid> {
         let term = Term::name(schema, name);
-        let table = self.tables.find(term).find(|table| table.schema == schema && table.name == name).map(|table| table.oid);
-        let view = || self.views.find(term).find(|view| view.schema == schema && view.name == name).map(|view| view.oid);
-        let index = || self.indexes.find(term).find(|index| index.schema == schema && index.name == name).map(|index| index.oid);
-        let sequence = || self.sequences.find(term).find(|found| found.schema == schema && found.name == name).map(|found| found.oid);
+        let table = self
+            .tables
+            .find(term)
+            .find(|table| table.schema == schema && table.name == name)
+            .map(|table| table.oid);
+        let view = || {
+            self.views
+                .find(term)
+                .find(|view| view.schema == schema && view.name == name)
+                .map(|view| view.oid)
+        };
+        let index = || {
+            self.indexes
+                .find(term)
+                .find(|index| index.schema == schema && index.name == name)
+                .map(|index| index.oid)
+        };
+        let sequence = || {
+            self.sequences
+                .find(term)
+                .find(|found| found.schema == schema && found.name == name)
+                .map(|found| found.oid)
+        };
         table.or_else(view).or_else(index).or_else(sequence)
     }
 
     /// The table whose rows, or one of whose indexes, are in a key space.
     pub(crate) fn table_of_storage(&self, storage: RelationId) -> Option<Oid> {
         let term = Term::storage(storage);
-        self.tables.keys_of(term).next().copied().or_else(|| self.indexes.find(term).next().map(|index| index.table))
+        self.tables
+            .keys_of(term)
+            .next()
+            .copied()
+            .or_else(|| self.indexes.find(term).next().map(|index| index.table))
     }
 
-    pub(crate) fn indexes_of<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Arc<Index>> {
+    pub(crate) fn indexes_of<'a>(
+        &'a self,
+        table: &'a Table,
+    ) -> impl Iterator<Item = &'a Arc<Index>> {
         table.indexes.iter().filter_map(|oid| self.indexes.get(oid))
     }
 
     /// The key spaces of the tables and indexes that differ from those in `old`, before and after.
     pub(crate) fn changed_storages(&self, old: &Self) -> Vec<RelationId> {
-        let tables = self.tables.differences(&old.tables).flat_map(|changed| changed.both()).map(|table| table.storage);
-        let indexes = self.indexes.differences(&old.indexes).flat_map(|changed| changed.both()).map(|index| index.storage);
+        let tables = self
+            .tables
+            .differences(&old.tables)
+            .flat_map(|changed| changed.both())
+            .map(|table| table.storage);
+        let indexes = self
+            .indexes
+            .differences(&old.indexes)
+            .flat_map(|changed| changed.both())
+            .map(|index| index.storage);
         tables.chain(indexes).collect()
     }
 
@@ -122,8 +163,13 @@ impl Contents {
     /// Forgets a key space's map, and remembers that its rows must go.
     pub(crate) fn drop_storage(&mut self, relation: RelationId) {
         let map = self.maps.remove(&relation);
-        let epoch = map.as_ref().and_then(|map| map.partitions.iter().map(|partition| partition.epoch).max());
+        let epoch = map
+            .as_ref()
+            .and_then(|map| map.partitions.iter().map(|partition| partition.epoch).max());
         let readable_from = map.and_then(|map| map.readable_from);
-        self.dropped.insert(relation, Dropped { version: self.version, at: self.made_at, epoch, readable_from });
+        self.dropped.insert(
+            relation,
+            Dropped { version: self.version, at: self.made_at, epoch, readable_from },
+        );
     }
 }

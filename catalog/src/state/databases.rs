@@ -1,7 +1,10 @@
-//! Databases. Each has schemas of its own, and with them all that is in a schema; a cast, which is in none, names its database itself.
+//! Databases. Each has schemas of its own, and with them all that is in a schema; a cast, which is
+//! in none, names its database itself.
 //!
-//! Numbers are unique over all databases, so that workers, and changes of the catalog, need to know nothing of them. Names mean something within one
-//! database only: a session works with the part of the state that is its database's ([`CatalogState::of_database`]), in which there is nothing else.
+//! Numbers are unique over all databases, so that workers, and changes of the catalog, need to know
+//! nothing of them. Names mean something within one database only: a session works with the part of
+//! the state that is its database's ([`CatalogState::of_database`]), in which there is nothing
+//! else.
 
 use std::sync::Arc;
 
@@ -21,9 +24,15 @@ const PUBLIC_COMMENT: &str = "standard public schema";
 
 /// The databases that each cluster has, with a schema `public` in each.
 pub(crate) fn add_first(contents: &mut Contents) {
-    let database = |oid, name, comment: &str| Database { comment: Some(comment.to_owned()), ..Database::new(oid, name, "postgres") };
+    let database = |oid, name, comment: &str| Database {
+        comment: Some(comment.to_owned()),
+        ..Database::new(oid, name, "postgres")
+    };
     let postgres = database(POSTGRES, "postgres", "default administrative connection database");
-    let template1 = Database { is_template: true, ..database(TEMPLATE1, "template1", "default template for new databases") };
+    let template1 = Database {
+        is_template: true,
+        ..database(TEMPLATE1, "template1", "default template for new databases")
+    };
     let template0 = database(TEMPLATE0, "template0", "unmodifiable empty database");
     let template0 = Database { is_template: true, allows_connections: false, ..template0 };
     // Below the first number that is given to anything else.
@@ -51,7 +60,10 @@ impl CatalogState {
 
     /// A database by name.
     pub fn database_named(&self, name: &str) -> Option<&Arc<Database>> {
-        self.contents().databases.find(Term::name(CLUSTER, name)).find(|database| database.name == name)
+        self.contents()
+            .databases
+            .find(Term::name(CLUSTER, name))
+            .find(|database| database.name == name)
     }
 
     /// All databases, by oid.
@@ -59,8 +71,14 @@ impl CatalogState {
         self.contents().databases.values()
     }
 
-    /// What makes a new database with all that a template has, under numbers from `first` on. Rows are not copied, nor where sequences stand.
-    pub fn copy_of(&self, template: Oid, database: &Database, first: u64) -> Result<DatabaseCopy, CatalogError> {
+    /// What makes a new database with all that a template has, under numbers from `first` on. Rows
+    /// are not copied, nor where sequences stand.
+    pub fn copy_of(
+        &self,
+        template: Oid,
+        database: &Database,
+        first: u64,
+    ) -> Result<DatabaseCopy, CatalogError> {
         let part = self.of_database(template);
         let mut database = database.clone();
         if database.oid == Oid(0) {
@@ -69,18 +87,34 @@ impl CatalogState {
         let own = Numbers::new(first + 1);
         own.set(template, database.oid);
         self.roles().for_each(|role| own.set(role.oid, role.oid));
-        let is_temporary = |schema: Oid| part.schema(schema).is_none_or(|schema| schema.owner.is_some());
+        let is_temporary =
+            |schema: Oid| part.schema(schema).is_none_or(|schema| schema.owner.is_some());
         let mut changes = vec![Change::PutDatabase(database.clone())];
         for schema in part.schemas().filter(|schema| schema.owner.is_none()) {
             own.give(schema.oid);
             changes.push(Change::CreateSchema(own.renumbered(&**schema)?));
         }
-        let Contents { types, collations, routines, operators, casts, sequences, views, policies, statistics, rights, .. } =
-            part.contents();
+        let Contents {
+            types,
+            collations,
+            routines,
+            operators,
+            casts,
+            sequences,
+            views,
+            policies,
+            statistics,
+            rights,
+            ..
+        } = part.contents();
         for collation in collations.values() {
             changes.push(Change::CreateCollation(own.renumbered(&**collation)?));
         }
-        changes.extend(part.extensions().map(|each| own.renumbered(&**each).map(Change::PutExtension)).collect::<Result<Vec<_>, _>>()?);
+        changes.extend(
+            part.extensions()
+                .map(|each| own.renumbered(&**each).map(Change::PutExtension))
+                .collect::<Result<Vec<_>, _>>()?,
+        );
         for object in part.search_objects() {
             changes.push(Change::PutSearchObject(own.renumbered(&**object)?));
         }
@@ -101,11 +135,18 @@ impl CatalogState {
             let copy: Table = own.renumbered(&**table)?;
             tables.push((table.oid, copy.oid));
             changes.push(Change::CreateTable(Table { indexes: Vec::new(), ..copy }));
-            changes.extend(part.partition_map(table.storage).map(|map| own.renumbered(&*map).map(Change::PutPartitionMap)).transpose()?);
+            changes.extend(
+                part.partition_map(table.storage)
+                    .map(|map| own.renumbered(&*map).map(Change::PutPartitionMap))
+                    .transpose()?,
+            );
             for index in part.indexes_of(table) {
                 changes.push(Change::CreateIndex(own.renumbered(&**index)?));
                 let map = part.partition_map(index.storage);
-                changes.extend(map.map(|map| own.renumbered(&*map).map(Change::PutPartitionMap)).transpose()?);
+                changes.extend(
+                    map.map(|map| own.renumbered(&*map).map(Change::PutPartitionMap))
+                        .transpose()?,
+                );
             }
         }
         for sequence in sequences.values().filter(|sequence| !is_temporary(sequence.schema)) {
@@ -124,11 +165,16 @@ impl CatalogState {
             changes.push(Change::PutStatistics(own.renumbered(&**statistics)?));
         }
         // The copy's own are those of whoever makes it.
-        for rights in rights.values().filter(|rights| rights.object != template && own.knows(rights.object)) {
+        for rights in
+            rights.values().filter(|rights| rights.object != template && own.knows(rights.object))
+        {
             changes.push(RoleChange::PutRights(own.renumbered(&**rights)?).into());
         }
-        let sequences =
-            sequences.values().map(|sequence| &sequence.oid).filter(|oid| own.knows(**oid)).map(|oid| Ok((*oid, own.renumbered(oid)?)));
+        let sequences = sequences
+            .values()
+            .map(|sequence| &sequence.oid)
+            .filter(|oid| own.knows(**oid))
+            .map(|oid| Ok((*oid, own.renumbered(oid)?)));
         let sequences = sequences.collect::<Result<_, CatalogError>>()?;
         Ok(DatabaseCopy { oid: database.oid, changes, tables, sequences, next: own.next() })
     }
@@ -149,7 +195,11 @@ pub struct DatabaseCopy {
 }
 
 pub(crate) fn put(next: &mut Contents, database: &Database) -> Result<(), CatalogError> {
-    if next.databases.find(Term::name(CLUSTER, &database.name)).any(|other| other.name == database.name && other.oid != database.oid) {
+    if next
+        .databases
+        .find(Term::name(CLUSTER, &database.name))
+        .any(|other| other.name == database.name && other.oid != database.oid)
+    {
         return Err(CatalogError::DuplicateDatabase(database.name.clone()));
     }
     next.databases.insert(database.oid, database.clone());
@@ -162,15 +212,28 @@ pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogErro
     let mut gone = vec![database];
     for schema in next.schemas.remove_all(Term::within(database)) {
         let term = Term::within(schema.oid);
-        let tables = next.tables.remove_all(term).into_iter().map(|table| (table.oid, table.storage));
-        for (oid, storage) in tables.chain(next.indexes.remove_all(term).into_iter().map(|index| (index.oid, index.storage))) {
+        let tables =
+            next.tables.remove_all(term).into_iter().map(|table| (table.oid, table.storage));
+        for (oid, storage) in tables.chain(
+            next.indexes.remove_all(term).into_iter().map(|index| (index.oid, index.storage)),
+        ) {
             next.drop_storage(storage);
             gone.push(oid);
         }
         macro_rules! remove {
             ($($field:ident),*) => { $(gone.extend(next.$field.remove_all(term).iter().map(|object| object.oid));)* };
         }
-        remove!(sequences, views, types, collations, extensions, text_search, routines, operators, statistics);
+        remove!(
+            sequences,
+            views,
+            types,
+            collations,
+            extensions,
+            text_search,
+            routines,
+            operators,
+            statistics
+        );
         gone.push(schema.oid);
     }
     next.casts.remove_all(Term::within(database));
@@ -211,7 +274,10 @@ mod tests {
         assert_eq!(state.of_database(mine.oid).schema_named("a").unwrap().oid, Oid(20_002));
         assert!(state.apply(&[schema(20_004, "a", mine.oid)], Timestamp::MIN).is_err());
         let again = Database::new(Oid(20_005), "mine", "postgres");
-        assert!(matches!(state.apply(&[Change::PutDatabase(again)], Timestamp::MIN), Err(CatalogError::DuplicateDatabase(_))));
+        assert!(matches!(
+            state.apply(&[Change::PutDatabase(again)], Timestamp::MIN),
+            Err(CatalogError::DuplicateDatabase(_))
+        ));
     }
 
     #[test]
@@ -227,9 +293,13 @@ mod tests {
         ];
         let first = CatalogState::new();
         let made = first.apply(&changes, Timestamp::MIN).unwrap();
-        let copy = made.copy_of(mine.oid, &Database::new(Oid(0), "copy", "postgres"), 30_000).unwrap();
+        let copy =
+            made.copy_of(mine.oid, &Database::new(Oid(0), "copy", "postgres"), 30_000).unwrap();
         let copied = made.apply(&copy.changes, Timestamp::MIN).unwrap();
-        assert_eq!((copied.routines().count(), copied.of_database(copy.oid).routines().count(), copy.next), (2, 1, 30_003));
+        assert_eq!(
+            (copied.routines().count(), copied.of_database(copy.oid).routines().count(), copy.next),
+            (2, 1, 30_003)
+        );
         let dropped = made.apply(&[Change::DropDatabase(mine.oid)], Timestamp::MIN).unwrap();
         assert!(dropped.routine(Oid(20_002)).is_none() && dropped.database_named("mine").is_none());
         assert_eq!(dropped.comments().count(), first.comments().count());

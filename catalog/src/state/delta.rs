@@ -1,12 +1,15 @@
 //! The difference between two catalog states, in the form in which it is stored and sent.
 //!
-//! Each object is one entry. Its key is its kind and its id, as in `table/16384`; its value is MessagePack with named fields. Values with
-//! positional fields (format 1) are read too. A snapshot is the delta from nothing.
+//! Each object is one entry. Its key is its kind and its id, as in `table/16384`; its value is
+//! MessagePack with named fields. Values with positional fields (format 1) are read too. A snapshot
+//! is the delta from nothing.
 
 use std::fmt::Display;
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{
+    CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId,
+};
 use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -49,7 +52,8 @@ impl CatalogState {
         between(&Contents::default(), self.contents())
     }
 
-    /// The state that a snapshot holds. One that was stored before there were databases, roles or groups gets the ones that it implies.
+    /// The state that a snapshot holds. One that was stored before there were databases, roles or
+    /// groups gets the ones that it implies.
     pub fn from_snapshot(snapshot: &Delta) -> Result<Self, CatalogError> {
         let mut contents = applied(&Contents::default(), snapshot)?;
         if contents.databases.is_empty() {
@@ -66,7 +70,8 @@ impl CatalogState {
     }
 }
 
-/// Defines both directions from one list, which does not compile unless it names every field of [`Contents`].
+/// Defines both directions from one list, which does not compile unless it names every field of
+/// [`Contents`].
 macro_rules! kinds {
     ($($kind:literal $field:ident),*) => {
         fn entries(from: &Contents, to: &Contents) -> Vec<Entry> {
@@ -97,20 +102,37 @@ kinds! {
 }
 
 fn between(from: &Contents, to: &Contents) -> Delta {
-    Delta { from: from.version, version: to.version, schema_version: to.schema_version, made_at: to.made_at, entries: entries(from, to) }
+    Delta {
+        from: from.version,
+        version: to.version,
+        schema_version: to.schema_version,
+        made_at: to.made_at,
+        entries: entries(from, to),
+    }
 }
 
 fn applied(old: &Contents, delta: &Delta) -> Result<Contents, CatalogError> {
     if delta.from != old.version {
         return Err(CatalogError::Stale { proposed_on: delta.from, current: old.version });
     }
-    let mut contents = Contents { version: delta.version, schema_version: delta.schema_version, made_at: delta.made_at, ..old.clone() };
+    let mut contents = Contents {
+        version: delta.version,
+        schema_version: delta.schema_version,
+        made_at: delta.made_at,
+        ..old.clone()
+    };
     apply_entries(&mut contents, &delta.entries).map(|()| contents)
 }
 
-pub(super) fn apply_entries(contents: &mut Contents, entries: &[Entry]) -> Result<(), CatalogError> {
-    let unreadable = |entry: &Entry, message| CatalogError::Storage { path: entry.key.clone(), message };
-    entries.iter().try_for_each(|entry| apply_entry(contents, entry).map_err(|message| unreadable(entry, message)))
+pub(super) fn apply_entries(
+    contents: &mut Contents,
+    entries: &[Entry],
+) -> Result<(), CatalogError> {
+    let unreadable =
+        |entry: &Entry, message| CatalogError::Storage { path: entry.key.clone(), message };
+    entries.iter().try_for_each(|entry| {
+        apply_entry(contents, entry).map_err(|message| unreadable(entry, message))
+    })
 }
 
 /// The id in an entry's key.
@@ -136,7 +158,12 @@ impl Id for String {
     }
 }
 
-fn write<K: Id, T: Serialize>(kind: &str, from: &Collection<K, T>, to: &Collection<K, T>, out: &mut Vec<Entry>) {
+fn write<K: Id, T: Serialize>(
+    kind: &str,
+    from: &Collection<K, T>,
+    to: &Collection<K, T>,
+    out: &mut Vec<Entry>,
+) {
     for Difference { key, old, new } in to.differences(from) {
         let value = new.map(pack);
         // The bytes are compared because two versions of a user-defined type are equal as values.
@@ -155,7 +182,11 @@ fn write_dropped(from: &Contents, to: &Contents, out: &mut Vec<Entry>) {
     }));
 }
 
-fn read<K: Id, T: DeserializeOwned + Indexed>(objects: &mut Collection<K, T>, id: &str, value: Option<&[u8]>) -> Result<(), String> {
+fn read<K: Id, T: DeserializeOwned + Indexed>(
+    objects: &mut Collection<K, T>,
+    id: &str,
+    value: Option<&[u8]>,
+) -> Result<(), String> {
     match value {
         Some(value) => objects.insert(parse(id)?, unpack(value)?),
         None => objects.remove(&parse::<K>(id)?),
@@ -170,8 +201,11 @@ fn read_dropped(contents: &mut Contents, id: &str, value: Option<&[u8]>) -> Resu
         return Ok(());
     };
     // The oldest stores kept the version alone.
-    let of_version = |(relation, version)| (relation, Dropped { version, at: Timestamp::MIN, epoch: None, readable_from: None });
-    let (_, dropped): (RelationId, Dropped) = unpack(value).or_else(|_| unpack(value).map(of_version))?;
+    let of_version = |(relation, version)| {
+        (relation, Dropped { version, at: Timestamp::MIN, epoch: None, readable_from: None })
+    };
+    let (_, dropped): (RelationId, Dropped) =
+        unpack(value).or_else(|_| unpack(value).map(of_version))?;
     contents.dropped.insert(id, dropped);
     Ok(())
 }
@@ -196,29 +230,55 @@ mod tests {
 
     fn with_entry(key: &str, value: &impl Serialize) -> Result<CatalogState, CatalogError> {
         let mut snapshot = CatalogState::new().snapshot();
-        snapshot.entries.push(Entry { key: key.to_owned(), value: Some(rmp_serde::to_vec(value).unwrap().into()) });
+        snapshot.entries.push(Entry {
+            key: key.to_owned(),
+            value: Some(rmp_serde::to_vec(value).unwrap().into()),
+        });
         CatalogState::from_snapshot(&snapshot)
     }
 
     #[test]
     fn a_delta_holds_what_changed_and_applies_to_its_own_version_only() {
         let first = CatalogState::new();
-        let schema = Schema { oid: Oid(16_384), name: "mine".to_owned(), owner: None, database: crate::objects::databases::POSTGRES };
+        let schema = Schema {
+            oid: Oid(16_384),
+            name: "mine".to_owned(),
+            owner: None,
+            database: crate::objects::databases::POSTGRES,
+        };
         let second = first.apply(&[Change::CreateSchema(schema)], Timestamp(7)).unwrap();
         let delta = second.delta_from(&first);
-        assert_eq!(delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["schema/16384"]);
-        let copy = CatalogState::from_snapshot(&first.snapshot()).unwrap().with_delta(&delta).unwrap();
-        assert_eq!((copy.version(), copy.schema_named("mine").unwrap().oid), (second.version(), Oid(16_384)));
+        assert_eq!(
+            delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(),
+            ["schema/16384"]
+        );
+        let copy =
+            CatalogState::from_snapshot(&first.snapshot()).unwrap().with_delta(&delta).unwrap();
+        assert_eq!(
+            (copy.version(), copy.schema_named("mine").unwrap().oid),
+            (second.version(), Oid(16_384))
+        );
         assert!(copy.with_delta(&delta).is_err());
     }
 
     #[test]
     fn positional_values_are_read() {
         let state = with_entry("schema/16384", &(16_384, "old")).unwrap();
-        assert_eq!(state.schema_named("old").unwrap().database, crate::objects::databases::POSTGRES);
+        assert_eq!(
+            state.schema_named("old").unwrap().database,
+            crate::objects::databases::POSTGRES
+        );
         let state = with_entry("dropped/7", &(7, 3)).unwrap();
-        let dropped = Dropped { version: CatalogVersion(3), at: Timestamp::MIN, epoch: None, readable_from: None };
-        assert_eq!(state.dropped_since(CatalogVersion(0)).collect::<Vec<_>>(), [(RelationId(7), dropped)]);
+        let dropped = Dropped {
+            version: CatalogVersion(3),
+            at: Timestamp::MIN,
+            epoch: None,
+            readable_from: None,
+        };
+        assert_eq!(
+            state.dropped_since(CatalogVersion(0)).collect::<Vec<_>>(),
+            [(RelationId(7), dropped)]
+        );
     }
 
     #[test]

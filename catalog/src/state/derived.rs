@@ -1,10 +1,13 @@
-//! What a catalog state computes from its contents. The next state updates it from the difference of the contents.
+//! What a catalog state computes from its contents. The next state updates it from the difference
+//! of the contents.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::collations::{Collation, CollationDefinition};
-use common::ids::{CatalogVersion, FIRST_USER_OID, GroupId, Oid, PartitionId, RelationId, Timestamp};
+use common::ids::{
+    CatalogVersion, FIRST_USER_OID, GroupId, Oid, PartitionId, RelationId, Timestamp,
+};
 use common::user_types::UserTypes;
 use imbl::OrdMap;
 use partition::bounds::Bounds;
@@ -36,16 +39,30 @@ impl Derived {
     pub(crate) fn updated(&self, old: &Contents, new: &Contents) -> Self {
         let mut next = Self { stamp: new_stamp(), ..self.clone() };
         for Difference { key, old, new } in new.maps.differences(&old.maps) {
-            old.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.group).or_default() -= 1);
-            new.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.group).or_default() += 1);
-            let arrivals = new.iter().flat_map(|map| &map.partitions).filter_map(|partition| partition.arrival);
-            next.last_switch = arrivals.map(|arrival| (arrival.version, arrival.at)).fold(next.last_switch, Ord::max);
+            old.iter()
+                .flat_map(|map| &map.partitions)
+                .for_each(|partition| *next.loads.entry(partition.group).or_default() -= 1);
+            new.iter()
+                .flat_map(|map| &map.partitions)
+                .for_each(|partition| *next.loads.entry(partition.group).or_default() += 1);
+            let arrivals = new
+                .iter()
+                .flat_map(|map| &map.partitions)
+                .filter_map(|partition| partition.arrival);
+            next.last_switch = arrivals
+                .map(|arrival| (arrival.version, arrival.at))
+                .fold(next.last_switch, Ord::max);
             match new {
-                Some(map) => next.places.insert(*key, Arc::new(map.partitions.iter().map(|p| p.id).zip(0..).collect())),
+                Some(map) => next
+                    .places
+                    .insert(*key, Arc::new(map.partitions.iter().map(|p| p.id).zip(0..).collect())),
                 None => next.places.remove(key),
             };
             match new {
-                Some(map) => next.bounds.insert(*key, Arc::new(Bounds::new(map.partitions.iter().map(|p| p.lower.clone()).collect()))),
+                Some(map) => next.bounds.insert(
+                    *key,
+                    Arc::new(Bounds::new(map.partitions.iter().map(|p| p.lower.clone()).collect())),
+                ),
                 None => next.bounds.remove(key),
             };
         }
@@ -58,8 +75,15 @@ impl Derived {
 }
 
 /// The objects that differ, and those in one of `schemas`.
-pub(crate) fn changed_or_within<T>(old: &Collection<Oid, T>, new: &Collection<Oid, T>, schemas: &[Oid]) -> BTreeSet<Oid> {
-    new.changed_keys(old).chain(schemas.iter().flat_map(|schema| new.keys_of(Term::within(*schema)))).copied().collect()
+pub(crate) fn changed_or_within<T>(
+    old: &Collection<Oid, T>,
+    new: &Collection<Oid, T>,
+    schemas: &[Oid],
+) -> BTreeSet<Oid> {
+    new.changed_keys(old)
+        .chain(schemas.iter().flat_map(|schema| new.keys_of(Term::within(*schema))))
+        .copied()
+        .collect()
 }
 
 fn update_user_types(types: &mut Arc<UserTypes>, old: &Contents, new: &Contents) {
@@ -67,27 +91,41 @@ fn update_user_types(types: &mut Arc<UserTypes>, old: &Contents, new: &Contents)
     let schemas: Vec<Oid> = new.schemas.changed_keys(&old.schemas).copied().collect();
     let schema_name = |oid: Oid| new.schemas.get(&oid).map(|schema| schema.name.as_str());
     for oid in changed_or_within(&old.types, &new.types, &schemas) {
-        Arc::make_mut(types).set_type(oid, new.types.get(&oid).and_then(|ty| Some((schema_name(ty.schema)?, Arc::clone(ty)))));
+        Arc::make_mut(types).set_type(
+            oid,
+            new.types.get(&oid).and_then(|ty| Some((schema_name(ty.schema)?, Arc::clone(ty)))),
+        );
     }
     for oid in changed_or_within(&old.collations, &new.collations, &schemas) {
-        let named = |c: &Arc<CollationDefinition>| Some((schema_name(c.schema)?, Collation::intern(CollationDefinition::clone(c))));
+        let named = |c: &Arc<CollationDefinition>| {
+            Some((schema_name(c.schema)?, Collation::intern(CollationDefinition::clone(c))))
+        };
         Arc::make_mut(types).set_collation(oid, new.collations.get(&oid).and_then(named));
     }
     for oid in changed_or_within(&old.extensions, &new.extensions, &schemas) {
-        let installed = new.extensions.get(&oid).map(|found| (schema_name(found.schema).unwrap_or("pg_catalog"), found.extension));
+        let installed = new
+            .extensions
+            .get(&oid)
+            .map(|found| (schema_name(found.schema).unwrap_or("pg_catalog"), found.extension));
         Arc::make_mut(types).set_extension(oid, installed);
     }
     for oid in changed_or_within(&old.text_search, &new.text_search, &schemas) {
-        let object = new.text_search.get(&oid).and_then(|object| Some((schema_name(object.schema)?, Arc::clone(object))));
+        let object = new
+            .text_search
+            .get(&oid)
+            .and_then(|object| Some((schema_name(object.schema)?, Arc::clone(object))));
         Arc::make_mut(types).set_search_object(oid, object);
     }
-    for oid in changed_or_within(&old.tables, &new.tables, &schemas).into_iter().chain(changed_or_within(&old.views, &new.views, &schemas))
+    for oid in changed_or_within(&old.tables, &new.tables, &schemas)
+        .into_iter()
+        .chain(changed_or_within(&old.views, &new.views, &schemas))
     {
         Arc::make_mut(types).set_relation(oid, row_types::of_relation(new, oid));
     }
 }
 
-/// Whether something differs that the binding of any statement may depend on, whichever relations it names.
+/// Whether something differs that the binding of any statement may depend on, whichever relations
+/// it names.
 fn changes_shared_definitions(old: &Contents, new: &Contents) -> bool {
     let is_shared = |contents: &Contents, object: &Oid| {
         contents.schemas.get(object).is_some_and(|schema| schema.owner.is_none())
@@ -98,7 +136,8 @@ fn changes_shared_definitions(old: &Contents, new: &Contents) -> bool {
             || contents.operators.contains_key(object)
     };
     // The right to take values is checked when a column default is planned.
-    let is_sequence = |object: &Oid| old.sequences.contains_key(object) && new.sequences.contains_key(object);
+    let is_sequence =
+        |object: &Oid| old.sequences.contains_key(object) && new.sequences.contains_key(object);
     let is_row_type = |relation: &Oid| old.uses_row_type(*relation) || new.uses_row_type(*relation);
     new.types.differs_from(&old.types)
         || new.collations.differs_from(&old.collations)

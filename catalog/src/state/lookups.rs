@@ -1,4 +1,5 @@
-//! Indexed lookups for code that would otherwise scan all objects of a kind. Results are in the order of oids.
+//! Indexed lookups for code that would otherwise scan all objects of a kind. Results are in the
+//! order of oids.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +20,11 @@ use crate::state::terms::Term;
 impl Table {
     /// The names of its check, key and foreign key constraints.
     pub(crate) fn constraint_names(&self) -> impl Iterator<Item = &String> {
-        let keys = self.uniques.iter().map(|unique| &unique.name).chain(self.foreign_keys.iter().map(|key| &key.name));
+        let keys = self
+            .uniques
+            .iter()
+            .map(|unique| &unique.name)
+            .chain(self.foreign_keys.iter().map(|key| &key.name));
         self.checks.iter().map(|check| &check.name).chain(keys)
     }
 }
@@ -71,22 +76,44 @@ impl CatalogState {
     }
 
     /// The functions and procedures of one name in a schema.
-    pub fn routines_named<'a>(&'a self, schema: Oid, name: &str) -> impl Iterator<Item = &'a Arc<Routine>> + use<'a> {
+    pub fn routines_named<'a>(
+        &'a self,
+        schema: Oid,
+        name: &str,
+    ) -> impl Iterator<Item = &'a Arc<Routine>> + use<'a> {
         let found = self.contents().routines.find(Term::name(schema, name));
-        found.filter(|routine| routine.schema == schema && routine.name == name).collect::<Vec<_>>().into_iter()
+        found
+            .filter(|routine| routine.schema == schema && routine.name == name)
+            .collect::<Vec<_>>()
+            .into_iter()
     }
 
     /// The tables of a schema that have a constraint of a name.
-    pub fn tables_with_constraint<'a>(&'a self, schema: Oid, name: &str) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
+    pub fn tables_with_constraint<'a>(
+        &'a self,
+        schema: Oid,
+        name: &str,
+    ) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
         let found = self.contents().tables.find(Term::constraint(schema, name));
-        found.filter(|table| table.schema == schema && table.constraint_names().any(|own| own == name)).collect::<Vec<_>>().into_iter()
+        found
+            .filter(|table| {
+                table.schema == schema && table.constraint_names().any(|own| own == name)
+            })
+            .collect::<Vec<_>>()
+            .into_iter()
     }
 
-    /// The tables in whose definition, or in one of whose indexes, the oid of a user-defined object occurs: as a field, in SQL text, or in the
-    /// definition of a column's type. These are the candidates for depending on the object, or for having it as a constraint or trigger.
+    /// The tables in whose definition, or in one of whose indexes, the oid of a user-defined object
+    /// occurs: as a field, in SQL text, or in the definition of a column's type. These are the
+    /// candidates for depending on the object, or for having it as a constraint or trigger.
     pub fn tables_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<Table>> {
         let (contents, term) = (self.contents(), Term::mentions(object));
-        let oids: BTreeSet<Oid> = contents.tables.keys_of(term).copied().chain(contents.indexes.find(term).map(|i| i.table)).collect();
+        let oids: BTreeSet<Oid> = contents
+            .tables
+            .keys_of(term)
+            .copied()
+            .chain(contents.indexes.find(term).map(|i| i.table))
+            .collect();
         oids.into_iter().filter_map(|oid| contents.tables.get(&oid))
     }
 

@@ -1,16 +1,22 @@
 //! Schema changes of transactions that have not committed.
 //!
-//! A session keeps its transaction's changes, and sees the catalog with them applied ([`crate::transaction_state`]). Before the commit, the catalog gets only
-//! what workers need to read and write for the transaction: the key spaces of new tables and indexes. These are its [`PendingChanges`], called its *shadow*
-//! in stored names. They have names that no client can write, and other sessions do not see them ([`CatalogState::public`]). They include a new index on an
-//! existing table; the table is locked against other writers, so only the transaction maintains the index. A table that the transaction has rewritten is
-//! represented by a transient table, whose oid and index oids are the ids of the new key spaces.
+//! A session keeps its transaction's changes, and sees the catalog with them applied
+//! ([`crate::transaction_state`]). Before the commit, the catalog gets only what workers need to
+//! read and write for the transaction: the key spaces of new tables and indexes. These are its
+//! [`PendingChanges`], called its *shadow* in stored names. They have names that no client can
+//! write, and other sessions do not see them ([`CatalogState::public`]). They include a new index
+//! on an existing table; the table is locked against other writers, so only the transaction
+//! maintains the index. A table that the transaction has rewritten is represented by a transient
+//! table, whose oid and index oids are the ids of the new key spaces.
 //!
-//! The commit removes the pending objects and applies the changes in one step ([`Step::Publish`]). If the transaction has also written rows, that step
-//! must not fail after they commit. So the changes are *prepared* first, which checks them and blocks every other schema change until the
-//! outcome is known ([`Step::Prepare`], then [`Step::Finish`] or [`Step::Discard`]). Meanwhile nobody can write to the affected tables
-//! ([`CatalogState::is_held`]), because the transaction's locks are released when its rows commit, before the changes are visible. Whoever finds a prepared
-//! transaction whose coordinator is gone asks the participants named in it. Changes that are not prepared are removed when their coordinator falls silent.
+//! The commit removes the pending objects and applies the changes in one step ([`Step::Publish`]).
+//! If the transaction has also written rows, that step must not fail after they commit. So the
+//! changes are *prepared* first, which checks them and blocks every other schema change until the
+//! outcome is known ([`Step::Prepare`], then [`Step::Finish`] or [`Step::Discard`]). Meanwhile
+//! nobody can write to the affected tables ([`CatalogState::is_held`]), because the transaction's
+//! locks are released when its rows commit, before the changes are visible. Whoever finds a
+//! prepared transaction whose coordinator is gone asks the participants named in it. Changes that
+//! are not prepared are removed when their coordinator falls silent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,8 +34,9 @@ use crate::state::terms::Term;
 
 /// What a transaction has in the catalog before its commit, or adds to that in one step.
 ///
-/// A state keeps the tables, indexes and maps among all others, and marks their key spaces as [`PendingStorage`]. The lists of the shadow that it
-/// keeps are empty, so a step costs the same however many came before it.
+/// A state keeps the tables, indexes and maps among all others, and marks their key spaces as
+/// [`PendingStorage`]. The lists of the shadow that it keeps are empty, so a step costs the same
+/// however many came before it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename = "Shadow")]
 pub struct PendingChanges {
@@ -42,7 +49,8 @@ pub struct PendingChanges {
     /// The key spaces that the prepared changes replace, or give other epochs.
     #[serde(default)]
     pub held: BTreeSet<RelationId>,
-    /// Key spaces whose objects the step withdraws. Their rows stay until the transaction ends, because ROLLBACK TO may bring them back.
+    /// Key spaces whose objects the step withdraws. Their rows stay until the transaction ends,
+    /// because ROLLBACK TO may bring them back.
     #[serde(default)]
     pub left: BTreeSet<RelationId>,
     /// In place of what was said of the same tables before.
@@ -57,7 +65,8 @@ pub struct PendingTable {
     pub table: Oid,
     /// The columns as the transaction has them, if it has added both columns and indexes.
     pub columns: Option<Vec<Column>>,
-    /// Indexes that the transaction has dropped, or rebuilt in another key space: its writes no longer maintain them.
+    /// Indexes that the transaction has dropped, or rebuilt in another key space: its writes no
+    /// longer maintain them.
     pub retired: BTreeSet<Oid>,
 }
 
@@ -95,7 +104,8 @@ pub struct Prepared {
 pub enum Step {
     /// What workers must know from now on, in place of what they knew of the same key spaces.
     Shadow(PendingChanges),
-    /// Changes that follow when the transaction's rows are committed; they can be made, and no other schema change comes between.
+    /// Changes that follow when the transaction's rows are committed; they can be made, and no
+    /// other schema change comes between.
     Prepare {
         /// The coordinator's name.
         node: String,
@@ -130,9 +140,11 @@ impl CatalogState {
         self.shadows().any(|(_, shadow)| shadow.prepared.is_some())
     }
 
-    /// Whether nobody may write to a key space until a schema change that concerns it is made or discarded.
+    /// Whether nobody may write to a key space until a schema change that concerns it is made or
+    /// discarded.
     pub fn is_held(&self, relation: RelationId) -> bool {
-        !self.contents().shadows.is_empty() && self.shadows().any(|(_, shadow)| shadow.held.contains(&relation))
+        !self.contents().shadows.is_empty()
+            && self.shadows().any(|(_, shadow)| shadow.held.contains(&relation))
     }
 }
 
@@ -141,9 +153,12 @@ pub(crate) fn hidden_name(id: u32, name: &str) -> String {
     format!("\u{1}{id} {name}")
 }
 
-/// The name that an object has for its transaction, and will have for all: whoever runs into it may hear of it before it is published.
+/// The name that an object has for its transaction, and will have for all: whoever runs into it may
+/// hear of it before it is published.
 pub fn own_name(name: &str) -> &str {
-    name.strip_prefix('\u{1}').and_then(|hidden| hidden.split_once(' ')).map_or(name, |(_, own)| own)
+    name.strip_prefix('\u{1}')
+        .and_then(|hidden| hidden.split_once(' '))
+        .map_or(name, |(_, own)| own)
 }
 
 /// The number of a table's stand-in. Objects and key spaces have their numbers from one row.
@@ -161,19 +176,33 @@ impl PendingChanges {
 
 /// The key spaces that a transaction has created, whether they are still in use or not.
 pub(crate) fn storages_of(contents: &Contents, transaction: TransactionId) -> Vec<RelationId> {
-    contents.pending.keys_of(Term::transaction(transaction)).copied().filter(|storage| is_own(contents, transaction, *storage)).collect()
+    contents
+        .pending
+        .keys_of(Term::transaction(transaction))
+        .copied()
+        .filter(|storage| is_own(contents, transaction, *storage))
+        .collect()
 }
 
 /// What the catalog has been told of a transaction's changes to existing tables.
-pub(crate) fn altered_by(contents: &Contents, transaction: TransactionId) -> Vec<Arc<PendingTable>> {
-    contents.pending_tables.find(Term::transaction(transaction)).filter(|table| table.transaction == transaction).cloned().collect()
+pub(crate) fn altered_by(
+    contents: &Contents,
+    transaction: TransactionId,
+) -> Vec<Arc<PendingTable>> {
+    contents
+        .pending_tables
+        .find(Term::transaction(transaction))
+        .filter(|table| table.transaction == transaction)
+        .cloned()
+        .collect()
 }
 
 fn is_own(contents: &Contents, transaction: TransactionId, storage: RelationId) -> bool {
     contents.pending.get(&storage).is_some_and(|pending| pending.transaction == transaction)
 }
 
-/// Takes the table or index of a pending key space out of a state, with its map; the rows stay on the workers.
+/// Takes the table or index of a pending key space out of a state, with its map; the rows stay on
+/// the workers.
 fn withdraw(contents: &mut Contents, storage: RelationId) {
     let term = Term::storage(storage);
     let places: Vec<Oid> = contents.indexes.keys_of(term).copied().collect();
@@ -193,11 +222,18 @@ pub(crate) fn mark_listed(contents: &mut Contents) {
             contents.pending.insert(*storage, PendingStorage { transaction: *transaction });
         }
         let PendingChanges { node, prepared, held, .. } = PendingChanges::clone(shadow);
-        contents.shadows.insert(*transaction, PendingChanges { node, prepared, held, ..PendingChanges::default() });
+        contents.shadows.insert(
+            *transaction,
+            PendingChanges { node, prepared, held, ..PendingChanges::default() },
+        );
     }
 }
 
-pub(crate) fn take_step(contents: &mut Contents, transaction: TransactionId, step: &Step) -> Result<(), CatalogError> {
+pub(crate) fn take_step(
+    contents: &mut Contents,
+    transaction: TransactionId,
+    step: &Step,
+) -> Result<(), CatalogError> {
     match step {
         Step::Shadow(shadow) => put(contents, transaction, shadow),
         Step::Prepare { node, prepared } => prepare(contents, transaction, node, prepared),
@@ -211,7 +247,11 @@ pub(crate) fn take_step(contents: &mut Contents, transaction: TransactionId, ste
 }
 
 /// Adds to the transaction's shadow.
-fn put(contents: &mut Contents, transaction: TransactionId, shadow: &PendingChanges) -> Result<(), CatalogError> {
+fn put(
+    contents: &mut Contents,
+    transaction: TransactionId,
+    shadow: &PendingChanges,
+) -> Result<(), CatalogError> {
     let storages = shadow.storages();
     require_storages(contents, &storages)?;
     for storage in storages.union(&shadow.left) {
@@ -229,9 +269,14 @@ fn put(contents: &mut Contents, transaction: TransactionId, shadow: &PendingChan
         contents.tables.insert(table.oid, table.clone());
     }
     for index in &shadow.indexes {
-        let table = contents.tables.get(&index.table).ok_or(CatalogError::MissingObject(index.table))?;
+        let table =
+            contents.tables.get(&index.table).ok_or(CatalogError::MissingObject(index.table))?;
         // A rewritten or rebuilt index stands beside the one that everybody else uses.
-        let place = if contents.indexes.contains_key(&index.oid) { Oid(index.storage.0) } else { index.oid };
+        let place = if contents.indexes.contains_key(&index.oid) {
+            Oid(index.storage.0)
+        } else {
+            index.oid
+        };
         if !table.indexes.contains(&place) {
             contents.tables.edit(&index.table, |table| table.indexes.push(place));
         }
@@ -244,31 +289,62 @@ fn put(contents: &mut Contents, transaction: TransactionId, shadow: &PendingChan
             contents.pending_tables.insert(table.key(), table.clone());
         }
     }
-    contents.shadows.insert(transaction, PendingChanges { node: shadow.node.clone(), ..PendingChanges::default() });
+    contents.shadows.insert(
+        transaction,
+        PendingChanges { node: shadow.node.clone(), ..PendingChanges::default() },
+    );
     Ok(())
 }
 
 /// Checks the changes and keeps them until the transaction's outcome is known.
-fn prepare(contents: &mut Contents, transaction: TransactionId, node: &str, prepared: &Prepared) -> Result<(), CatalogError> {
+fn prepare(
+    contents: &mut Contents,
+    transaction: TransactionId,
+    node: &str,
+    prepared: &Prepared,
+) -> Result<(), CatalogError> {
     let mut tried = contents.clone();
     publish(&mut tried, transaction, &prepared.changes)?;
-    let replaced = tried.maps.differences(&contents.maps).filter(|map| map.old.is_some() && map.old != map.new);
-    let held = replaced.map(|map| *map.key).filter(|storage| !is_own(contents, transaction, *storage)).collect();
-    contents
-        .shadows
-        .insert(transaction, PendingChanges { node: node.to_owned(), prepared: Some(prepared.clone()), held, ..PendingChanges::default() });
+    let replaced = tried
+        .maps
+        .differences(&contents.maps)
+        .filter(|map| map.old.is_some() && map.old != map.new);
+    let held = replaced
+        .map(|map| *map.key)
+        .filter(|storage| !is_own(contents, transaction, *storage))
+        .collect();
+    contents.shadows.insert(
+        transaction,
+        PendingChanges {
+            node: node.to_owned(),
+            prepared: Some(prepared.clone()),
+            held,
+            ..PendingChanges::default()
+        },
+    );
     Ok(())
 }
 
 /// The changes in place of the shadow.
-fn publish(contents: &mut Contents, transaction: TransactionId, changes: &[Change]) -> Result<(), CatalogError> {
+fn publish(
+    contents: &mut Contents,
+    transaction: TransactionId,
+    changes: &[Change],
+) -> Result<(), CatalogError> {
     let storages = remove(contents, transaction);
     let start = contents.clone();
     apply_all(contents, changes)?;
-    let kept = contents.changed_storages(&start).into_iter().filter(|storage| contents.table_of_storage(*storage).is_some()).collect();
+    let kept = contents
+        .changed_storages(&start)
+        .into_iter()
+        .filter(|storage| contents.table_of_storage(*storage).is_some())
+        .collect();
     require_storages(contents, &kept)?;
     // What the transaction created and dropped again.
-    storages.into_iter().filter(|storage| !kept.contains(storage)).for_each(|storage| contents.drop_storage(storage));
+    storages
+        .into_iter()
+        .filter(|storage| !kept.contains(storage))
+        .for_each(|storage| contents.drop_storage(storage));
     Ok(())
 }
 
@@ -286,15 +362,21 @@ fn remove(contents: &mut Contents, transaction: TransactionId) -> Vec<RelationId
     storages
 }
 
-/// Takes away what the open transactions of a coordinator have here that is gone. Prepared ones have participants to ask.
+/// Takes away what the open transactions of a coordinator have here that is gone. Prepared ones
+/// have participants to ask.
 pub(crate) fn forget_node(contents: &mut Contents, node: &str) {
     let is_left = |shadow: &PendingChanges| shadow.node == node && shadow.prepared.is_none();
-    let left: Vec<TransactionId> = contents.shadows.iter().filter(|(_, shadow)| is_left(shadow)).map(|(id, _)| *id).collect();
+    let left: Vec<TransactionId> =
+        contents.shadows.iter().filter(|(_, shadow)| is_left(shadow)).map(|(id, _)| *id).collect();
     left.into_iter().for_each(|transaction| discard(contents, transaction));
 }
 
-/// A transaction whose coordinator was taken for dead has lost its shadow, and the key spaces with it.
-fn require_storages(contents: &Contents, storages: &BTreeSet<RelationId>) -> Result<(), CatalogError> {
+/// A transaction whose coordinator was taken for dead has lost its shadow, and the key spaces with
+/// it.
+fn require_storages(
+    contents: &Contents,
+    storages: &BTreeSet<RelationId>,
+) -> Result<(), CatalogError> {
     let is_gone = storages.iter().any(|storage| contents.dropped.contains_key(storage));
     if is_gone { Err(CatalogError::Discarded) } else { Ok(()) }
 }

@@ -11,7 +11,8 @@ use crate::state::terms::Term;
 impl CatalogState {
     /// The policies of a table, by name.
     pub fn policies_of(&self, table: Oid) -> Vec<&Arc<Policy>> {
-        let mut found: Vec<&Arc<Policy>> = self.contents().policies.find(Term::table(table)).collect();
+        let mut found: Vec<&Arc<Policy>> =
+            self.contents().policies.find(Term::table(table)).collect();
         found.sort_by(|a, b| a.name.cmp(&b.name));
         found
     }

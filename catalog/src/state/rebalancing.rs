@@ -1,4 +1,5 @@
-//! Plans, handovers and former partitions in a state: their changes, and the lookups that workers and coordinators need.
+//! Plans, handovers and former partitions in a state: their changes, and the lookups that workers
+//! and coordinators need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +9,9 @@ use rpc::worker_api::PartitionRef;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
-use crate::objects::rebalancing::{Former, Handover, Plan, PlanId, PlanKind, PlanState, Step, Steps};
+use crate::objects::rebalancing::{
+    Former, Handover, Plan, PlanId, PlanKind, PlanState, Step, Steps,
+};
 use crate::objects::{Arrival, IndexScope, Partition, Partitioning, Table};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
@@ -95,7 +98,8 @@ impl CatalogState {
 
     /// Whether a partition is the source of a handover.
     pub fn is_leaving(&self, partition: PartitionId) -> bool {
-        let mut sources = self.handovers().flat_map(|handover| &handover.parts).flat_map(|part| &part.sources);
+        let mut sources =
+            self.handovers().flat_map(|handover| &handover.parts).flat_map(|part| &part.sources);
         sources.any(|source| source.partition.id == partition)
     }
 
@@ -104,7 +108,8 @@ impl CatalogState {
         self.derived().last_switch
     }
 
-    /// Whether a route that was taken from that version may be outdated, or may become so at any moment.
+    /// Whether a route that was taken from that version may be outdated, or may become so at any
+    /// moment.
     pub fn may_have_moved_since(&self, version: CatalogVersion) -> bool {
         !self.contents().handovers.is_empty() || self.last_switch().0 > version
     }
@@ -124,34 +129,55 @@ impl CatalogState {
         self.contents().formers.find(Term::storage(relation))
     }
 
-    /// Whether a group serves a reader at `snapshot` from a partition that has left its map. `written` is the reader's newest own write: a later one
-    /// than the switch may be with the new owner.
-    pub fn serves_former(&self, group: GroupId, partition: PartitionRef, snapshot: Timestamp, written: Timestamp) -> bool {
+    /// Whether a group serves a reader at `snapshot` from a partition that has left its map.
+    /// `written` is the reader's newest own write: a later one than the switch may be with the new
+    /// owner.
+    pub fn serves_former(
+        &self,
+        group: GroupId,
+        partition: PartitionRef,
+        snapshot: Timestamp,
+        written: Timestamp,
+    ) -> bool {
         self.former(partition.id).is_some_and(|former| {
             let known = &former.placed.partition;
-            let was_raised = || self.partition_map(former.relation).is_some_and(|map| snapshot < map.raised_at);
-            let is_epoch = known.epoch == partition.epoch || (known.epoch.0 == partition.epoch.0 + 1 && was_raised());
-            !former.is_expired && known.group == group && is_epoch && snapshot.max(written) < former.until
+            let was_raised =
+                || self.partition_map(former.relation).is_some_and(|map| snapshot < map.raised_at);
+            let is_epoch = known.epoch == partition.epoch
+                || (known.epoch.0 == partition.epoch.0 + 1 && was_raised());
+            !former.is_expired
+                && known.group == group
+                && is_epoch
+                && snapshot.max(written) < former.until
         })
     }
 
-    /// The horizon of garbage collection must not pass it: a handover copies deletions too, and may copy them onto a former partition.
+    /// The horizon of garbage collection must not pass it: a handover copies deletions too, and may
+    /// copy them onto a former partition.
     pub(crate) fn kept_for_handovers(&self) -> Timestamp {
-        let read = self.formers().filter(|former| !former.is_expired).map(|former| Timestamp(former.until.0.saturating_sub(1)));
+        let read = self
+            .formers()
+            .filter(|former| !former.is_expired)
+            .map(|former| Timestamp(former.until.0.saturating_sub(1)));
         read.chain(self.handovers().map(|handover| handover.began)).min().unwrap_or(Timestamp::MAX)
     }
 
     /// Whether a running plan empties the worker.
     pub fn is_draining(&self, worker: WorkerId) -> bool {
-        self.plans().any(|plan| plan.state == PlanState::Running && plan.kind == PlanKind::Drain(worker))
+        self.plans()
+            .any(|plan| plan.state == PlanState::Running && plan.kind == PlanKind::Drain(worker))
     }
 
-    /// The workers that may be given partitions, each with the group that takes them: the one that it has founded, if it is at home there.
+    /// The workers that may be given partitions, each with the group that takes them: the one that
+    /// it has founded, if it is at home there.
     pub fn homes(&self) -> Vec<(WorkerId, GroupId)> {
-        let staying = self.workers().filter(|worker| !worker.is_removed && !self.is_draining(worker.id));
+        let staying =
+            self.workers().filter(|worker| !worker.is_removed && !self.is_draining(worker.id));
         let home = |worker: WorkerId| {
             let own = self.groups().filter(|group| group.home() == Some(worker));
-            own.map(|group| group.id).min_by_key(|group| *group != GroupId::founded_by(worker)).map(|group| (worker, group))
+            own.map(|group| group.id)
+                .min_by_key(|group| *group != GroupId::founded_by(worker))
+                .map(|group| (worker, group))
         };
         staying.filter_map(|worker| home(worker.id)).collect()
     }
@@ -159,10 +185,16 @@ impl CatalogState {
     /// The name and the partitioning of the table or global index that has a key space.
     pub fn partitioned(&self, relation: RelationId) -> Option<(&str, &Partitioning)> {
         let (contents, term) = (self.contents(), Term::storage(relation));
-        let table = contents.tables.find(term).next().map(|table| (table.name.as_str(), &table.partitioning));
+        let table = contents
+            .tables
+            .find(term)
+            .next()
+            .map(|table| (table.name.as_str(), &table.partitioning));
         table.or_else(|| {
             contents.indexes.find(term).find_map(|index| match &index.scope {
-                IndexScope::Global { partitioning, .. } => Some((index.name.as_str(), partitioning)),
+                IndexScope::Global { partitioning, .. } => {
+                    Some((index.name.as_str(), partitioning))
+                }
                 IndexScope::Local => None,
             })
         })
@@ -170,34 +202,59 @@ impl CatalogState {
 
     /// The key spaces of the local indexes of a table's key space; none for a global index.
     pub fn local_indexes(&self, relation: RelationId) -> Vec<RelationId> {
-        let Some(table) = self.table_of_storage(relation).filter(|table| table.storage == relation) else { return Vec::new() };
-        self.indexes_of(&table).filter(|index| index.scope == IndexScope::Local).map(|index| index.storage).collect()
+        let Some(table) = self.table_of_storage(relation).filter(|table| table.storage == relation)
+        else {
+            return Vec::new();
+        };
+        self.indexes_of(&table)
+            .filter(|index| index.scope == IndexScope::Local)
+            .map(|index| index.storage)
+            .collect()
     }
 
-    /// A relation with those that are co-located with it: linked to it, and still cut and placed as it is. In the order of their key spaces.
+    /// A relation with those that are co-located with it: linked to it, and still cut and placed as
+    /// it is. In the order of their key spaces.
     pub fn family(&self, relation: RelationId) -> Vec<RelationId> {
-        let Some(table) = self.table_of_storage(relation).filter(|table| table.storage == relation) else { return vec![relation] };
+        let Some(table) = self.table_of_storage(relation).filter(|table| table.storage == relation)
+        else {
+            return vec![relation];
+        };
         let (mut linked, mut open) = (BTreeSet::new(), vec![table.oid]);
         while let Some(oid) = open.pop() {
             if linked.insert(oid) {
                 open.extend(self.table(oid).and_then(|table| table.colocated_with));
-                open.extend(self.tables_mentioning(oid).filter(|other| other.colocated_with == Some(oid)).map(|other| other.oid));
+                open.extend(
+                    self.tables_mentioning(oid)
+                        .filter(|other| other.colocated_with == Some(oid))
+                        .map(|other| other.oid),
+                );
             }
         }
         let members = linked.into_iter().filter_map(|oid: Oid| self.table(oid));
-        let alike = members.filter(|other| other.oid == table.oid || self.is_cut_alike(&table, other));
+        let alike =
+            members.filter(|other| other.oid == table.oid || self.is_cut_alike(&table, other));
         alike.map(|member| member.storage).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     fn is_cut_alike(&self, one: &Table, other: &Table) -> bool {
         let shape = |table: &Table| {
             let Partitioning { method, columns, key, .. } = &table.partitioning;
-            let types: Vec<_> = key.columns.iter().take(columns.len()).map(|column| column.ty.without_typmod()).collect();
+            let types: Vec<_> = key
+                .columns
+                .iter()
+                .take(columns.len())
+                .map(|column| column.ty.without_typmod())
+                .collect();
             (method.clone(), key.hash_buckets, types)
         };
-        let Some((first, second)) = self.partition_map(one.storage).zip(self.partition_map(other.storage)) else { return false };
+        let Some((first, second)) =
+            self.partition_map(one.storage).zip(self.partition_map(other.storage))
+        else {
+            return false;
+        };
         let place = |partition: &Partition| (partition.lower.clone(), partition.group);
-        shape(one) == shape(other) && first.partitions.iter().map(place).eq(second.partitions.iter().map(place))
+        shape(one) == shape(other)
+            && first.partitions.iter().map(place).eq(second.partitions.iter().map(place))
     }
 }
 
@@ -222,12 +279,17 @@ pub(crate) fn apply(next: &mut Contents, change: &PlanChange) -> Result<(), Cata
         }
         PlanChange::Skip(plan) => end_step(next, *plan),
         PlanChange::Begin(handover) => {
-            next.handovers.insert(handover.plan, Handover { id: version, attempt: version, began: now, ..handover.clone() });
+            next.handovers.insert(
+                handover.plan,
+                Handover { id: version, attempt: version, began: now, ..handover.clone() },
+            );
         }
         PlanChange::Retry(plan) => next.handovers.edit(plan, |handover| handover.attempt = version),
         PlanChange::Abort(plan) => abort(next, *plan),
         PlanChange::Switch(plan) => switch(next, *plan)?,
-        PlanChange::Expire(ids) => ids.iter().for_each(|id| next.formers.edit(id, |former| former.is_expired = true)),
+        PlanChange::Expire(ids) => {
+            ids.iter().for_each(|id| next.formers.edit(id, |former| former.is_expired = true))
+        }
         PlanChange::Forget(ids) => ids.iter().for_each(|id| _ = next.formers.remove(id)),
     }
     Ok(())
@@ -237,7 +299,8 @@ fn submit(next: &mut Contents, plan: &Plan, steps: &Steps) -> Result<(), Catalog
     if plan.id != next_plan(next) {
         return Err(stale(next));
     }
-    let (open, mut ended): (Vec<_>, Vec<_>) = next.plans.values().cloned().partition(|plan| plan.state.is_open());
+    let (open, mut ended): (Vec<_>, Vec<_>) =
+        next.plans.values().cloned().partition(|plan| plan.state.is_open());
     if open.len() >= OPEN_PLANS_MAX {
         return Err(CatalogError::TooManyPlans(OPEN_PLANS_MAX));
     }
@@ -268,7 +331,12 @@ fn abort(next: &mut Contents, plan: PlanId) {
     let Some(handover) = next.handovers.remove(&plan) else { return };
     for part in &handover.parts {
         for target in &part.targets {
-            let former = Former { relation: part.relation, placed: target.clone(), until: Timestamp::MIN, is_expired: true };
+            let former = Former {
+                relation: part.relation,
+                placed: target.clone(),
+                until: Timestamp::MIN,
+                is_expired: true,
+            };
             next.formers.insert(target.partition.id, former);
         }
     }
@@ -282,18 +350,30 @@ fn switch(next: &mut Contents, plan: PlanId) -> Result<(), CatalogError> {
         let map = next.maps.get(&part.relation).ok_or_else(|| stale(next))?;
         let first = map.partitions.iter().position(|partition| Some(partition) == sources().next());
         let replaced = first.map(|first| first..first + part.sources.len());
-        let replaced = replaced.filter(|range| map.partitions.get(range.clone()).is_some_and(|found| found.iter().eq(sources())));
+        let replaced = replaced.filter(|range| {
+            map.partitions.get(range.clone()).is_some_and(|found| found.iter().eq(sources()))
+        });
         let replaced = replaced.ok_or_else(|| stale(next))?;
         let handovers = sources().map(Partition::handovers).max().unwrap_or(0) + 1;
         let arrived = part.targets.iter().map(|target| {
             let heir_of = sources().find(|source| source.lower == target.partition.lower);
             let number = heir_of.map_or(target.partition.id, Partition::number);
-            Partition { arrival: Some(Arrival { number, handovers, version, at }), ..target.partition.clone() }
+            Partition {
+                arrival: Some(Arrival { number, handovers, version, at }),
+                ..target.partition.clone()
+            }
         });
         next.maps.edit(&part.relation, |map| drop(map.partitions.splice(replaced, arrived)));
         for source in &part.sources {
-            next.formers
-                .insert(source.partition.id, Former { relation: part.relation, placed: source.clone(), until: at, is_expired: false });
+            next.formers.insert(
+                source.partition.id,
+                Former {
+                    relation: part.relation,
+                    placed: source.clone(),
+                    until: at,
+                    is_expired: false,
+                },
+            );
         }
     }
     if handover.ends_step {

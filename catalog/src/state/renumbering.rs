@@ -1,7 +1,9 @@
 //! The same objects under other numbers: what a database that is made of another one has.
 //!
-//! An object is written as it is sent, and read again; on the way every number of an object, a key space or a partition becomes another one, the same in
-//! all places. So no definition needs to know of it. In texts, numbers stand behind the mark of [`Oid::reference`], and as `'16390'::regclass`.
+//! An object is written as it is sent, and read again; on the way every number of an object, a key
+//! space or a partition becomes another one, the same in all places. So no definition needs to know
+//! of it. In texts, numbers stand behind the mark of [`Oid::reference`], and as
+//! `'16390'::regclass`.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -10,8 +12,8 @@ use common::composites::{relation_of_row_type, row_type_oids};
 use common::ids::{FIRST_USER_OID, Oid};
 use serde::de::DeserializeOwned;
 use serde::ser::{
-    Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple, SerializeTupleStruct,
-    SerializeTupleVariant, Serializer,
+    Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
+    SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
 use crate::error::CatalogError;
@@ -59,7 +61,9 @@ impl Numbers {
 
     fn renumber(&self, old: u64) -> u64 {
         // The row types of relations are numbered after them.
-        if let Some((ty, relation)) = u32::try_from(old).ok().and_then(|ty| Some((Oid(ty), relation_of_row_type(Oid(ty))?))) {
+        if let Some((ty, relation)) =
+            u32::try_from(old).ok().and_then(|ty| Some((Oid(ty), relation_of_row_type(Oid(ty))?)))
+        {
             let new = Oid(u32::try_from(self.renumber(u64::from(relation.0))).unwrap_or_default());
             let (row, array) = row_type_oids(new);
             return u64::from(if row_type_oids(relation).0 == ty { row.0 } else { array.0 });
@@ -77,8 +81,12 @@ impl Numbers {
     }
 
     /// A value with new numbers.
-    pub(crate) fn renumbered<T: Serialize + DeserializeOwned>(&self, value: &T) -> Result<T, CatalogError> {
-        let bytes = rmp_serde::to_vec(&Part { value, numbers: &|old| self.renumber(old) }).expect("plain data always serialises");
+    pub(crate) fn renumbered<T: Serialize + DeserializeOwned>(
+        &self,
+        value: &T,
+    ) -> Result<T, CatalogError> {
+        let bytes = rmp_serde::to_vec(&Part { value, numbers: &|old| self.renumber(old) })
+            .expect("plain data always serialises");
         Ok(rmp_serde::from_slice(&bytes)?)
     }
 }
@@ -87,10 +95,13 @@ impl Numbers {
 pub(crate) fn mentioned(value: &impl Serialize) -> Vec<Oid> {
     let found = RefCell::new(Vec::new());
     let note = |number: u64| {
-        found.borrow_mut().extend(u32::try_from(number).ok().map(Oid).filter(|oid| *oid >= FIRST_USER_OID));
+        found
+            .borrow_mut()
+            .extend(u32::try_from(number).ok().map(Oid).filter(|oid| *oid >= FIRST_USER_OID));
         number
     };
-    rmp_serde::encode::write(&mut std::io::sink(), &Part { value, numbers: &note }).expect("plain data always serialises");
+    rmp_serde::encode::write(&mut std::io::sink(), &Part { value, numbers: &note })
+        .expect("plain data always serialises");
     found.into_inner()
 }
 
@@ -190,7 +201,9 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         if !self.is_number {
             return self.inner.serialize_u32(value);
         }
-        self.inner.serialize_u32(u32::try_from((self.numbers)(u64::from(value))).map_err(serde::ser::Error::custom)?)
+        self.inner.serialize_u32(
+            u32::try_from((self.numbers)(u64::from(value))).map_err(serde::ser::Error::custom)?,
+        )
     }
 
     fn serialize_u64(self, value: u64) -> Result<S::Ok, S::Error> {
@@ -213,12 +226,21 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         self.inner.serialize_unit()
     }
 
-    fn serialize_unit_variant(self, name: &'static str, at: u32, variant: &'static str) -> Result<S::Ok, S::Error> {
+    fn serialize_unit_variant(
+        self,
+        name: &'static str,
+        at: u32,
+        variant: &'static str,
+    ) -> Result<S::Ok, S::Error> {
         self.inner.serialize_unit_variant(name, at, variant)
     }
 
     /// These are written as what is inside of them.
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result<S::Ok, S::Error> {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Result<S::Ok, S::Error> {
         value.serialize(Writer { is_number: NUMBERS.contains(&name), ..self })
     }
 
@@ -229,7 +251,12 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         variant: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_newtype_variant(name, at, variant, &Part { value, numbers: self.numbers })
+        self.inner.serialize_newtype_variant(
+            name,
+            at,
+            variant,
+            &Part { value, numbers: self.numbers },
+        )
     }
 
     fn is_human_readable(&self) -> bool {
@@ -290,11 +317,28 @@ mod tests {
     fn each_number_becomes_one_other() {
         let numbers = Numbers::new(50_000);
         numbers.give(Oid(2_200));
-        let value = (Oid(2_200), vec![Some(Oid(20_000)), None], RelationId(20_001), 20_000_u32, Oid(25), row_type_oids(Oid(20_000)));
-        let new = (Oid(50_000), vec![Some(Oid(50_001)), None], RelationId(50_002), 20_000, Oid(25), row_type_oids(Oid(50_001)));
+        let value = (
+            Oid(2_200),
+            vec![Some(Oid(20_000)), None],
+            RelationId(20_001),
+            20_000_u32,
+            Oid(25),
+            row_type_oids(Oid(20_000)),
+        );
+        let new = (
+            Oid(50_000),
+            vec![Some(Oid(50_001)), None],
+            RelationId(50_002),
+            20_000,
+            Oid(25),
+            row_type_oids(Oid(50_001)),
+        );
         assert_eq!(numbers.renumbered(&value).unwrap(), new);
-        let text = "select '20001', nextval('20000'::regclass) from \u{1}20001 where a = '''' or b = 'x\u{1}'".to_owned();
-        let expected = "select '20001', nextval('50001'::regclass) from \u{1}50002 where a = '''' or b = 'x\u{1}'";
+        let text = "select '20001', nextval('20000'::regclass) from \u{1}20001 where a = '''' or \
+                    b = 'x\u{1}'"
+            .to_owned();
+        let expected = "select '20001', nextval('50001'::regclass) from \u{1}50002 where a = '''' \
+                        or b = 'x\u{1}'";
         assert_eq!(numbers.renumbered(&text).unwrap(), expected);
         assert_eq!(numbers.next(), 50_003);
     }

@@ -1,4 +1,5 @@
-//! Roles and privileges in a catalog state: how changes apply, membership, and who may use an object.
+//! Roles and privileges in a catalog state: how changes apply, membership, and who may use an
+//! object.
 //!
 //! PostgreSQL's predefined roles are in every state, whether stored or not ([`complete`]).
 
@@ -9,7 +10,8 @@ use common::ids::Oid;
 use crate::error::CatalogError;
 use crate::objects::privileges::{Acl, AclItem, Members, ObjectClass, Privileges};
 use crate::objects::roles::{
-    Attributes, BOOTSTRAP, DATABASE_OWNER, DefaultPrivileges, FIRST_USER_OID, LoginSettings, Member, ObjectPrivileges, Role,
+    Attributes, BOOTSTRAP, DATABASE_OWNER, DefaultPrivileges, FIRST_USER_OID, LoginSettings,
+    Member, ObjectPrivileges, Role,
 };
 use crate::state::changes::RoleChange;
 use crate::state::contents::Contents;
@@ -47,7 +49,11 @@ pub(crate) fn complete(contents: &mut Contents) {
         members: Vec::new(),
     };
     let predefined = PREDEFINED.into_iter().map(|(oid, name)| {
-        let monitor = OF_MONITOR.contains(&oid).then_some(Member { role: Oid(PREDEFINED[0].0), grantor: BOOTSTRAP, admin: false });
+        let monitor = OF_MONITOR.contains(&oid).then_some(Member {
+            role: Oid(PREDEFINED[0].0),
+            grantor: BOOTSTRAP,
+            admin: false,
+        });
         Role { members: monitor.into_iter().collect(), ..role(Oid(oid), name, Attributes::PLAIN) }
     });
     for role in predefined.chain([role(BOOTSTRAP, "postgres", Attributes::ALL)]) {
@@ -60,14 +66,25 @@ pub(crate) fn complete(contents: &mut Contents) {
 pub(crate) fn apply(next: &mut Contents, change: &RoleChange) -> Result<(), CatalogError> {
     match change {
         RoleChange::Put(role) => {
-            if next.roles.find(Term::name(CLUSTER, &role.name)).any(|known| known.oid != role.oid && known.name == role.name) {
+            if next
+                .roles
+                .find(Term::name(CLUSTER, &role.name))
+                .any(|known| known.oid != role.oid && known.name == role.name)
+            {
                 return Err(CatalogError::DuplicateRole(role.name.clone()));
             }
             let before = next.roles.insert(role.oid, role.clone());
             // Databases know their owners by name.
             if let Some(before) = before.filter(|before| before.name != role.name) {
-                let owned: Vec<Oid> = next.databases.values().filter(|database| database.owner == before.name).map(|d| d.oid).collect();
-                owned.iter().for_each(|oid| next.databases.edit(oid, |database| database.owner.clone_from(&role.name)));
+                let owned: Vec<Oid> = next
+                    .databases
+                    .values()
+                    .filter(|database| database.owner == before.name)
+                    .map(|d| d.oid)
+                    .collect();
+                owned.iter().for_each(|oid| {
+                    next.databases.edit(oid, |database| database.owner.clone_from(&role.name))
+                });
             }
         }
         RoleChange::Drop(oid) => drop_role(next, *oid)?,
@@ -108,21 +125,44 @@ fn require_role(next: &Contents, oid: Oid) -> Result<(), CatalogError> {
 fn drop_role(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     next.roles.remove(&oid).ok_or(CatalogError::MissingObject(oid))?;
     let groups: Vec<Oid> = next.roles.keys_of(Term::member(oid)).copied().collect();
-    groups.iter().for_each(|group| next.roles.edit(group, |group| group.members.retain(|member| member.role != oid)));
+    groups.iter().for_each(|group| {
+        next.roles.edit(group, |group| group.members.retain(|member| member.role != oid))
+    });
     next.login_settings.remove_all(Term::within(oid));
     Ok(())
 }
 
-/// Forgets the rights, comments, policies and default privileges of objects that have gone since `start`.
+/// Forgets the rights, comments, policies and default privileges of objects that have gone since
+/// `start`.
 pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
     let mut changed: Vec<Oid> = Vec::new();
     macro_rules! keys {
         ($($field:ident),*) => { $(changed.extend(next.$field.changed_keys(&start.$field));)* };
     }
-    keys!(tables, indexes, sequences, views, schemas, routines, types, collations, extensions, text_search, operators, databases, rights);
+    keys!(
+        tables,
+        indexes,
+        sequences,
+        views,
+        schemas,
+        routines,
+        types,
+        collations,
+        extensions,
+        text_search,
+        operators,
+        databases,
+        rights
+    );
     // An object may have been created and dropped since.
-    changed.extend(next.policies.differences(&start.policies).filter_map(|policy| Some(policy.new?.table)));
-    changed.extend(next.default_privileges.differences(&start.default_privileges).filter_map(|defaults| Some(defaults.new?.schema)));
+    changed.extend(
+        next.policies.differences(&start.policies).filter_map(|policy| Some(policy.new?.table)),
+    );
+    changed.extend(
+        next.default_privileges
+            .differences(&start.default_privileges)
+            .filter_map(|defaults| Some(defaults.new?.schema)),
+    );
     changed.retain(|oid| *oid != Oid(0) && !is_there(next, *oid));
     for oid in changed {
         next.policies.remove_all(Term::table(oid));
@@ -174,7 +214,8 @@ impl CatalogState {
         self.role(role).is_some_and(|role| role.attributes.superuser)
     }
 
-    /// The role itself and all that it is in, directly or not; `inheriting`: as far as it has their rights.
+    /// The role itself and all that it is in, directly or not; `inheriting`: as far as it has their
+    /// rights.
     pub fn memberships(&self, member: Oid, inheriting: bool) -> Vec<Oid> {
         let mut found = vec![member];
         let mut at = 0;
@@ -202,7 +243,9 @@ impl CatalogState {
 
     /// Whether a role may become another one.
     pub fn is_member_of(&self, member: Oid, role: Oid) -> bool {
-        member == role || self.is_superuser(member) || self.memberships(member, false).contains(&role)
+        member == role
+            || self.is_superuser(member)
+            || self.memberships(member, false).contains(&role)
     }
 
     /// Whether a role may say who is in another one.
@@ -211,7 +254,9 @@ impl CatalogState {
             return true;
         }
         let of = self.memberships(member, false);
-        self.role(role).is_some_and(|role| role.members.iter().any(|member| member.admin && of.contains(&member.role)))
+        self.role(role).is_some_and(|role| {
+            role.members.iter().any(|member| member.admin && of.contains(&member.role))
+        })
     }
 
     /// What was said of an object's owner and privileges, if anything.
@@ -238,8 +283,9 @@ impl CatalogState {
 
     /// Whether it is the schema that a database begins with.
     fn is_first_schema(&self, object: Oid) -> bool {
-        let is_of_copy =
-            |schema: &Arc<crate::objects::Schema>| schema.name == "public" && schema.database != crate::objects::databases::POSTGRES;
+        let is_of_copy = |schema: &Arc<crate::objects::Schema>| {
+            schema.name == "public" && schema.database != crate::objects::databases::POSTGRES
+        };
         object == PUBLIC_SCHEMA || self.schema(object).is_some_and(is_of_copy)
     }
 
@@ -274,7 +320,10 @@ impl CatalogState {
 
     /// The access list that a new object of a role is born with, as its rights keep it.
     pub fn acl_of_new(&self, class: ObjectClass, owner: Oid, schema: Oid) -> Option<Acl> {
-        let said = |schema| self.default_privileges().find(|said| (said.role, said.schema, said.class) == (owner, schema, class));
+        let said = |schema| {
+            self.default_privileges()
+                .find(|said| (said.role, said.schema, said.class) == (owner, schema, class))
+        };
         let (everywhere, here) = (said(Oid(0)), said(schema).filter(|_| schema != Oid(0)));
         if everywhere.is_none() && here.is_none() {
             return None;
@@ -292,13 +341,23 @@ impl CatalogState {
 }
 
 fn of_public_schema() -> Acl {
-    let item = |grantee, privileges| AclItem { grantee, grantor: DATABASE_OWNER, privileges, grantable: Privileges::NONE };
-    Acl(vec![item(DATABASE_OWNER, Privileges::USAGE.and(Privileges::CREATE)), item(crate::objects::privileges::PUBLIC, Privileges::USAGE)])
+    let item = |grantee, privileges| AclItem {
+        grantee,
+        grantor: DATABASE_OWNER,
+        privileges,
+        grantable: Privileges::NONE,
+    };
+    Acl(vec![
+        item(DATABASE_OWNER, Privileges::USAGE.and(Privileges::CREATE)),
+        item(crate::objects::privileges::PUBLIC, Privileges::USAGE),
+    ])
 }
 
 impl Members for CatalogState {
     fn has_rights_of(&self, member: Oid, role: Oid) -> bool {
-        member == role || self.is_superuser(member) || self.memberships(member, true).contains(&role)
+        member == role
+            || self.is_superuser(member)
+            || self.memberships(member, true).contains(&role)
     }
 }
 
@@ -310,10 +369,20 @@ mod tests {
     use crate::state::changes::Change;
 
     fn role(oid: u32, inherit: bool, members: &[u32]) -> Change {
-        let members = members.iter().map(|member| Member { role: Oid(*member), grantor: BOOTSTRAP, admin: false }).collect();
+        let members = members
+            .iter()
+            .map(|member| Member { role: Oid(*member), grantor: BOOTSTRAP, admin: false })
+            .collect();
         let attributes = Attributes { inherit, ..Attributes::PLAIN };
-        let role =
-            Role { oid: Oid(oid), name: format!("r{oid}"), attributes, connection_limit: -1, password: None, valid_until: None, members };
+        let role = Role {
+            oid: Oid(oid),
+            name: format!("r{oid}"),
+            attributes,
+            connection_limit: -1,
+            password: None,
+            valid_until: None,
+            members,
+        };
         RoleChange::Put(role).into()
     }
 
@@ -329,11 +398,19 @@ mod tests {
 
     #[test]
     fn rights_go_with_their_object() {
-        let schema =
-            crate::objects::Schema { oid: Oid(16_400), name: "s".to_owned(), owner: None, database: crate::objects::databases::POSTGRES };
+        let schema = crate::objects::Schema {
+            oid: Oid(16_400),
+            name: "s".to_owned(),
+            owner: None,
+            database: crate::objects::databases::POSTGRES,
+        };
         let rights = ObjectPrivileges::of_owner(schema.oid, BOOTSTRAP);
-        let state =
-            CatalogState::new().apply(&[Change::CreateSchema(schema), RoleChange::PutRights(rights).into()], Timestamp::MIN).unwrap();
+        let state = CatalogState::new()
+            .apply(
+                &[Change::CreateSchema(schema), RoleChange::PutRights(rights).into()],
+                Timestamp::MIN,
+            )
+            .unwrap();
         assert!(state.rights(Oid(16_400)).is_some());
         let state = state.apply(&[Change::DropSchema(Oid(16_400))], Timestamp::MIN).unwrap();
         assert!(state.rights(Oid(16_400)).is_none());

@@ -1,4 +1,5 @@
-//! The row types of relations, and what becomes of tables, indexes and types when a type gets a new definition.
+//! The row types of relations, and what becomes of tables, indexes and types when a type gets a new
+//! definition.
 
 use std::sync::Arc;
 
@@ -21,11 +22,15 @@ use crate::state::terms::Term;
 pub(crate) fn of_relation(contents: &Contents, oid: Oid) -> Option<RelationType> {
     if let Some(table) = contents.tables.get(&oid).cloned() {
         let schema = Arc::clone(contents.schemas.get(&table.schema)?);
-        return Some(RelationType::new(schema.name.clone(), table.name.clone(), move || table_type(&table, &schema.name)));
+        return Some(RelationType::new(schema.name.clone(), table.name.clone(), move || {
+            table_type(&table, &schema.name)
+        }));
     }
     let view = Arc::clone(contents.views.get(&oid)?);
     let schema = Arc::clone(contents.schemas.get(&view.schema)?);
-    Some(RelationType::new(schema.name.clone(), view.name.clone(), move || view_type(&view, &schema.name)))
+    Some(RelationType::new(schema.name.clone(), view.name.clone(), move || {
+        view_type(&view, &schema.name)
+    }))
 }
 
 /// The row type of a table.
@@ -41,20 +46,47 @@ fn table_type(table: &Table, schema: &str) -> UserType {
         dropped: column.dropped || column.hidden,
         collation: column.collation,
     };
-    row_type(table.oid, (table.schema, schema), &table.name, table.columns.iter().map(attribute).collect())
+    row_type(
+        table.oid,
+        (table.schema, schema),
+        &table.name,
+        table.columns.iter().map(attribute).collect(),
+    )
 }
 
 fn view_type(view: &View, schema: &str) -> UserType {
-    let attribute =
-        |(name, ty): &(String, SqlType)| Attribute { name: name.clone(), ty: *ty, domain: None, dropped: false, collation: None };
-    row_type(view.oid, (view.schema, schema), &view.name, view.columns.iter().map(attribute).collect())
+    let attribute = |(name, ty): &(String, SqlType)| Attribute {
+        name: name.clone(),
+        ty: *ty,
+        domain: None,
+        dropped: false,
+        collation: None,
+    };
+    row_type(
+        view.oid,
+        (view.schema, schema),
+        &view.name,
+        view.columns.iter().map(attribute).collect(),
+    )
 }
 
-fn row_type(relation: Oid, (schema, schema_name): (Oid, &str), name: &str, attributes: Vec<Attribute>) -> UserType {
+fn row_type(
+    relation: Oid,
+    (schema, schema_name): (Oid, &str),
+    name: &str,
+    attributes: Vec<Attribute>,
+) -> UserType {
     let (oid, array_oid) = row_type_oids(relation);
     let quoted = quote(name);
-    let display_name = if schema_name == "public" { quoted } else { format!("{}.{quoted}", quote(schema_name)) };
-    let ty = RowType::intern(RowDefinition { oid, array_oid, name: name.to_owned(), display_name, attributes });
+    let display_name =
+        if schema_name == "public" { quoted } else { format!("{}.{quoted}", quote(schema_name)) };
+    let ty = RowType::intern(RowDefinition {
+        oid,
+        array_oid,
+        name: name.to_owned(),
+        display_name,
+        attributes,
+    });
     UserType { oid, array_oid, schema, name: name.to_owned(), kind: UserTypeKind::Composite(ty) }
 }
 
@@ -74,7 +106,10 @@ impl Renewed {
             Self::Alias(new) => new.definition().oid,
             Self::Ranges(new) => Scalar::Range(new).oid(),
         };
-        objects.keys_of(Term::mentions(oid)).filter_map(|key| Some((*key, Arc::clone(objects.get(key)?)))).collect()
+        objects
+            .keys_of(Term::mentions(oid))
+            .filter_map(|key| Some((*key, Arc::clone(objects.get(key)?))))
+            .collect()
     }
 
     fn is_of(self, ty: SqlType) -> bool {
@@ -99,7 +134,11 @@ impl Renewed {
                 ty.scalar = SqlType::array_of(element).scalar;
             }
             Self::Ranges(new) => {
-                ty.scalar = if matches!(ty.scalar, Scalar::Range(_)) { Scalar::Range(new) } else { Scalar::Multirange(new) }
+                ty.scalar = if matches!(ty.scalar, Scalar::Range(_)) {
+                    Scalar::Range(new)
+                } else {
+                    Scalar::Multirange(new)
+                }
             }
             Self::Scalar(new) => ty.scalar = new,
             Self::Alias(new) => ty.alias = Some(new),
@@ -107,7 +146,8 @@ impl Renewed {
     }
 }
 
-/// Gives everything of a type its new definition; types that hold it get new definitions with that. That would not end for one that holds itself.
+/// Gives everything of a type its new definition; types that hold it get new definitions with that.
+/// That would not end for one that holds itself.
 pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), CatalogError> {
     if holds(changed.value_type().scalar, changed.oid) {
         return Err(CatalogError::MemberOfItself(changed.name.clone()));
@@ -115,7 +155,9 @@ pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), Cat
     let mut waiting = match &changed.kind {
         UserTypeKind::Enum(of) => vec![Renewed::Scalar(Scalar::Enum(*of))],
         UserTypeKind::Composite(of) => vec![Renewed::Scalar(Scalar::Row(*of))],
-        UserTypeKind::Range(of) | UserTypeKind::Multirange(of) => vec![Renewed::Ranges(RangeKind::Made(*of))],
+        UserTypeKind::Range(of) | UserTypeKind::Multirange(of) => {
+            vec![Renewed::Ranges(RangeKind::Made(*of))]
+        }
         UserTypeKind::Domain(domain) => domain.alias.map(Renewed::Alias).into_iter().collect(),
     };
     while let Some(new) = waiting.pop() {
@@ -129,9 +171,12 @@ pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), Cat
 
 /// Whether values of a type have those of another in them.
 fn holds(ty: Scalar, part: Oid) -> bool {
-    let is_or_holds = |ty: SqlType| ty.scalar.oid() == part && ty.scalar.is_row() || holds(ty.scalar, part);
+    let is_or_holds =
+        |ty: SqlType| ty.scalar.oid() == part && ty.scalar.is_row() || holds(ty.scalar, part);
     match ty {
-        Scalar::Row(of) => of.definition().visible().any(|(_, attribute)| is_or_holds(attribute.ty)),
+        Scalar::Row(of) => {
+            of.definition().visible().any(|(_, attribute)| is_or_holds(attribute.ty))
+        }
         Scalar::Range(kind) | Scalar::Multirange(kind) => is_or_holds(kind.element()),
         Scalar::Array(of) => is_or_holds(of.definition().base),
         _ => false,
@@ -146,7 +191,9 @@ fn renew_types(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
                 new.give(&mut domain.base);
                 UserTypeKind::Domain(domain)
             }
-            (UserTypeKind::Composite(of), _) if of.definition().visible().any(|(_, a)| new.is_of(a.ty)) => {
+            (UserTypeKind::Composite(of), _)
+                if of.definition().visible().any(|(_, a)| new.is_of(a.ty)) =>
+            {
                 let mut definition = of.definition().clone();
                 definition.attributes.iter_mut().for_each(|attribute| new.give(&mut attribute.ty));
                 let renewed = RowType::intern(definition);
@@ -159,8 +206,14 @@ fn renew_types(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
                 waiting.push(Renewed::Ranges(RangeKind::Made(RangeType::intern(definition))));
                 continue;
             }
-            (UserTypeKind::Range(_), Renewed::Ranges(RangeKind::Made(of))) if new.is_of(ty.value_type()) => UserTypeKind::Range(of),
-            (UserTypeKind::Multirange(_), Renewed::Ranges(RangeKind::Made(of))) if new.is_of(ty.value_type()) => {
+            (UserTypeKind::Range(_), Renewed::Ranges(RangeKind::Made(of)))
+                if new.is_of(ty.value_type()) =>
+            {
+                UserTypeKind::Range(of)
+            }
+            (UserTypeKind::Multirange(_), Renewed::Ranges(RangeKind::Made(of)))
+                if new.is_of(ty.value_type()) =>
+            {
                 UserTypeKind::Multirange(of)
             }
             _ => continue,
@@ -179,7 +232,10 @@ fn renew_tables(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
             table.partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
         });
         let used = next.tables.get(&table.oid).filter(|table| next.uses_row_type(table.oid));
-        waiting.extend(used.and_then(|table| of_table(next, table)?.rows()).map(|ty| Renewed::Scalar(Scalar::Row(ty))));
+        waiting.extend(
+            used.and_then(|table| of_table(next, table)?.rows())
+                .map(|ty| Renewed::Scalar(Scalar::Row(ty))),
+        );
     }
 }
 
@@ -200,11 +256,17 @@ fn renew_indexes(next: &mut Contents, new: Renewed) {
 fn renew_routines(next: &mut Contents, new: Renewed) {
     let is_of = |ty: &RoutineType| matches!(ty, RoutineType::Value(ty) if new.is_of(*ty));
     for (oid, routine) in new.candidates(&next.routines) {
-        if !is_of(&routine.result) && !routine.arguments.iter().any(|argument| is_of(&argument.ty)) {
+        if !is_of(&routine.result) && !routine.arguments.iter().any(|argument| is_of(&argument.ty))
+        {
             continue;
         }
         next.routines.edit(&oid, |routine| {
-            for ty in routine.arguments.iter_mut().map(|argument| &mut argument.ty).chain([&mut routine.result]) {
+            for ty in routine
+                .arguments
+                .iter_mut()
+                .map(|argument| &mut argument.ty)
+                .chain([&mut routine.result])
+            {
                 if let RoutineType::Value(ty) = ty {
                     new.give(ty);
                 }

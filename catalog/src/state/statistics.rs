@@ -1,4 +1,5 @@
-//! Extended statistics in a catalog state: how changes apply, and their removal with their table or columns.
+//! Extended statistics in a catalog state: how changes apply, and their removal with their table or
+//! columns.
 
 use std::sync::Arc;
 
@@ -35,11 +36,20 @@ pub(crate) fn apply(next: &mut Contents, change: &Change) -> Result<(), CatalogE
 pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
     let is_gone = |statistics: &&Arc<Statistics>| {
         let table = next.tables.get(&statistics.table);
-        !table.is_some_and(|table| statistics.columns.iter().all(|attnum| table.column(*attnum).is_some_and(|column| !column.dropped)))
+        !table.is_some_and(|table| {
+            statistics
+                .columns
+                .iter()
+                .all(|attnum| table.column(*attnum).is_some_and(|column| !column.dropped))
+        })
     };
-    let of_tables = next.tables.changed_keys(&start.tables).flat_map(|table| next.statistics.find(Term::table(*table)));
+    let of_tables = next
+        .tables
+        .changed_keys(&start.tables)
+        .flat_map(|table| next.statistics.find(Term::table(*table)));
     let added = next.statistics.differences(&start.statistics).filter_map(|changed| changed.new);
-    let gone: Vec<Oid> = of_tables.chain(added).filter(is_gone).map(|statistics| statistics.oid).collect();
+    let gone: Vec<Oid> =
+        of_tables.chain(added).filter(is_gone).map(|statistics| statistics.oid).collect();
     for oid in gone {
         next.statistics.remove(&oid);
         next.comments.remove_all(Term::within(oid));

@@ -1,7 +1,8 @@
 //! Temporary objects: those in a schema that belongs to one session.
 //!
-//! They are ordinary objects of the catalog, so that workers know nothing of them. They go when the session ends; when its coordinator is not there to
-//! see that, its next life does it, or the catalog when the coordinator was not heard of for some time.
+//! They are ordinary objects of the catalog, so that workers know nothing of them. They go when the
+//! session ends; when its coordinator is not there to see that, its next life does it, or the
+//! catalog when the coordinator was not heard of for some time.
 
 use common::ids::Oid;
 
@@ -16,16 +17,25 @@ impl CatalogState {
         let routines = self.routines_in(schema).map(|routine| Change::DropRoutine(routine.oid));
         let views = self.views_in(schema).map(|v| Change::DropView(v.oid));
         let tables = self.tables_in(schema).map(|t| Change::DropTable(t.oid));
-        let sequences = self.sequences_in(schema).filter(|s| s.owner.is_none()).map(|s| Change::DropSequence(s.oid));
+        let sequences = self
+            .sequences_in(schema)
+            .filter(|s| s.owner.is_none())
+            .map(|s| Change::DropSequence(s.oid));
         let types = self.types_in(schema).map(|ty| Change::DropType(ty.oid));
         routines.chain(views).chain(tables).chain(sequences).chain(types).collect()
     }
 
     /// Drops the temporary schemas whose owners are not `alive`, and what they have.
     pub fn abandoned(&self, mut is_alive: impl FnMut(&SchemaOwner) -> bool) -> Vec<Change> {
-        let gone =
-            self.contents().schemas.find(Term::TEMPORARY).filter(|schema| schema.owner.as_ref().is_some_and(|owner| !is_alive(owner)));
-        gone.flat_map(|schema| self.emptied(schema.oid).into_iter().chain([Change::DropSchema(schema.oid)])).collect()
+        let gone = self
+            .contents()
+            .schemas
+            .find(Term::TEMPORARY)
+            .filter(|schema| schema.owner.as_ref().is_some_and(|owner| !is_alive(owner)));
+        gone.flat_map(|schema| {
+            self.emptied(schema.oid).into_iter().chain([Change::DropSchema(schema.oid)])
+        })
+        .collect()
     }
 }
 
@@ -44,7 +54,8 @@ mod tests {
             owner: Some(SchemaOwner { node: "a".to_owned(), session }),
             database: crate::objects::databases::POSTGRES,
         };
-        let changes = [Change::CreateSchema(schema(16_384, 1)), Change::CreateSchema(schema(16_385, 2))];
+        let changes =
+            [Change::CreateSchema(schema(16_384, 1)), Change::CreateSchema(schema(16_385, 2))];
         let state = CatalogState::new().apply(&changes, Timestamp::MIN).unwrap();
         assert_eq!(state.abandoned(|owner| owner.session == 1), [Change::DropSchema(Oid(16_385))]);
         assert_eq!(state.abandoned(|_| true), []);

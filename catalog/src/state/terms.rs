@@ -1,7 +1,8 @@
 //! What catalog objects are looked up by, besides their keys.
 //!
-//! Each kind of object lists its terms here, and its [`crate::state::collection::Collection`] indexes them. A term that holds a name holds only its hash,
-//! so a lookup by name compares the names of what it finds.
+//! Each kind of object lists its terms here, and its [`crate::state::collection::Collection`]
+//! indexes them. A term that holds a name holds only its hash, so a lookup by name compares the
+//! names of what it finds.
 
 use common::collations::CollationDefinition;
 use common::ids::{Oid, RelationId, TransactionId};
@@ -19,7 +20,10 @@ use crate::objects::rebalancing::{Former, Handover, Plan, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
-use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, ViewQuery, Worker};
+use crate::objects::{
+    ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table,
+    View, ViewQuery, Worker,
+};
 use crate::state::pending::{PendingChanges, PendingStorage, PendingTable};
 use crate::state::renumbering;
 
@@ -102,7 +106,8 @@ impl Term {
         Self::new(Kind::Reads, relation.0.into())
     }
 
-    /// This user-defined object's oid occurs anywhere in its definition, SQL texts and the definitions of its columns' types included.
+    /// This user-defined object's oid occurs anywhere in its definition, SQL texts and the
+    /// definitions of its columns' types included.
     pub(crate) fn mentions(object: Oid) -> Self {
         Self::new(Kind::Mentions, object.0.into())
     }
@@ -133,7 +138,9 @@ fn named(scope: Oid, name: &str) -> Vec<Term> {
 /// The terms of an object in a schema that can depend on others.
 fn defined(schema: Oid, name: &str, object: &impl Serialize) -> Vec<Term> {
     let mut terms = named(schema, name);
-    terms.extend(renumbering::mentioned(object).into_iter().filter(|oid| *oid != schema).map(Term::mentions));
+    terms.extend(
+        renumbering::mentioned(object).into_iter().filter(|oid| *oid != schema).map(Term::mentions),
+    );
     terms
 }
 
@@ -156,7 +163,11 @@ impl Indexed for Table {
 
 impl Indexed for Index {
     fn terms(&self) -> Vec<Term> {
-        let mut terms = defined(self.schema, &self.name, &(&self.columns, &self.key, &self.scope, &self.predicate));
+        let mut terms = defined(
+            self.schema,
+            &self.name,
+            &(&self.columns, &self.key, &self.scope, &self.predicate),
+        );
         terms.push(Term::storage(self.storage));
         terms.extend(self.is_asynchronous().then_some(Term::ASYNCHRONOUS));
         terms
@@ -171,13 +182,19 @@ impl Indexed for View {
 
 impl Indexed for Sequence {
     fn terms(&self) -> Vec<Term> {
-        named(self.schema, &self.name).into_iter().chain(self.owner.map(|owner| Term::table(owner.table))).collect()
+        named(self.schema, &self.name)
+            .into_iter()
+            .chain(self.owner.map(|owner| Term::table(owner.table)))
+            .collect()
     }
 }
 
 impl Indexed for Schema {
     fn terms(&self) -> Vec<Term> {
-        named(self.database, &self.name).into_iter().chain(self.owner.as_ref().map(|_| Term::TEMPORARY)).collect()
+        named(self.database, &self.name)
+            .into_iter()
+            .chain(self.owner.as_ref().map(|_| Term::TEMPORARY))
+            .collect()
     }
 }
 
@@ -225,7 +242,11 @@ impl Indexed for Statistics {
 
 impl Indexed for Policy {
     fn terms(&self) -> Vec<Term> {
-        renumbering::mentioned(self).into_iter().map(Term::mentions).chain([Term::table(self.table)]).collect()
+        renumbering::mentioned(self)
+            .into_iter()
+            .map(Term::mentions)
+            .chain([Term::table(self.table)])
+            .collect()
     }
 }
 
@@ -255,7 +276,11 @@ impl Indexed for Database {
 
 impl Indexed for Role {
     fn terms(&self) -> Vec<Term> {
-        self.members.iter().map(|member| Term::member(member.role)).chain([Term::name(CLUSTER, &self.name)]).collect()
+        self.members
+            .iter()
+            .map(|member| Term::member(member.role))
+            .chain([Term::name(CLUSTER, &self.name)])
+            .collect()
     }
 }
 

@@ -1,7 +1,9 @@
-//! The file `catalog.redb`: one table of named entries under a header, changed by commits that happen whole or not at all.
+//! The file `catalog.redb`: one table of named entries under a header, changed by commits that
+//! happen whole or not at all.
 //!
-//! redb verifies its checksums only when it recovers from a crash. So the file is never closed cleanly, is read once, at the start, and what was read must
-//! add up to the header's digest. redb answers damage by going back one commit; the caller notices that by [`Header::commits`].
+//! redb verifies its checksums only when it recovers from a crash. So the file is never closed
+//! cleanly, is read once, at the start, and what was read must add up to the header's digest. redb
+//! answers damage by going back one commit; the caller notices that by [`Header::commits`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +11,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::{CatalogVersion, Timestamp};
 use redb::backends::InMemoryBackend;
-use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition, TableError};
+use redb::{
+    Database, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition, TableError,
+};
 use rpc::identity::{ClusterId, RunId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -48,7 +52,8 @@ pub(super) enum Found {
     Entries(Header, Vec<(String, Bytes)>),
 }
 
-/// Verifies and reads the bytes of a file. Recovery works on a copy, so that a damaged file stays as it is.
+/// Verifies and reads the bytes of a file. Recovery works on a copy, so that a damaged file stays
+/// as it is.
 pub(super) fn read(bytes: Vec<u8>) -> Result<Found, Fault> {
     if bytes.is_empty() {
         return Ok(Found::Nothing);
@@ -58,7 +63,8 @@ pub(super) fn read(bytes: Vec<u8>) -> Result<Found, Fault> {
         copy.set_len(bytes.len() as u64)?;
         copy.write(0, &bytes)?;
         drop(bytes);
-        let mut database = Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(copy)?;
+        let mut database =
+            Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(copy)?;
         database.check_integrity()?;
         read_tables(&database)
     };
@@ -73,8 +79,12 @@ pub(super) fn read(bytes: Vec<u8>) -> Result<Found, Fault> {
 fn read_tables(database: &Database) -> Result<Found, Fault> {
     let read = database.begin_read()?;
     let header: Header = match read.open_table(HEADER) {
-        Ok(table) => unpack(table.get(())?.ok_or_else(|| Fault::damaged("it has no header"))?.value())?,
-        Err(TableError::TableDoesNotExist(_)) => return Ok(format_1::read(&read)?.map_or(Found::Nothing, Found::Format1)),
+        Ok(table) => {
+            unpack(table.get(())?.ok_or_else(|| Fault::damaged("it has no header"))?.value())?
+        }
+        Err(TableError::TableDoesNotExist(_)) => {
+            return Ok(format_1::read(&read)?.map_or(Found::Nothing, Found::Format1));
+        }
         Err(error) => return Err(error.into()),
     };
     let (mut entries, mut digest) = (Vec::new(), 0u64);
@@ -83,7 +93,11 @@ fn read_tables(database: &Database) -> Result<Found, Fault> {
         digest = digest.wrapping_add(hash(key.value(), Some(value.value())));
         entries.push((key.value().to_owned(), Bytes::copy_from_slice(value.value())));
     }
-    if digest == header.digest { Ok(Found::Entries(header, entries)) } else { Err(Fault::damaged("its checksum does not match")) }
+    if digest == header.digest {
+        Ok(Found::Entries(header, entries))
+    } else {
+        Err(Fault::damaged("its checksum does not match"))
+    }
 }
 
 fn hash(key: &str, value: Option<&[u8]>) -> u64 {
@@ -124,12 +138,21 @@ impl Writer {
     }
 
     /// Commits entries under the next header, whose number and digest are worked out here.
-    pub(super) fn commit<'a>(&mut self, header: Header, entries: impl Iterator<Item = &'a Entry>) -> Result<(), Fault> {
+    pub(super) fn commit<'a>(
+        &mut self,
+        header: Header,
+        entries: impl Iterator<Item = &'a Entry>,
+    ) -> Result<(), Fault> {
         let open = match self.open.take() {
             Some(open) => open,
             None => {
                 let lease = Lease::new(&self.file);
-                Open { database: Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(lease.clone())?, lease }
+                Open {
+                    database: Database::builder()
+                        .set_cache_size(CACHE_BYTES)
+                        .create_with_backend(lease.clone())?,
+                    lease,
+                }
             }
         };
         match self.write(&open.database, header, entries) {
@@ -143,7 +166,12 @@ impl Writer {
         }
     }
 
-    fn write<'a>(&mut self, database: &Database, header: Header, entries: impl Iterator<Item = &'a Entry>) -> Result<Header, Fault> {
+    fn write<'a>(
+        &mut self,
+        database: &Database,
+        header: Header,
+        entries: impl Iterator<Item = &'a Entry>,
+    ) -> Result<Header, Fault> {
         let transaction = database.begin_write()?;
         if self.header.commits == 0 {
             format_1::remove(&transaction)?;
@@ -162,7 +190,9 @@ impl Writer {
         let mut digest = self.header.digest;
         for Entry { key, value } in entries {
             let old = put(key, value.as_deref())?;
-            digest = digest.wrapping_sub(hash(key, old.as_deref())).wrapping_add(hash(key, value.as_deref()));
+            digest = digest
+                .wrapping_sub(hash(key, old.as_deref()))
+                .wrapping_add(hash(key, value.as_deref()));
             self.undo.entry(key.clone()).or_insert(old);
         }
         drop(table);

@@ -9,14 +9,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use redb::StorageBackend;
 
-/// A file on disk. All of its length is allocated, so that a full disk can refuse its growth, but no write within it.
+/// A file on disk. All of its length is allocated, so that a full disk can refuse its growth, but
+/// no write within it.
 #[derive(Debug)]
 pub(super) struct DiskFile(File);
 
 impl DiskFile {
     /// Opens or creates it.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path).map(Self)
+        OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(path)
+            .map(Self)
     }
 
     #[cfg(target_os = "linux")]
@@ -58,7 +66,8 @@ impl StorageBackend for DiskFile {
     }
 }
 
-/// One database's use of a file that stays open: after a failure the next database needs no new file descriptor.
+/// One database's use of a file that stays open: after a failure the next database needs no new
+/// file descriptor.
 #[derive(Clone, Debug)]
 pub(super) struct Lease(Arc<LeaseState>);
 
@@ -71,7 +80,11 @@ struct LeaseState {
 
 impl Lease {
     pub(super) fn new(file: &Arc<dyn StorageBackend>) -> Self {
-        Self(Arc::new(LeaseState { file: Arc::clone(file), has_ended: AtomicBool::new(false), is_uncertain: AtomicBool::new(false) }))
+        Self(Arc::new(LeaseState {
+            file: Arc::clone(file),
+            has_ended: AtomicBool::new(false),
+            is_uncertain: AtomicBool::new(false),
+        }))
     }
 
     /// Nothing more is written.
@@ -79,13 +92,18 @@ impl Lease {
         self.0.has_ended.store(true, Ordering::Release);
     }
 
-    /// Whether a step has failed that follows the writes of a commit, which may thus be on the disk.
+    /// Whether a step has failed that follows the writes of a commit, which may thus be on the
+    /// disk.
     pub(super) fn is_uncertain(&self) -> bool {
         self.0.is_uncertain.load(Ordering::Acquire)
     }
 
     fn writable(&self) -> io::Result<&dyn StorageBackend> {
-        if self.0.has_ended.load(Ordering::Acquire) { Err(io::Error::other("the file is closed")) } else { Ok(self.0.file.as_ref()) }
+        if self.0.has_ended.load(Ordering::Acquire) {
+            Err(io::Error::other("the file is closed"))
+        } else {
+            Ok(self.0.file.as_ref())
+        }
     }
 
     fn note_late_failure(&self, _: &io::Error) {

@@ -1,4 +1,5 @@
-//! Reads format 1: three tables in `catalog.redb`, with positional MessagePack and no checksum but redb's.
+//! Reads format 1: three tables in `catalog.redb`, with positional MessagePack and no checksum but
+//! redb's.
 //!
 //! | table | key | value |
 //! | --- | --- | --- |
@@ -39,7 +40,10 @@ pub(super) fn read(read: &ReadTransaction) -> Result<Option<Contents>, Fault> {
     let mut entries = Vec::new();
     for entry in read.open_table(OBJECTS)?.iter()? {
         let (key, value) = entry?;
-        entries.push(Entry { key: key.value().to_owned(), value: Some(Bytes::copy_from_slice(value.value())) });
+        entries.push(Entry {
+            key: key.value().to_owned(),
+            value: Some(Bytes::copy_from_slice(value.value())),
+        });
     }
     let mut stands = HashMap::new();
     for entry in read.open_table(STANDS)?.iter()? {
@@ -47,8 +51,19 @@ pub(super) fn read(read: &ReadTransaction) -> Result<Option<Contents>, Fault> {
         stands.insert(Oid(sequence.value()), unpack(stand.value())?);
     }
     let schema_version = CatalogVersion(counter("schema_version")?.unwrap_or(version));
-    let snapshot = Delta { from: CatalogVersion(0), version: CatalogVersion(version), schema_version, made_at: Timestamp::MIN, entries };
-    Ok(Some(Contents { snapshot, stands, oracle_mark: counter("oracle")?.unwrap_or(0), ids_mark: counter("ids")? }))
+    let snapshot = Delta {
+        from: CatalogVersion(0),
+        version: CatalogVersion(version),
+        schema_version,
+        made_at: Timestamp::MIN,
+        entries,
+    };
+    Ok(Some(Contents {
+        snapshot,
+        stands,
+        oracle_mark: counter("oracle")?.unwrap_or(0),
+        ids_mark: counter("ids")?,
+    }))
 }
 
 /// Removes the tables, in the commit that writes their content in the current format.

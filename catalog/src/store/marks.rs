@@ -1,6 +1,8 @@
-//! The file `MARKS`: counters that must advance on a full disk too, and the witness of the last commit.
+//! The file `MARKS`: counters that must advance on a full disk too, and the witness of the last
+//! commit.
 //!
-//! It is one record inside one sector, overwritten in place; the disk is assumed to write a sector whole or not at all.
+//! It is one record inside one sector, overwritten in place; the disk is assumed to write a sector
+//! whole or not at all.
 //!
 //! | bytes | content, big-endian |
 //! | --- | --- |
@@ -22,9 +24,11 @@ const LENGTH: usize = 80;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Marks {
     pub(super) cluster: ClusterId,
-    /// How often this file was synced. Each commit records it, which exposes an old copy of this file.
+    /// How often this file was synced. Each commit records it, which exposes an old copy of this
+    /// file.
     pub(super) syncs: u64,
-    /// The number of the last commit that was acknowledged. It is written without a sync, so only a power failure can set it back.
+    /// The number of the last commit that was acknowledged. It is written without a sync, so only a
+    /// power failure can set it back.
     pub(super) commits: u64,
     /// No timestamp at or above it was handed out.
     pub(super) oracle: u64,
@@ -51,9 +55,12 @@ impl Marks {
         if bytes.is_empty() {
             return Ok(None);
         }
-        let intact = bytes.split_last_chunk().filter(|(body, checksum)| xxh3_64(body) == u64::from_be_bytes(**checksum));
-        let mut body =
-            intact.and_then(|(body, _)| body.strip_prefix(MAGIC)).ok_or_else(|| Fault::damaged("its checksum does not match"))?;
+        let intact = bytes
+            .split_last_chunk()
+            .filter(|(body, checksum)| xxh3_64(body) == u64::from_be_bytes(**checksum));
+        let mut body = intact
+            .and_then(|(body, _)| body.strip_prefix(MAGIC))
+            .ok_or_else(|| Fault::damaged("its checksum does not match"))?;
         match body.try_get_u64() {
             Ok(FORMAT) if bytes.len() == LENGTH => {}
             Ok(FORMAT) | Err(_) => return Err(Fault::damaged("it has the wrong length")),

@@ -12,8 +12,12 @@ use crate::objects::Schema;
 use crate::state::changes::Change;
 
 fn with_schema(state: &CatalogState, number: u32) -> CatalogState {
-    let schema =
-        Schema { oid: Oid(20_000 + number), name: format!("s{number}"), owner: None, database: crate::objects::databases::POSTGRES };
+    let schema = Schema {
+        oid: Oid(20_000 + number),
+        name: format!("s{number}"),
+        owner: None,
+        database: crate::objects::databases::POSTGRES,
+    };
     state.apply(&[Change::CreateSchema(schema)], Timestamp::MIN).unwrap()
 }
 
@@ -34,7 +38,10 @@ fn bytes_of(state: &CatalogState) -> Bytes {
 
 fn assert_refused(directory: &Path, name: &str) {
     for error in [Store::check(directory).unwrap_err(), Store::open(directory).unwrap_err()] {
-        assert!(matches!(&error, CatalogError::Damaged { path, .. } if path.ends_with(name)), "{error}");
+        assert!(
+            matches!(&error, CatalogError::Damaged { path, .. } if path.ends_with(name)),
+            "{error}"
+        );
     }
 }
 
@@ -42,23 +49,39 @@ fn assert_refused(directory: &Path, name: &str) {
 fn a_type_comes_back_as_it_was_changed_last() {
     let directory = tempfile::tempdir().unwrap();
     let mood = |labels: &[&str]| {
-        let label = |(name, value): (&&str, i64)| EnumLabel { oid: Oid(16_390), value, name: (*name).to_owned() };
+        let label = |(name, value): (&&str, i64)| EnumLabel {
+            oid: Oid(16_390),
+            value,
+            name: (*name).to_owned(),
+        };
         let (oid, array_oid) = (Oid(16_384), Oid(16_385));
         let labels = labels.iter().zip(1..).map(label).collect();
-        let definition = EnumDefinition { oid, array_oid, name: "mood".into(), display_name: "mood".into(), labels };
+        let definition = EnumDefinition {
+            oid,
+            array_oid,
+            name: "mood".into(),
+            display_name: "mood".into(),
+            labels,
+        };
         let kind = UserTypeKind::Enum(EnumType::intern(definition));
         UserType { oid, array_oid, schema: crate::state::PUBLIC_SCHEMA, name: "mood".into(), kind }
     };
     let (store, Stored { state: first, .. }) = Store::open(directory.path()).unwrap();
-    let routine = Change::PutRoutine(Box::new(crate::objects::routines::tests::routine(Oid(16_386), crate::state::PUBLIC_SCHEMA)));
-    let second = first.apply(&[Change::CreateType(mood(&["sad"])), routine], Timestamp::MIN).unwrap();
+    let routine = Change::PutRoutine(Box::new(crate::objects::routines::tests::routine(
+        Oid(16_386),
+        crate::state::PUBLIC_SCHEMA,
+    )));
+    let second =
+        first.apply(&[Change::CreateType(mood(&["sad"])), routine], Timestamp::MIN).unwrap();
     store.save(&first, &second, 0, Vec::new()).unwrap();
     let third = second.apply(&[Change::AlterType(mood(&["sad", "ok"]))], Timestamp::MIN).unwrap();
     store.save(&second, &third, 0, Vec::new()).unwrap();
     drop(store);
     let loaded = Store::open(directory.path()).unwrap().1.state;
     assert_eq!(bytes_of(&loaded), bytes_of(&third));
-    let UserTypeKind::Enum(found) = loaded.user_type(Oid(16_384)).unwrap().kind else { panic!("an enum") };
+    let UserTypeKind::Enum(found) = loaded.user_type(Oid(16_384)).unwrap().kind else {
+        panic!("an enum")
+    };
     assert_eq!(found.definition().labels.len(), 2);
 }
 
@@ -66,7 +89,8 @@ fn a_type_comes_back_as_it_was_changed_last() {
 fn a_flipped_bit_is_refused_or_harmless() {
     let directory = tempfile::tempdir().unwrap();
     let expected = bytes_of(&add_schemas(directory.path(), 0..20));
-    let [entries, marks] = [ENTRIES_FILE, MARKS_FILE].map(|name| std::fs::read(directory.path().join(name)).unwrap());
+    let [entries, marks] =
+        [ENTRIES_FILE, MARKS_FILE].map(|name| std::fs::read(directory.path().join(name)).unwrap());
     let flipped = |bytes: &[u8], at: usize, bit: usize| {
         let mut bytes = bytes.to_vec();
         bytes[at] ^= 1 << (bit % 8);
@@ -75,14 +99,17 @@ fn a_flipped_bit_is_refused_or_harmless() {
     for at in 0..marks.len() {
         assert!(Marks::decode(&flipped(&marks, at, at)).is_err(), "byte {at}");
     }
-    // Every bit of the byte that selects redb's commit slot, parts of its header, and a sample of the bytes in use.
+    // Every bit of the byte that selects redb's commit slot, parts of its header, and a sample of
+    // the bytes in use.
     let used: Vec<usize> = (320..entries.len()).filter(|at| entries[*at] != 0).collect();
     let sample = (0..320).step_by(3).chain(used.iter().copied().step_by(used.len() / 150));
     let mut refused = 0;
     for (at, bit) in (0..8).map(|bit| (9, bit)).chain(sample.map(|at| (at, at))) {
         match load(directory.path(), flipped(&entries, at, bit), &marks) {
             Ok(loaded) => assert_eq!(bytes_of(&loaded.stored.state), expected, "byte {at}"),
-            Err(CatalogError::Damaged { what, .. }) if what != "its structure cannot be read" => refused += 1,
+            Err(CatalogError::Damaged { what, .. }) if what != "its structure cannot be read" => {
+                refused += 1
+            }
             Err(error) => panic!("byte {at}: {error}"),
         }
     }
@@ -132,7 +159,11 @@ impl Failing {
     }
 
     fn step(&self) -> io::Result<()> {
-        if self.left.fetch_sub(1, Ordering::SeqCst) > 0 { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+        if self.left.fetch_sub(1, Ordering::SeqCst) > 0 {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::StorageFull.into())
+        }
     }
 }
 
@@ -173,7 +204,12 @@ fn a_failed_commit_leaves_nothing_and_the_next_one_works() {
         files[0].allow(steps);
         let Err(error) = store.save(&state, &with_schema(&state, 1), 0, Vec::new()) else { break };
         files[0].allow(i64::MAX);
-        let after_a_crash = load(Path::new(""), file::contents(&files[0]).unwrap(), &file::contents(&files[1]).unwrap()).unwrap();
+        let after_a_crash = load(
+            Path::new(""),
+            file::contents(&files[0]).unwrap(),
+            &file::contents(&files[1]).unwrap(),
+        )
+        .unwrap();
         match error {
             CatalogError::Uncertain { .. } => was_uncertain = true,
             _ => assert_eq!(bytes_of(&after_a_crash.stored.state), bytes_of(&state), "{error}"),
@@ -181,7 +217,11 @@ fn a_failed_commit_leaves_nothing_and_the_next_one_works() {
         let other = with_schema(&state, 2);
         store.save(&state, &other, 0, Vec::new()).unwrap();
         drop(store);
-        assert_eq!(bytes_of(&open_failing(&files).unwrap().1.state), bytes_of(&other), "after {steps} steps");
+        assert_eq!(
+            bytes_of(&open_failing(&files).unwrap().1.state),
+            bytes_of(&other),
+            "after {steps} steps"
+        );
     }
     assert!(was_uncertain, "the sync has failed once");
 }
@@ -189,8 +229,18 @@ fn a_failed_commit_leaves_nothing_and_the_next_one_works() {
 #[test]
 fn the_migration_can_be_interrupted_at_every_step() {
     let directory = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/format-1/start-killed.tar.gz");
-    assert!(std::process::Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(directory.path()).status().unwrap().success());
+    let archive =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/format-1/start-killed.tar.gz");
+    assert!(
+        std::process::Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .arg("-C")
+            .arg(directory.path())
+            .status()
+            .unwrap()
+            .success()
+    );
     let old = std::fs::read(directory.path().join("data/catalog").join(ENTRIES_FILE)).unwrap();
     let expected = load(Path::new(""), old.clone(), &[]).unwrap();
     assert!(expected.header.is_none() && !expected.stored.stands.is_empty());
@@ -201,8 +251,14 @@ fn the_migration_can_be_interrupted_at_every_step() {
         files[0].allow(i64::MAX);
         drop(open_failing(&files).unwrap());
         let (store, stored) = open_failing(&files).unwrap();
-        assert_eq!((bytes_of(&stored.state), &stored.stands), (bytes_of(&expected.stored.state), &expected.stored.stands));
-        assert_eq!((store.mark(Counter::Oracle), store.mark(Counter::Ids)), (expected.marks.oracle, expected.marks.ids));
+        assert_eq!(
+            (bytes_of(&stored.state), &stored.stands),
+            (bytes_of(&expected.stored.state), &expected.stored.stands)
+        );
+        assert_eq!(
+            (store.mark(Counter::Oracle), store.mark(Counter::Ids)),
+            (expected.marks.oracle, expected.marks.ids)
+        );
         if is_done {
             break;
         }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Member;
 
-/// A peer is late when it answers after this long, and so many times later than the nearest one does.
+/// A peer is late when it answers after this long, and so many times later than the nearest one
+/// does.
 const LATE_DELAY: Duration = Duration::from_millis(25);
 const LATE_FACTOR: u32 = 4;
 /// A report names so many late peers at most.
@@ -25,21 +26,35 @@ const CALLS_KEPT: usize = 8;
 pub(super) struct Delays(BTreeMap<WorkerId, VecDeque<Duration>>);
 
 impl Delays {
-    /// Answers whether the last calls to that peer differ so much that the verdict on it may be changing.
+    /// Answers whether the last calls to that peer differ so much that the verdict on it may be
+    /// changing.
     pub(super) fn note(&mut self, peer: WorkerId, took: Duration) -> bool {
         let calls = self.0.entry(peer).or_default();
         calls.truncate(CALLS_KEPT - 1);
         calls.push_front(took);
-        calls.iter().any(|earlier| *earlier.max(&took) > LATE_DELAY.max(*earlier.min(&took) * LATE_FACTOR))
+        calls
+            .iter()
+            .any(|earlier| *earlier.max(&took) > LATE_DELAY.max(*earlier.min(&took) * LATE_FACTOR))
     }
 
     /// Those of these members that are late; forgets other peers.
     pub(super) fn late(&mut self, alive: &[Member]) -> Vec<WorkerId> {
         self.0.retain(|peer, _| alive.iter().any(|member| member.worker == *peer));
         let measured = self.0.iter().filter(|(_, calls)| calls.len() == CALLS_KEPT);
-        let delays: Vec<(WorkerId, Duration)> = measured.filter_map(|(peer, calls)| Some((*peer, *calls.iter().min()?))).collect();
-        let limit = delays.iter().map(|(_, delay)| *delay * LATE_FACTOR).min().unwrap_or_default().max(LATE_DELAY);
-        delays.into_iter().filter(|(_, delay)| *delay > limit).map(|(peer, _)| peer).take(LATE_MAX).collect()
+        let delays: Vec<(WorkerId, Duration)> =
+            measured.filter_map(|(peer, calls)| Some((*peer, *calls.iter().min()?))).collect();
+        let limit = delays
+            .iter()
+            .map(|(_, delay)| *delay * LATE_FACTOR)
+            .min()
+            .unwrap_or_default()
+            .max(LATE_DELAY);
+        delays
+            .into_iter()
+            .filter(|(_, delay)| *delay > limit)
+            .map(|(peer, _)| peer)
+            .take(LATE_MAX)
+            .collect()
     }
 }
 
@@ -55,7 +70,8 @@ pub(super) struct NodeReport {
 
 impl Invalidates for NodeReport {
     fn invalidates(&self, other: &Self) -> bool {
-        self.member.worker == other.member.worker && (self.member.run, self.number) > (other.member.run, other.number)
+        self.member.worker == other.member.worker
+            && (self.member.run, self.number) > (other.member.run, other.number)
     }
 }
 
@@ -67,7 +83,11 @@ impl BroadcastHandler<Member> for Reports {
     type Key = NodeReport;
     type Error = rmp_serde::decode::Error;
 
-    fn receive_item(&mut self, data: &[u8], _: Option<&Member>) -> Result<Option<NodeReport>, Self::Error> {
+    fn receive_item(
+        &mut self,
+        data: &[u8],
+        _: Option<&Member>,
+    ) -> Result<Option<NodeReport>, Self::Error> {
         let (report, mut known) = (rmp_serde::from_slice::<NodeReport>(data)?, self.0.lock());
         if known.get(&report.member.worker).is_some_and(|known| !report.invalidates(known)) {
             return Ok(None);
@@ -78,12 +98,22 @@ impl BroadcastHandler<Member> for Reports {
 }
 
 impl Reports {
-    /// What is known of the members that are alive; forgets the others. One is slow when most of the others find it late.
+    /// What is known of the members that are alive; forgets the others. One is slow when most of
+    /// the others find it late.
     pub(super) fn rumours(&self, alive: &[Member]) -> Vec<Rumour> {
         let mut known = self.0.lock();
         known.retain(|_, report| alive.contains(&report.member));
-        let is_slow = |worker: &WorkerId| 2 * known.values().filter(|report| report.late.contains(worker)).count() >= known.len();
-        known.iter().map(|(worker, report)| Rumour { worker: *worker, is_slow: is_slow(worker), load: report.load }).collect()
+        let is_slow = |worker: &WorkerId| {
+            2 * known.values().filter(|report| report.late.contains(worker)).count() >= known.len()
+        };
+        known
+            .iter()
+            .map(|(worker, report)| Rumour {
+                worker: *worker,
+                is_slow: is_slow(worker),
+                load: report.load,
+            })
+            .collect()
     }
 }
 
@@ -93,16 +123,26 @@ mod tests {
 
     /// The slow ones of nodes 0 to 2, when a call from one to another takes so many milliseconds.
     fn slow(millis: impl Fn(u32, u32) -> u64) -> Vec<u32> {
-        let (alive, mut reports) = ([0, 1, 2].map(|id| Member { worker: WorkerId(id), run: 1 }), Reports::default());
+        let (alive, mut reports) =
+            ([0, 1, 2].map(|id| Member { worker: WorkerId(id), run: 1 }), Reports::default());
         for member in alive {
             let mut delays = Delays::default();
-            for peer in alive.iter().filter(|peer| **peer != member).flat_map(|peer| [peer.worker; CALLS_KEPT]) {
+            for peer in alive
+                .iter()
+                .filter(|peer| **peer != member)
+                .flat_map(|peer| [peer.worker; CALLS_KEPT])
+            {
                 delays.note(peer, Duration::from_millis(millis(member.worker.0, peer.0)));
             }
             let report = NodeReport { member, number: 1, load: 0, late: delays.late(&alive) };
             reports.receive_item(&rmp_serde::to_vec(&report).unwrap(), None).unwrap();
         }
-        reports.rumours(&alive).into_iter().filter(|rumour| rumour.is_slow).map(|rumour| rumour.worker.0).collect()
+        reports
+            .rumours(&alive)
+            .into_iter()
+            .filter(|rumour| rumour.is_slow)
+            .map(|rumour| rumour.worker.0)
+            .collect()
     }
 
     #[test]
@@ -111,6 +151,10 @@ mod tests {
         assert_eq!(slow(|_, to| if to == 1 { 100 } else { 1 }), [1]);
         assert_eq!(slow(|_, to| if to == 1 { 10 } else { 1 }), [0; 0], "too short to matter");
         assert_eq!(slow(|from, to| 60 + u64::from(from + to) * 20), [0; 0], "all are far apart");
-        assert_eq!(slow(|from, to| if from + to == 3 { 100 } else { 1 }), [0; 0], "one link is slow, and no node");
+        assert_eq!(
+            slow(|from, to| if from + to == 3 { 100 } else { 1 }),
+            [0; 0],
+            "one link is slow, and no node"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Calls for a group: to its worker while this replica leads, and reads at a closed timestamp to a worker that only follows.
+//! Calls for a group: to its worker while this replica leads, and reads at a closed timestamp to a
+//! worker that only follows.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,7 +11,9 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::RpcError;
-use rpc::worker_api::{Answer, BatchStream, CommitResponse, FragmentRequest, PrepareResponse, ReadContext, WorkerApi};
+use rpc::worker_api::{
+    Answer, BatchStream, CommitResponse, FragmentRequest, PrepareResponse, ReadContext, WorkerApi,
+};
 use storage::{Engine, Frame};
 use tokio::sync::watch;
 use worker::{ReplicatedLog, Worker, WorkerError};
@@ -79,7 +82,9 @@ impl Tenure<Serving> {
                 return Some(busy);
             }
             drop(busy);
-            self.ended.run_until_cancelled(is_draining.subscribe().wait_for(|is_draining| !is_draining)).await;
+            self.ended
+                .run_until_cancelled(is_draining.subscribe().wait_for(|is_draining| !is_draining))
+                .await;
         }
         None
     }
@@ -97,13 +102,21 @@ impl GroupSlot {
         }
         let (group, tenure) = (self.key.group, self.seat.current()?);
         let busy = match call.locker() {
-            Some(transaction) => Some(tenure.admit(transaction).await.ok_or(RpcError::NotLeader(group))?),
+            Some(transaction) => {
+                Some(tenure.admit(transaction).await.ok_or(RpcError::NotLeader(group))?)
+            }
             None => None,
         };
-        let reply = tenure.ended.run_until_cancelled(call.run(tenure.service.worker.as_ref())).await;
+        let reply =
+            tenure.ended.run_until_cancelled(call.run(tenure.service.worker.as_ref())).await;
         match reply {
             // What is in the log stands, whoever leads.
-            Some(reply @ Ok(WorkerReply::Commit(CommitResponse::Committed(_)) | WorkerReply::Prepare(PrepareResponse::Voted(_)))) => reply,
+            Some(
+                reply @ Ok(
+                    WorkerReply::Commit(CommitResponse::Committed(_))
+                    | WorkerReply::Prepare(PrepareResponse::Voted(_)),
+                ),
+            ) => reply,
             Some(reply) if tenure.confirm().await => reply,
             _ if busy.is_some() => Err(RpcError::LeaderLost(group).into()),
             // All other calls can be repeated, whatever they have done.
@@ -117,22 +130,39 @@ impl GroupSlot {
             return follower.fragment(request).await;
         }
         let (group, tenure) = (self.key.group, self.seat.current()?);
-        let busy = tenure.admit(request.context.own.map(|own| own.transaction)).await.ok_or(RpcError::NotLeader(group))?;
-        let opened = tenure.ended.run_until_cancelled(tenure.service.worker.fragment(request)).await;
+        let busy = tenure
+            .admit(request.context.own.map(|own| own.transaction))
+            .await
+            .ok_or(RpcError::NotLeader(group))?;
+        let opened =
+            tenure.ended.run_until_cancelled(tenure.service.worker.fragment(request)).await;
         let batches = opened.ok_or(RpcError::NotLeader(group))??;
-        let until_ended =
-            futures::stream::try_unfold((batches, tenure.ended.clone(), busy), move |(mut batches, ended, busy)| async move {
-                let next = ended.run_until_cancelled(batches.next()).await.ok_or(RpcError::LeaderLost(group))?;
+        let until_ended = futures::stream::try_unfold(
+            (batches, tenure.ended.clone(), busy),
+            move |(mut batches, ended, busy)| async move {
+                let next = ended
+                    .run_until_cancelled(batches.next())
+                    .await
+                    .ok_or(RpcError::LeaderLost(group))?;
                 Ok(next.transpose()?.map(|batch| (batch, (batches, ended, busy))))
-            });
+            },
+        );
         Ok(until_ended.boxed())
     }
 
     /// Announces a closed timestamp out of turn, unless the last one has passed `at`.
     pub(crate) async fn close(&self, at: Timestamp) -> Answer<()> {
         let tenure = self.seat.current()?;
-        if let Some(replica) = self.replica.get().filter(|replica| replica.closed().is_none_or(|closed| closed.newest < at)) {
-            _ = tokio::time::timeout(ANNOUNCE, replica.announce(tenure.service.worker.closed_timestamp().await?)).await;
+        if let Some(replica) = self
+            .replica
+            .get()
+            .filter(|replica| replica.closed().is_none_or(|closed| closed.newest < at))
+        {
+            _ = tokio::time::timeout(
+                ANNOUNCE,
+                replica.announce(tenure.service.worker.closed_timestamp().await?),
+            )
+            .await;
         }
         Ok(())
     }
@@ -144,16 +174,31 @@ impl GroupSlot {
 
     /// The worker for a read that any replica may answer, if this one has that snapshot.
     fn follower(&self, context: Option<&ReadContext>) -> Answer<Option<Arc<Worker>>> {
-        let snapshot = context.and_then(|context| Some((context.follower_snapshot()?, context.catalog_version)));
-        let Some(((at, version), replica)) = snapshot.zip(self.replica.get()) else { return Ok(None) };
-        let has_snapshot = replica.closed().is_some_and(|closed| (closed.oldest..=closed.newest).contains(&at));
+        let snapshot = context
+            .and_then(|context| Some((context.follower_snapshot()?, context.catalog_version)));
+        let Some(((at, version), replica)) = snapshot.zip(self.replica.get()) else {
+            return Ok(None);
+        };
+        let has_snapshot =
+            replica.closed().is_some_and(|closed| (closed.oldest..=closed.newest).contains(&at));
         let Some(engine) = replica.engine().filter(|_| has_snapshot) else { return Ok(None) };
         let mut follower = self.follower.0.lock();
         if follower.as_ref().is_none_or(|(known, _)| known.as_ptr() != Arc::as_ptr(&engine)) {
             let (group, known) = (self.key.group, Arc::downgrade(&engine));
-            *follower = Some((known, Worker::follow(group, engine, Arc::new(ReadOnly(group)), self.context.environment.clone())?));
+            *follower = Some((
+                known,
+                Worker::follow(
+                    group,
+                    engine,
+                    Arc::new(ReadOnly(group)),
+                    self.context.environment.clone(),
+                )?,
+            ));
         }
-        Ok(follower.as_ref().map(|(_, worker)| Arc::clone(worker)).filter(|worker| worker.can_follow(at, version)))
+        Ok(follower
+            .as_ref()
+            .map(|(_, worker)| Arc::clone(worker))
+            .filter(|worker| worker.can_follow(at, version)))
     }
 }
 

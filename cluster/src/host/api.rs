@@ -10,7 +10,10 @@ use replication::{Replica, ReplicaKey};
 use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::UpdateStream;
 use rpc::error::RpcError;
-use rpc::host_api::{self, Addressee, CatalogContext, HostApi, LeaderReply, MemberStatus, PeerCall, ReplicaMessage, ReplicaStatus, Rumour};
+use rpc::host_api::{
+    self, Addressee, CatalogContext, HostApi, LeaderReply, MemberStatus, PeerCall, ReplicaMessage,
+    ReplicaStatus, Rumour,
+};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
 use super::Host;
@@ -31,7 +34,11 @@ impl Host {
         if self.options.storage.shards == 0 || self.id().is_some_and(|id| id != to.worker) {
             return Err(self.misaddressed(format_args!("worker {}", to.worker)));
         }
-        self.groups.load().get(&to.group).cloned().ok_or_else(|| RpcError::NotLeader(to.group).into())
+        self.groups
+            .load()
+            .get(&to.group)
+            .cloned()
+            .ok_or_else(|| RpcError::NotLeader(to.group).into())
     }
 
     fn catalog_slot(&self) -> Answer<Arc<CatalogSlot>> {
@@ -42,16 +49,32 @@ impl Host {
         }
     }
 
-    fn status(&self, worker: WorkerId, key: ReplicaKey, is_leader: bool, replica: Option<&Arc<Replica>>) -> ReplicaStatus {
-        let alone = MemberStatus { replica: host_api::Replica { id: key.id, worker }, is_voter: true, is_reachable: true, lag_ms: Some(0) };
+    fn status(
+        &self,
+        worker: WorkerId,
+        key: ReplicaKey,
+        is_leader: bool,
+        replica: Option<&Arc<Replica>>,
+    ) -> ReplicaStatus {
+        let alone = MemberStatus {
+            replica: host_api::Replica { id: key.id, worker },
+            is_voter: true,
+            is_reachable: true,
+            lag_ms: Some(0),
+        };
         ReplicaStatus {
             group: key.group,
             replica: key.id,
             is_leader,
             has_data: replica.map_or(is_leader, |replica| replica.engine().is_some()),
             closed: replica.and_then(|replica| replica.closed()),
-            members: if is_leader { replica.map_or_else(|| vec![alone], |replica| replica.member_statuses()) } else { Vec::new() },
-            problem: replica.map_or_else(|| self.store().journal().problem(), |replica| replica.problem()),
+            members: if is_leader {
+                replica.map_or_else(|| vec![alone], |replica| replica.member_statuses())
+            } else {
+                Vec::new()
+            },
+            problem: replica
+                .map_or_else(|| self.store().journal().problem(), |replica| replica.problem()),
         }
     }
 }
@@ -66,7 +89,11 @@ impl HostApi for Host {
         self.group(to)?.fragment(request).await
     }
 
-    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+    async fn call_catalog(
+        &self,
+        context: CatalogContext,
+        call: CatalogCall,
+    ) -> Answer<CatalogReply> {
         self.catalog_slot()?.call(context, call).await
     }
 
@@ -76,15 +103,30 @@ impl HostApi for Host {
 
     async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
         if group != GroupId::CATALOG {
-            let Some(slot) = self.groups.load().get(&group).cloned() else { return Ok(LeaderReply::default()) };
-            return Ok(LeaderReply { is_leader: slot.seat.await_serving().await, ..LeaderReply::default() });
+            let Some(slot) = self.groups.load().get(&group).cloned() else {
+                return Ok(LeaderReply::default());
+            };
+            return Ok(LeaderReply {
+                is_leader: slot.seat.await_serving().await,
+                ..LeaderReply::default()
+            });
         }
         let is_leader = match self.catalog.load_full() {
             Some(slot) => slot.seat.await_serving().await,
             None => false,
         };
-        let known = self.context().filter(|_| !is_leader).map(|context| context.view.route.0.addresses()).unwrap_or_default();
-        Ok(LeaderReply { is_leader, catalog_addresses: known.into_iter().filter(|address| address != super::OWN_ADDRESS).collect() })
+        let known = self
+            .context()
+            .filter(|_| !is_leader)
+            .map(|context| context.view.route.0.addresses())
+            .unwrap_or_default();
+        Ok(LeaderReply {
+            is_leader,
+            catalog_addresses: known
+                .into_iter()
+                .filter(|address| address != super::OWN_ADDRESS)
+                .collect(),
+        })
     }
 
     async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
@@ -92,16 +134,28 @@ impl HostApi for Host {
             return Err(self.misaddressed(format_args!("worker {worker}")));
         }
         let (catalog, groups) = (self.catalog.load(), self.groups.load());
-        let catalog = catalog.iter().map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()));
-        Ok(catalog.chain(groups.values().map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()))).collect())
+        let catalog = catalog
+            .iter()
+            .map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()));
+        Ok(catalog
+            .chain(groups.values().map(|slot| {
+                self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get())
+            }))
+            .collect())
     }
 
     async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
         match call {
             PeerCall::Gossip(message) => _ = self.gossip.get().map(|inbox| inbox.try_send(message)),
-            PeerCall::Rumours => return Ok(self.context().map(|context| context.view.rumours.load().to_vec()).unwrap_or_default()),
+            PeerCall::Rumours => {
+                return Ok(self
+                    .context()
+                    .map(|context| context.view.rumours.load().to_vec())
+                    .unwrap_or_default());
+            }
             PeerCall::Close { group, at } => {
-                let slot = self.groups.load().get(&group).cloned().ok_or(RpcError::NotLeader(group))?;
+                let slot =
+                    self.groups.load().get(&group).cloned().ok_or(RpcError::NotLeader(group))?;
                 slot.close(at).await?;
             }
         }
@@ -110,9 +164,17 @@ impl HostApi for Host {
 
     async fn deliver(&self, ReplicaMessage { group, to, body }: ReplicaMessage) -> Answer<Bytes> {
         let replica = match group {
-            GroupId::CATALOG => self.catalog.load().as_ref().and_then(|slot| slot.replica.get().cloned()),
+            GroupId::CATALOG => {
+                self.catalog.load().as_ref().and_then(|slot| slot.replica.get().cloned())
+            }
             _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get().cloned()),
         };
-        Box::pin(replica.filter(|replica| replica.key().id == to).ok_or(RpcError::NotLeader(group))?.handle(&body)).await
+        Box::pin(
+            replica
+                .filter(|replica| replica.key().id == to)
+                .ok_or(RpcError::NotLeader(group))?
+                .handle(&body),
+        )
+        .await
     }
 }

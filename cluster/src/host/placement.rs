@@ -1,4 +1,5 @@
-//! Keeps the replicas of this process as the catalog lists them: it creates the ones that it is given, and removes the ones that are gone.
+//! Keeps the replicas of this process as the catalog lists them: it creates the ones that it is
+//! given, and removes the ones that are gone.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -27,22 +28,35 @@ const PEERS_MAX: usize = 16;
 
 impl Host {
     /// Starts the founded group, which is not replicated.
-    pub(super) async fn start_founded(&self, context: &Arc<Context>, engine: Arc<Engine>) -> Result<(), Report> {
-        let key = ReplicaKey { group: GroupId::founded_by(context.peer.worker), id: ReplicaId::FIRST };
-        let worker = Worker::serve(key.group, Arc::clone(&engine), None, context.environment.clone()).await?;
+    pub(super) async fn start_founded(
+        &self,
+        context: &Arc<Context>,
+        engine: Arc<Engine>,
+    ) -> Result<(), Report> {
+        let key =
+            ReplicaKey { group: GroupId::founded_by(context.peer.worker), id: ReplicaId::FIRST };
+        let worker =
+            Worker::serve(key.group, Arc::clone(&engine), None, context.environment.clone())
+                .await?;
         let slot = self.add_group(key, context);
-        self.spawn(key, |stop| async move { Box::pin(slot.run_alone(engine, worker, &stop)).await });
+        self.spawn(
+            key,
+            |stop| async move { Box::pin(slot.run_alone(engine, worker, &stop)).await },
+        );
         Ok(())
     }
 
     pub(super) fn start_catalog(&self, stored: Stored, peer: Peer) {
         let (slot, around) = (CatalogSlot::new(stored.key), self.around.clone());
         self.catalog.store(Some(Arc::clone(&slot)));
-        self.spawn(stored.key, |stop| async move { Box::pin(slot.run(&around, stored, None, peer, &stop)).await });
+        self.spawn(stored.key, |stop| async move {
+            Box::pin(slot.run(&around, stored, None, peer, &stop)).await
+        });
     }
 
     fn add_group(&self, key: ReplicaKey, context: &Arc<Context>) -> Arc<GroupSlot> {
-        let (slot, mut groups) = (GroupSlot::new(key, Arc::clone(context)), BTreeMap::clone(&self.groups.load()));
+        let (slot, mut groups) =
+            (GroupSlot::new(key, Arc::clone(context)), BTreeMap::clone(&self.groups.load()));
         groups.insert(key.group, Arc::clone(&slot));
         self.groups.store(Arc::new(groups));
         slot
@@ -62,7 +76,9 @@ impl Host {
     /// Whether this process may answer for a group now: it leads, and holds the lease.
     pub fn leads(&self, group: GroupId) -> bool {
         match group {
-            GroupId::CATALOG => self.catalog.load().as_ref().is_some_and(|slot| slot.seat.is_serving()),
+            GroupId::CATALOG => {
+                self.catalog.load().as_ref().is_some_and(|slot| slot.seat.is_serving())
+            }
             _ => self.groups.load().get(&group).is_some_and(|slot| slot.seat.is_serving()),
         }
     }
@@ -71,7 +87,11 @@ impl Host {
         let mut versions = context.view.cache.subscribe();
         self.discard_replaced(&context).await;
         while !self.stop_tasks.is_cancelled() {
-            let Some(placed) = self.stop_tasks.run_until_cancelled(self.place(&context, &context.view.cache.current())).await else {
+            let Some(placed) = self
+                .stop_tasks
+                .run_until_cancelled(self.place(&context, &context.view.cache.current()))
+                .await
+            else {
                 return;
             };
             if let Err(error) = placed {
@@ -80,17 +100,26 @@ impl Host {
             if let Err(error) = self.store().trim().await {
                 tracing::warn!(%error, "the journal could not be trimmed");
             }
-            self.stop_tasks.run_until_cancelled(tokio::time::timeout(LOOK, versions.changed())).await;
+            self.stop_tasks
+                .run_until_cancelled(tokio::time::timeout(LOOK, versions.changed()))
+                .await;
         }
     }
 
-    /// Removes the directory of the founded group if a crash has come between the journal's letting go of it and its removal.
+    /// Removes the directory of the founded group if a crash has come between the journal's letting
+    /// go of it and its removal.
     async fn discard_replaced(&self, context: &Context) {
-        let (store, state, worker) = (self.store(), context.view.cache.current(), context.peer.worker);
+        let (store, state, worker) =
+            (self.store(), context.view.cache.current(), context.peer.worker);
         let key = ReplicaKey { group: GroupId::founded_by(worker), id: ReplicaId::FIRST };
-        let has_left = state.group(key.group).is_some_and(|group| group.replica_on(worker).is_none_or(|held| held.id != key.id));
+        let has_left = state
+            .group(key.group)
+            .is_some_and(|group| group.replica_on(worker).is_none_or(|held| held.id != key.id));
         let Ok(stored) = store.replicas() else { return };
-        let is_replaced = stored.iter().find(|stored| stored.key == key).map_or(has_left, |stored| stored.generation != Some(0));
+        let is_replaced = stored
+            .iter()
+            .find(|stored| stored.key == key)
+            .map_or(has_left, |stored| stored.generation != Some(0));
         let path = store.root().join(FOUNDED);
         if is_replaced && store.exists(&path) {
             store.discard(path).await;
@@ -99,9 +128,16 @@ impl Host {
 
     async fn place(&self, context: &Arc<Context>, state: &CatalogState) -> Result<(), Report> {
         let store = self.store();
-        let own = |group: &Arc<Group>| Some((ReplicaKey { group: group.id, id: group.replica_on(context.peer.worker)?.id }, group.shards));
+        let own = |group: &Arc<Group>| {
+            Some((
+                ReplicaKey { group: group.id, id: group.replica_on(context.peer.worker)?.id },
+                group.shards,
+            ))
+        };
         let listed: BTreeMap<ReplicaKey, u32> = state.all_groups().filter_map(own).collect();
-        for stored in store.replicas()?.into_iter().filter(|stored| !listed.contains_key(&stored.key)) {
+        for stored in
+            store.replicas()?.into_iter().filter(|stored| !listed.contains_key(&stored.key))
+        {
             self.remove(stored.key).await?;
         }
         let stored = store.replicas()?;
@@ -110,8 +146,13 @@ impl Host {
                 continue;
             }
             let known = stored.iter().find(|stored| stored.key == key).copied();
-            // The identity has moved to the journal, and a crash has come before the replica was noted there.
-            let is_founded = key == ReplicaKey { group: GroupId::founded_by(context.peer.worker), id: ReplicaId::FIRST };
+            // The identity has moved to the journal, and a crash has come before the replica was
+            // noted there.
+            let is_founded = key
+                == ReplicaKey {
+                    group: GroupId::founded_by(context.peer.worker),
+                    id: ReplicaId::FIRST,
+                };
             let generation = (is_founded && store.exists(&store.root().join(FOUNDED))).then_some(0);
             let stored = known.unwrap_or(Stored { key, shards, generation });
             if known.is_none() {
@@ -121,7 +162,10 @@ impl Host {
                 self.start_catalog(stored, context.peer.clone());
             } else {
                 let slot = self.add_group(key, context);
-                self.spawn(key, |stop| async move { Box::pin(slot.run(stored, None, &stop)).await });
+                self.spawn(
+                    key,
+                    |stop| async move { Box::pin(slot.run(stored, None, &stop)).await },
+                );
             }
         }
         self.note_addresses(context, state).await
@@ -132,7 +176,11 @@ impl Host {
             self.catalog.store(None);
         } else {
             self.groups.rcu(|groups| {
-                groups.iter().filter(|(_, slot)| slot.key != key).map(|(id, slot)| (*id, Arc::clone(slot))).collect::<BTreeMap<_, _>>()
+                groups
+                    .iter()
+                    .filter(|(_, slot)| slot.key != key)
+                    .map(|(id, slot)| (*id, Arc::clone(slot)))
+                    .collect::<BTreeMap<_, _>>()
             });
         }
         self.stop_slots(|running| running == key).await;
@@ -144,7 +192,8 @@ impl Host {
         Ok(())
     }
 
-    /// Tells the replicas where the other nodes are, and notes where the catalog is, for the next start.
+    /// Tells the replicas where the other nodes are, and notes where the catalog is, for the next
+    /// start.
     async fn note_addresses(&self, context: &Context, state: &CatalogState) -> Result<(), Report> {
         for replica in self.replicas_running() {
             let workers = state
@@ -161,14 +210,18 @@ impl Host {
         }
         let journal = self.store().journal();
         let peers = peers(state, context.peer.worker);
-        if journal.get::<Vec<String>>(PEERS)?.unwrap_or_default() != peers && journal.problem().is_none() {
+        if journal.get::<Vec<String>>(PEERS)?.unwrap_or_default() != peers
+            && journal.problem().is_none()
+        {
             journal.set(PEERS, &peers).await?;
         }
         let known: Option<Vec<String>> = journal.get(CATALOG_ADDRESSES)?;
         let now = match catalog_addresses(state) {
             // The founder notes by this key that its own store has been replaced.
             Some(_) if self.is_founder && known.is_none() => None,
-            None if self.options.runs_catalog && !self.is_founder => Some(context.view.route.0.addresses()),
+            None if self.options.runs_catalog && !self.is_founder => {
+                Some(context.view.route.0.addresses())
+            }
             addresses => addresses,
         };
         match now.filter(|now| known.as_ref() != Some(now) && journal.problem().is_none()) {
@@ -178,9 +231,16 @@ impl Host {
     }
 }
 
-/// The nodes that are asked for the catalog at the next start, if it is not where it was: the newest ones, once it can move at all.
+/// The nodes that are asked for the catalog at the next start, if it is not where it was: the
+/// newest ones, once it can move at all.
 fn peers(state: &CatalogState, own: WorkerId) -> Vec<String> {
-    let others = state.hosts().filter(|worker| worker.id != own && !worker.is_removed && !worker.address.is_empty());
+    let others = state
+        .hosts()
+        .filter(|worker| worker.id != own && !worker.is_removed && !worker.address.is_empty());
     let addresses: Vec<String> = others.map(|worker| worker.address.clone()).collect();
-    addresses.into_iter().rev().take(if catalog_addresses(state).is_some() { PEERS_MAX } else { 0 }).collect()
+    addresses
+        .into_iter()
+        .rev()
+        .take(if catalog_addresses(state).is_some() { PEERS_MAX } else { 0 })
+        .collect()
 }

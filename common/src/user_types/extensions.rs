@@ -1,7 +1,7 @@
 //! The extensions that are compiled in. Creating one in a database makes its names visible there.
 //!
-//! Their types, functions and operators have fixed oids below those of user-defined objects, so stored values and plans never depend on where an extension
-//! was created.
+//! Their types, functions and operators have fixed oids below those of user-defined objects, so
+//! stored values and plans never depend on where an extension was created.
 
 use serde::{Deserialize, Serialize};
 
@@ -31,11 +31,26 @@ const DESCRIPTIONS: [(Extension, &str, &str, &str); 12] = [
     (Extension::BtreeGin, "btree_gin", "1.3", "support for indexing common datatypes in GIN"),
     (Extension::BtreeGist, "btree_gist", "1.7", "support for indexing common datatypes in GiST"),
     (Extension::Citext, "citext", "1.6", "data type for case-insensitive character strings"),
-    (Extension::Fuzzystrmatch, "fuzzystrmatch", "1.1", "determine similarities and distance between strings"),
+    (
+        Extension::Fuzzystrmatch,
+        "fuzzystrmatch",
+        "1.1",
+        "determine similarities and distance between strings",
+    ),
     (Extension::Hstore, "hstore", "1.8", "data type for storing sets of (key, value) pairs"),
     (Extension::Ltree, "ltree", "1.2", "data type for hierarchical tree-like structures"),
-    (Extension::PgStatStatements, "pg_stat_statements", "1.10", "calls, times and partitions of statements"),
-    (Extension::PgTrgm, "pg_trgm", "1.6", "text similarity measurement and index searching based on trigrams"),
+    (
+        Extension::PgStatStatements,
+        "pg_stat_statements",
+        "1.10",
+        "calls, times and partitions of statements",
+    ),
+    (
+        Extension::PgTrgm,
+        "pg_trgm",
+        "1.6",
+        "text similarity measurement and index searching based on trigrams",
+    ),
     (Extension::Pgcrypto, "pgcrypto", "1.3", "cryptographic functions"),
     (Extension::Unaccent, "unaccent", "1.1", "text search dictionary that removes accents"),
     (Extension::UuidOssp, "uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
@@ -114,6 +129,8 @@ mod tests {
 
     #[test]
     fn descriptions_are_in_the_order_of_the_variants() {
-        assert!(DESCRIPTIONS.iter().enumerate().all(|(at, description)| description.0 as usize == at));
+        assert!(
+            DESCRIPTIONS.iter().enumerate().all(|(at, description)| description.0 as usize == at)
+        );
     }
 }

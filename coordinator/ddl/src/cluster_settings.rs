@@ -19,17 +19,29 @@ pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<
     let (name, value) = assignment(change)?;
     refuse_in_block(session, "ALTER SYSTEM")?;
     if !session.is_superuser() {
-        return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{name}\"")));
+        return Err(Report::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied to set parameter \"{name}\""),
+        ));
     }
     let coordinator = &session.coordinator;
     let mut attempts = 1..ATTEMPTS_MAX;
     loop {
         // All settings are stored together, and another coordinator may just have changed one.
         coordinator.catch_up().await?;
-        let settings = cluster::changed(coordinator.cache.current().cluster_settings(), &name, value.as_deref())?;
+        let settings = cluster::changed(
+            coordinator.cache.current().cluster_settings(),
+            &name,
+            value.as_deref(),
+        )?;
         // It depends on no schema, so no version is too old for it.
-        match coordinator.propose(CatalogVersion(u64::MAX), &[Change::PutClusterSettings(settings)]).await {
-            Err(error) if error.sqlstate == SqlState::SERIALIZATION_FAILURE && attempts.next().is_some() => {}
+        match coordinator
+            .propose(CatalogVersion(u64::MAX), &[Change::PutClusterSettings(settings)])
+            .await
+        {
+            Err(error)
+                if error.sqlstate == SqlState::SERIALIZATION_FAILURE
+                    && attempts.next().is_some() => {}
             proposed => return proposed.map(drop),
         }
     }
@@ -41,12 +53,17 @@ fn assignment(change: &Statement) -> Result<(String, Option<String>), Report> {
         Statement::Set(Set::SingleAssignment { variable, values, .. }) => {
             let name = setting_name(variable);
             if values.len() > 1 {
-                return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("SET {name} takes only one argument")));
+                return Err(Report::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("SET {name} takes only one argument"),
+                ));
             }
             let value = assigned_text(&name, values);
             Ok((name, value))
         }
-        Statement::Reset(reset) if let Reset::ConfigurationParameter(name) = &reset.reset => Ok((setting_name(name), None)),
+        Statement::Reset(reset) if let Reset::ConfigurationParameter(name) = &reset.reset => {
+            Ok((setting_name(name), None))
+        }
         other => Err(Report::unsupported(format!("ALTER SYSTEM {other}"))),
     }
 }

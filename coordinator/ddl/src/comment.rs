@@ -1,4 +1,5 @@
-//! COMMENT ON: kept for schemas, relations, columns, indexes, types and constraints; of what is one of a kind (the database, its roles) accepted.
+//! COMMENT ON: kept for schemas, relations, columns, indexes, types and constraints; of what is one
+//! of a kind (the database, its roles) accepted.
 
 use catalog::objects::Comment;
 use catalog::state::CatalogState;
@@ -21,7 +22,10 @@ use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{key_constraint, missing_relation};
 
-pub(crate) async fn execute(session: &mut SessionState, tree: &Statement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    tree: &Statement,
+) -> Result<StatementResult, Report> {
     let Statement::Comment { object_type, object_name, comment, .. } = tree else {
         return Err(Report::internal("COMMENT without its statement"));
     };
@@ -30,7 +34,10 @@ pub(crate) async fn execute(session: &mut SessionState, tree: &Statement) -> Res
         let Some((object, attnum)) = target(&around, *object_type, object_name)? else {
             return Ok(StatementResult::Command("COMMENT".into()));
         };
-        if propose(session, around.state.version(), &[change(object, attnum, comment.as_deref())]).await?.is_some() {
+        if propose(session, around.state.version(), &[change(object, attnum, comment.as_deref())])
+            .await?
+            .is_some()
+        {
             return Ok(StatementResult::Command("COMMENT".into()));
         }
     }
@@ -45,10 +52,17 @@ pub(crate) fn change(object: Oid, attnum: i16, text: Option<&str>) -> Change {
 }
 
 /// COMMENT ON what belongs to a table.
-pub(crate) async fn on_part(session: &mut SessionState, statement: &ObjectStatement) -> Result<StatementResult, Report> {
+pub(crate) async fn on_part(
+    session: &mut SessionState,
+    statement: &ObjectStatement,
+) -> Result<StatementResult, Report> {
     match statement {
-        ObjectStatement::CommentOnTrigger { trigger, table, text } => on_trigger(session, &folded(trigger), table, text.as_deref()).await,
-        ObjectStatement::CommentOnPolicy { policy, table, text } => on_policy(session, &folded(policy), table, text.as_deref()).await,
+        ObjectStatement::CommentOnTrigger { trigger, table, text } => {
+            on_trigger(session, &folded(trigger), table, text.as_deref()).await
+        }
+        ObjectStatement::CommentOnPolicy { policy, table, text } => {
+            on_policy(session, &folded(policy), table, text.as_deref()).await
+        }
         ObjectStatement::CommentOnConstraint { constraint, of_domain, name, text } => {
             on_constraint(session, &folded(constraint), *of_domain, name, text.as_deref()).await
         }
@@ -66,9 +80,20 @@ async fn on_constraint(
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
-        let object = if of_domain { of_domain_named(&around, name, constraint)? } else { of_table(&around, name, constraint)? };
-        let column = if objects::by_oid(&around.state, object).is_some() { objects::KEY_CONSTRAINT } else { 0 };
-        if propose(session, around.state.version(), &[change(object, column, text)]).await?.is_some() {
+        let object = if of_domain {
+            of_domain_named(&around, name, constraint)?
+        } else {
+            of_table(&around, name, constraint)?
+        };
+        let column = if objects::by_oid(&around.state, object).is_some() {
+            objects::KEY_CONSTRAINT
+        } else {
+            0
+        };
+        if propose(session, around.state.version(), &[change(object, column, text)])
+            .await?
+            .is_some()
+        {
             return Ok(StatementResult::Command("COMMENT".into()));
         }
     }
@@ -76,7 +101,12 @@ async fn on_constraint(
 }
 
 /// COMMENT ON TRIGGER.
-async fn on_trigger(session: &mut SessionState, trigger: &str, name: &ObjectName, text: Option<&str>) -> Result<StatementResult, Report> {
+async fn on_trigger(
+    session: &mut SessionState,
+    trigger: &str,
+    name: &ObjectName,
+    text: Option<&str>,
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let (table, view) = (around.table(name)?, around.view(name)?);
@@ -86,8 +116,10 @@ async fn on_trigger(session: &mut SessionState, trigger: &str, name: &ObjectName
             (None, None) => return Err(missing_relation(name)),
         };
         let missing = || {
-            let message =
-                format!("trigger \"{trigger}\" for table \"{}\" does not exist", split_name(name).map(|name| name.1).unwrap_or_default());
+            let message = format!(
+                "trigger \"{trigger}\" for table \"{}\" does not exist",
+                split_name(name).map(|name| name.1).unwrap_or_default()
+            );
             Report::new(SqlState::UNDEFINED_OBJECT, message)
         };
         let object = triggers.iter().find(|known| known.name == trigger).ok_or_else(missing)?.oid;
@@ -99,15 +131,27 @@ async fn on_trigger(session: &mut SessionState, trigger: &str, name: &ObjectName
 }
 
 /// COMMENT ON POLICY.
-async fn on_policy(session: &mut SessionState, policy: &str, name: &ObjectName, text: Option<&str>) -> Result<StatementResult, Report> {
+async fn on_policy(
+    session: &mut SessionState,
+    policy: &str,
+    name: &ObjectName,
+    text: Option<&str>,
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let table = around.table(name)?.ok_or_else(|| missing_relation(name))?;
         let missing = || {
-            let message = format!("policy \"{policy}\" for table \"{}\" does not exist", table.name);
+            let message =
+                format!("policy \"{policy}\" for table \"{}\" does not exist", table.name);
             Report::new(SqlState::UNDEFINED_OBJECT, message)
         };
-        let object = around.state.policies_of(table.oid).into_iter().find(|known| known.name == policy).ok_or_else(missing)?.oid;
+        let object = around
+            .state
+            .policies_of(table.oid)
+            .into_iter()
+            .find(|known| known.name == policy)
+            .ok_or_else(missing)?
+            .oid;
         if propose(session, around.state.version(), &[change(object, 0, text)]).await?.is_some() {
             return Ok(StatementResult::Command("COMMENT".into()));
         }
@@ -120,20 +164,31 @@ fn of_table(around: &DdlContext, name: &ObjectName, constraint: &str) -> Result<
     let checks = table.checks.iter().map(|check| (&check.name, check.oid));
     let uniques = table.uniques.iter().map(|unique| (&unique.name, unique.oid));
     let keys = table.foreign_keys.iter().map(|key| (&key.name, key.oid));
-    let found = checks.chain(uniques).chain(keys).find(|(name, _)| *name == constraint).map(|(_, oid)| oid);
-    let missing = || format!("constraint \"{constraint}\" for table \"{}\" does not exist", table.name);
+    let found =
+        checks.chain(uniques).chain(keys).find(|(name, _)| *name == constraint).map(|(_, oid)| oid);
+    let missing =
+        || format!("constraint \"{constraint}\" for table \"{}\" does not exist", table.name);
     found.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))
 }
 
-fn of_domain_named(around: &DdlContext, name: &ObjectName, constraint: &str) -> Result<Oid, Report> {
+fn of_domain_named(
+    around: &DdlContext,
+    name: &ObjectName,
+    constraint: &str,
+) -> Result<Oid, Report> {
     let ty = around.existing_type(name)?;
-    let check = ty.domain().and_then(|domain| domain.checks.iter().find(|check| check.name == constraint));
+    let check =
+        ty.domain().and_then(|domain| domain.checks.iter().find(|check| check.name == constraint));
     let missing = || format!("constraint \"{constraint}\" for domain {} does not exist", ty.name);
     check.map(|check| check.oid).ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))
 }
 
 /// What is commented on; `None` where a comment is accepted and not kept.
-fn target(around: &DdlContext, kind: CommentObject, name: &ObjectName) -> Result<Option<(Oid, i16)>, Report> {
+fn target(
+    around: &DdlContext,
+    kind: CommentObject,
+    name: &ObjectName,
+) -> Result<Option<(Oid, i16)>, Report> {
     let whole = |oid: Oid| Ok(Some((oid, 0)));
     let wrong = |what: &str| {
         let bare = split_name(name).map(|(_, name)| name).unwrap_or_default();
@@ -143,23 +198,46 @@ fn target(around: &DdlContext, kind: CommentObject, name: &ObjectName) -> Result
     match kind {
         CommentObject::Schema => {
             let name = split_name(name)?.1;
-            let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_SCHEMA_NAME,
+                    format!("schema \"{name}\" does not exist"),
+                )
+            };
             whole(lookup::schema_named(&around.state, &name).ok_or_else(missing)?)
         }
         CommentObject::Column => column(around, name).map(Some),
-        CommentObject::Table | CommentObject::View | CommentObject::MaterializedView | CommentObject::Sequence | CommentObject::Index => {
+        CommentObject::Table
+        | CommentObject::View
+        | CommentObject::MaterializedView
+        | CommentObject::Sequence
+        | CommentObject::Index => {
             let Some(oid) = relation else {
-                return built_in_objects::relation(name).map(|oid| Some((oid, 0))).ok_or_else(|| missing_relation(name));
+                return built_in_objects::relation(name)
+                    .map(|oid| Some((oid, 0)))
+                    .ok_or_else(|| missing_relation(name));
             };
-            let (state, is) = (&around.state, |what: &str, there: bool| if there { whole(oid) } else { Err(wrong(what)) });
+            let (state, is) = (
+                &around.state,
+                |what: &str, there: bool| if there { whole(oid) } else { Err(wrong(what)) },
+            );
             match kind {
-                CommentObject::Table => is("a table", state.table(oid).is_some_and(|table| table.materialized.is_none())),
-                CommentObject::MaterializedView => {
-                    is("a materialized view", state.table(oid).is_some_and(|table| table.materialized.is_some()))
-                }
+                CommentObject::Table => is(
+                    "a table",
+                    state.table(oid).is_some_and(|table| table.materialized.is_none()),
+                ),
+                CommentObject::MaterializedView => is(
+                    "a materialized view",
+                    state.table(oid).is_some_and(|table| table.materialized.is_some()),
+                ),
                 CommentObject::View => is("a view", state.view(oid).is_some()),
                 CommentObject::Sequence => is("a sequence", state.sequence(oid).is_some()),
-                _ => is("an index", state.table(oid).is_none() && state.view(oid).is_none() && state.sequence(oid).is_none()),
+                _ => is(
+                    "an index",
+                    state.table(oid).is_none()
+                        && state.view(oid).is_none()
+                        && state.sequence(oid).is_none(),
+                ),
             }
         }
         CommentObject::Type | CommentObject::Domain => match built_in_objects::own_type(name) {
@@ -184,7 +262,8 @@ fn found(around: &DdlContext, name: &ObjectName) -> Result<Option<Oid>, Report> 
 fn column(around: &DdlContext, name: &ObjectName) -> Result<(Oid, i16), Report> {
     let mut parts = name.0.clone();
     let column = parts.pop().filter(|_| !parts.is_empty());
-    let column = column.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "column name must be qualified"))?;
+    let column = column
+        .ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "column name must be qualified"))?;
     let column = split_name(&ObjectName(vec![column]))?.1;
     let relation = ObjectName(parts);
     let bare = split_name(&relation)?.1;
@@ -205,9 +284,13 @@ fn column(around: &DdlContext, name: &ObjectName) -> Result<(Oid, i16), Report> 
         return Ok((oid, table.column_named(&column).ok_or_else(missing)?.attnum));
     }
     if let Some(view) = around.state.view(oid) {
-        let at = view.columns.iter().zip(1..).find(|((name, _), _)| *name == column).map(|(_, at)| at);
+        let at =
+            view.columns.iter().zip(1..).find(|((name, _), _)| *name == column).map(|(_, at)| at);
         return Ok((oid, at.ok_or_else(missing)?));
     }
-    Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot set comment on relation \"{bare}\""))
-        .with_detail("This operation is not supported for this relation."))
+    Err(Report::new(
+        SqlState::WRONG_OBJECT_TYPE,
+        format!("cannot set comment on relation \"{bare}\""),
+    )
+    .with_detail("This operation is not supported for this relation."))
 }

@@ -1,4 +1,5 @@
-//! Containers of other objects: `databases` (with their `options` and `template_copy`), `schemas` (with `drop_schema`), and `extension` (with `text_search`).
+//! Containers of other objects: `databases` (with their `options` and `template_copy`), `schemas`
+//! (with `drop_schema`), and `extension` (with `text_search`).
 
 pub(crate) mod databases;
 pub(crate) mod drop_schema;

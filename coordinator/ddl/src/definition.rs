@@ -1,7 +1,8 @@
-//! From a table or index as written to its catalog objects, for CREATE TABLE, ALTER TABLE and CREATE INDEX alike.
+//! From a table or index as written to its catalog objects, for CREATE TABLE, ALTER TABLE and
+//! CREATE INDEX alike.
 //!
-//! A `draft` collects the columns and constraints of a statement, including those from `like` and `of_type`. The `table_builder` then assigns
-//! ids, names, keys and partitions.
+//! A `draft` collects the columns and constraints of a statement, including those from `like` and
+//! `of_type`. The `table_builder` then assigns ids, names, keys and partitions.
 //!
 //! | file | contents |
 //! | --- | --- |

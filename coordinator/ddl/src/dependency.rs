@@ -1,6 +1,8 @@
-//! What depends on an object: the reason that DROP fails without CASCADE, and the changes that it makes with CASCADE.
+//! What depends on an object: the reason that DROP fails without CASCADE, and the changes that it
+//! makes with CASCADE.
 //!
-//! There is one file for each kind of object that others depend on: relations, columns, unique keys, routines and types.
+//! There is one file for each kind of object that others depend on: relations, columns, unique
+//! keys, routines and types.
 
 pub(crate) mod column_dependents;
 pub(crate) mod extension_dependents;

@@ -1,7 +1,8 @@
-//! The entry points: they open a transaction if there is none, check permissions, lock names, and call the module for the object.
+//! The entry points: they open a transaction if there is none, check permissions, lock names, and
+//! call the module for the object.
 //!
-//! The statements that apply to many kinds of object are here too: `drop`, `drop_owned`, `alter_relation` and `rename`. `error_positions` adds
-//! the position in the statement to an error.
+//! The statements that apply to many kinds of object are here too: `drop`, `drop_owned`,
+//! `alter_relation` and `rename`. `error_positions` adds the position in the statement to an error.
 
 use std::sync::Arc;
 
@@ -38,7 +39,11 @@ mod error_positions;
 mod rename;
 
 /// Runs a schema change; `None` when the statement is something else.
-pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree: &Statement) -> Result<Option<StatementResult>, Report> {
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    tree: &Statement,
+) -> Result<Option<StatementResult>, Report> {
     let is_ddl = matches!(
         tree,
         Statement::CreateTable(_)
@@ -71,28 +76,46 @@ pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree:
         Ok(()) => execute_open(session, prepared, tree).await,
         Err(error) => Err(error),
     };
-    let has_query = matches!(tree, Statement::CreateView(_)) || matches!(tree, Statement::CreateTable(create) if create.query.is_some());
-    let done = done.map_err(|error| if has_query { error } else { error_positions::located(error, &prepared.statement) });
+    let has_query = matches!(tree, Statement::CreateView(_))
+        || matches!(tree, Statement::CreateTable(create) if create.query.is_some());
+    let done = done.map_err(|error| {
+        if has_query { error } else { error_positions::located(error, &prepared.statement) }
+    });
     if is_online {
         session.transaction.exchange_snapshot(snapshot);
     }
     end_alone(session, is_alone, done).await.map(Some)
 }
 
-async fn execute_open(session: &mut SessionState, prepared: &Arc<Prepared>, tree: &Statement) -> Result<StatementResult, Report> {
+async fn execute_open(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    tree: &Statement,
+) -> Result<StatementResult, Report> {
     statement_checks::of_statement(session, prepared, tree)?;
     name_locks::of_statement(session, tree).await?;
     let clause = prepared.statement.partitioning.clone();
     Ok(match tree {
-        Statement::CreateTable(create) if let (Some(name), [column]) = (domain_name(&create.name), create.columns.as_slice()) => {
+        Statement::CreateTable(create)
+            if let (Some(name), [column]) =
+                (domain_name(&create.name), create.columns.as_slice()) =>
+        {
             domains::create(session, &name, column).await?
         }
-        Statement::CreateType { .. } | Statement::AlterType(_) => type_statements::execute(session, tree).await?,
+        Statement::CreateType { .. } | Statement::AlterType(_) => {
+            type_statements::execute(session, tree).await?
+        }
         Statement::CreateCollation(create) => collations::create(session, create).await?,
-        Statement::CreateTable(create) => Box::pin(create_table::execute(session, prepared, create, clause.as_deref())).await?,
-        Statement::CreateIndex(create) => Box::pin(create_index::execute(session, create, clause.as_deref())).await?,
+        Statement::CreateTable(create) => {
+            Box::pin(create_table::execute(session, prepared, create, clause.as_deref())).await?
+        }
+        Statement::CreateIndex(create) => {
+            Box::pin(create_index::execute(session, create, clause.as_deref())).await?
+        }
         Statement::Comment { .. } => comment::execute(session, tree).await?,
-        Statement::CreateView(create) if create.materialized => materialized::create(session, prepared, create).await?,
+        Statement::CreateView(create) if create.materialized => {
+            materialized::create(session, prepared, create).await?
+        }
         Statement::CreateView(create) => views::create(session, prepared, create).await?,
         other => drop::execute(session, other).await?,
     })
@@ -115,22 +138,33 @@ pub async fn execute_object(
             refuse_in_block(session, &format!("{tag} ... {}", action.words()))?;
         }
         statement_checks::of_object(session, statement)?;
-        return cut::execute(session, alter, *splits, bounds).await.map(|()| StatementResult::Command(tag));
+        return cut::execute(session, alter, *splits, bounds)
+            .await
+            .map(|()| StatementResult::Command(tag));
     }
-    let is_online =
-        matches!(statement, ObjectStatement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
+    let is_online = matches!(statement, ObjectStatement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
     let is_alone = session.open_block(true);
-    let done = execute_object_open(session, statement, is_online).await.map_err(|error| error_positions::located(error, parsed));
+    let done = execute_object_open(session, statement, is_online)
+        .await
+        .map_err(|error| error_positions::located(error, parsed));
     end_alone(session, is_alone, done).await
 }
 
-/// Whether the session has nothing but this statement. A block that was opened for it alone holds nothing that it could wait for.
+/// Whether the session has nothing but this statement. A block that was opened for it alone holds
+/// nothing that it could wait for.
 fn stands_alone(session: &SessionState) -> bool {
-    !(session.calls.is_running() || session.transaction.is_explicit() || session.transaction.has_work() || session.schema_changes.is_some())
+    !(session.calls.is_running()
+        || session.transaction.is_explicit()
+        || session.transaction.has_work()
+        || session.schema_changes.is_some())
 }
 
 /// One that `is_online` changes the catalog step by step, and has a transaction for its lock alone.
-async fn execute_object_open(session: &mut SessionState, statement: &ObjectStatement, is_online: bool) -> Result<StatementResult, Report> {
+async fn execute_object_open(
+    session: &mut SessionState,
+    statement: &ObjectStatement,
+    is_online: bool,
+) -> Result<StatementResult, Report> {
     if !is_online {
         session.begin_schema_changes().await?;
     }
@@ -140,7 +174,9 @@ async fn execute_object_open(session: &mut SessionState, statement: &ObjectState
         ObjectStatement::CreateSequence { temporary, if_not_exists, name, options } => {
             sequence::create(session, *temporary, *if_not_exists, name, options).await
         }
-        ObjectStatement::AlterSequence { if_exists, name, options } => sequence::alter(session, *if_exists, name, options).await,
+        ObjectStatement::AlterSequence { if_exists, name, options } => {
+            sequence::alter(session, *if_exists, name, options).await
+        }
         ObjectStatement::AlterTable(alter) => {
             // It concerns all rows that there are now, whatever the transaction sees.
             let snapshot = session.transaction.exchange_snapshot(None);
@@ -148,11 +184,21 @@ async fn execute_object_open(session: &mut SessionState, statement: &ObjectState
             session.transaction.exchange_snapshot(snapshot);
             done
         }
-        ObjectStatement::RenameSchema { name, to } => rename_schema(session, &folded(name), &folded(to)).await,
-        ObjectStatement::SchemaWithElements { schema, elements } => create_schema_with(session, schema, elements).await,
-        ObjectStatement::SetConstraints { .. } => Err(Report::internal("SET CONSTRAINTS is no schema change")),
-        ObjectStatement::AlterAttributes { name, changes } => composites::alter(session, name, changes).await,
-        ObjectStatement::SetTypeSchema { name, schema } => type_statements::set_schema(session, name, &folded(schema)).await,
+        ObjectStatement::RenameSchema { name, to } => {
+            rename_schema(session, &folded(name), &folded(to)).await
+        }
+        ObjectStatement::SchemaWithElements { schema, elements } => {
+            create_schema_with(session, schema, elements).await
+        }
+        ObjectStatement::SetConstraints { .. } => {
+            Err(Report::internal("SET CONSTRAINTS is no schema change"))
+        }
+        ObjectStatement::AlterAttributes { name, changes } => {
+            composites::alter(session, name, changes).await
+        }
+        ObjectStatement::SetTypeSchema { name, schema } => {
+            type_statements::set_schema(session, name, &folded(schema)).await
+        }
         ObjectStatement::Role(statement) => {
             if let RoleStatement::DropOwned { roles, cascade } = statement.as_ref() {
                 drop_objects(session, roles, *cascade).await?;
@@ -162,7 +208,9 @@ async fn execute_object_open(session: &mut SessionState, statement: &ObjectState
         ObjectStatement::Statistics(statement) => statistics::execute(session, statement).await,
         ObjectStatement::Extension(statement) => extension::execute(session, statement).await,
         ObjectStatement::Trigger(statement) => trigger::execute(session, statement).await,
-        ObjectStatement::Refresh { name, with_data } => materialized::refresh(session, name, *with_data).await,
+        ObjectStatement::Refresh { name, with_data } => {
+            materialized::refresh(session, name, *with_data).await
+        }
         ObjectStatement::CommentOnTrigger { .. }
         | ObjectStatement::CommentOnPolicy { .. }
         | ObjectStatement::CommentOnConstraint { .. } => comment::on_part(session, statement).await,

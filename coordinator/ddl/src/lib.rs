@@ -20,21 +20,24 @@
 //!
 //! # Invariants
 //!
-//! - **Changes are optimistic.** A statement computes a list of catalog changes against the newest state and proposes it. If the catalog has
-//!   changed meanwhile, it starts again.
-//! - **Work on rows happens between two proposals.** For an index over existing rows, the first makes every writer maintain it and the second
-//!   lets readers use it.
-//! - **DDL is transactional.** The session keeps its pending changes ([`txn::schema_changes`]) and sees the catalog with them applied; workers
-//!   get the part that they need from [`catalog::state::pending`]. Commit publishes the changes in one step. If the transaction also writes rows, the
-//!   changes are prepared before the rows commit and finished afterwards. A table whose rows are rewritten has a transient table among the
-//!   pending changes until the commit.
-//! - **A statement outside a block is a transaction of its own,** so a failure needs no cleanup other than rollback. CREATE INDEX and TRUNCATE
-//!   outside a block propose their changes at once instead; for CREATE INDEX this lets others keep writing to the table.
-//! - **Locks last until the transaction ends.** A changed table is locked ACCESS EXCLUSIVE, and names that the transaction creates or removes
-//!   are locked too.
-//! - **Partitioning survives a dump.** `pg_class.reloptions` shows it as storage parameters derived from the catalog
-//!   ([`schema::storage_parameters`]), pg_dump copies them into `WITH (…)`, and `definition::storage_parameters` reads them back.
-//!   docs/partitioning.md and docs/indexes.md list the parameters.
+//! - **Changes are optimistic.** A statement computes a list of catalog changes against the newest
+//!   state and proposes it. If the catalog has changed meanwhile, it starts again.
+//! - **Work on rows happens between two proposals.** For an index over existing rows, the first
+//!   makes every writer maintain it and the second lets readers use it.
+//! - **DDL is transactional.** The session keeps its pending changes ([`txn::schema_changes`]) and
+//!   sees the catalog with them applied; workers get the part that they need from
+//!   [`catalog::state::pending`]. Commit publishes the changes in one step. If the transaction also
+//!   writes rows, the changes are prepared before the rows commit and finished afterwards. A table
+//!   whose rows are rewritten has a transient table among the pending changes until the commit.
+//! - **A statement outside a block is a transaction of its own,** so a failure needs no cleanup
+//!   other than rollback. CREATE INDEX and TRUNCATE outside a block propose their changes at once
+//!   instead; for CREATE INDEX this lets others keep writing to the table.
+//! - **Locks last until the transaction ends.** A changed table is locked ACCESS EXCLUSIVE, and
+//!   names that the transaction creates or removes are locked too.
+//! - **Partitioning survives a dump.** `pg_class.reloptions` shows it as storage parameters derived
+//!   from the catalog ([`schema::storage_parameters`]), pg_dump copies them into `WITH (…)`, and
+//!   `definition::storage_parameters` reads them back. docs/partitioning.md and docs/indexes.md
+//!   list the parameters.
 
 mod change;
 mod cluster_settings;

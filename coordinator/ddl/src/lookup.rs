@@ -1,4 +1,5 @@
-//! Name resolution for DDL: from a name in a statement to a catalog object, and from an object to its name in a message.
+//! Name resolution for DDL: from a name in a statement to a catalog object, and from an object to
+//! its name in a message.
 //!
 //! Start with [`context::DdlContext`]. Nothing here changes the catalog.
 //!

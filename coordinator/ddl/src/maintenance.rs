@@ -1,7 +1,8 @@
 //! VACUUM, ANALYZE, CLUSTER and CHECKPOINT.
 //!
-//! Workers remove old row versions by themselves, and rows are always in the order of their key. So VACUUM and CLUSTER check what they name; VACUUM and ANALYZE
-//! also make this coordinator take new samples of it. VACUUM FULL compacts the workers' files, which all tables share.
+//! Workers remove old row versions by themselves, and rows are always in the order of their key. So
+//! VACUUM and CLUSTER check what they name; VACUUM and ANALYZE also make this coordinator take new
+//! samples of it. VACUUM FULL compacts the workers' files, which all tables share.
 
 use catalog::objects::Table;
 use catalog::objects::privileges::Members;
@@ -26,8 +27,14 @@ use crate::lookup::relations::{Relation, find_relation, no_table};
 use crate::permissions::privileges::must_own;
 
 /// Runs a maintenance command.
-pub async fn execute(session: &mut SessionState, parsed: &ParsedStatement) -> Result<StatementResult, Report> {
-    let statement = parsed.maintenance.as_deref().ok_or_else(|| Report::internal("a maintenance command without its tree"))?;
+pub async fn execute(
+    session: &mut SessionState,
+    parsed: &ParsedStatement,
+) -> Result<StatementResult, Report> {
+    let statement = parsed
+        .maintenance
+        .as_deref()
+        .ok_or_else(|| Report::internal("a maintenance command without its tree"))?;
     match statement {
         MaintenanceStatement::Vacuum { is_full, tables } => {
             refuse_in_block(session, "VACUUM")?;
@@ -37,12 +44,19 @@ pub async fn execute(session: &mut SessionState, parsed: &ParsedStatement) -> Re
         }
         MaintenanceStatement::Analyze(tables) => _ = check_tables(session, tables, "analyze")?,
         MaintenanceStatement::Cluster { table: None, .. } => refuse_in_block(session, "CLUSTER")?,
-        MaintenanceStatement::Cluster { table: Some(table), index } => cluster(session, table, index.as_ref())?,
-        MaintenanceStatement::Reindex { target, concurrently } => reindex::execute(session, target, *concurrently).await?,
-        MaintenanceStatement::AlterSystem(change) => cluster_settings::alter(session, change).await?,
+        MaintenanceStatement::Cluster { table: Some(table), index } => {
+            cluster(session, table, index.as_ref())?
+        }
+        MaintenanceStatement::Reindex { target, concurrently } => {
+            reindex::execute(session, target, *concurrently).await?
+        }
+        MaintenanceStatement::AlterSystem(change) => {
+            cluster_settings::alter(session, change).await?
+        }
         MaintenanceStatement::Checkpoint => {
             if !session.has_rights_of(CHECKPOINT) {
-                let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
+                let message =
+                    "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
                 return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
             session.coordinator.checkpoint_storage().await?;
@@ -51,15 +65,23 @@ pub async fn execute(session: &mut SessionState, parsed: &ParsedStatement) -> Re
     Ok(StatementResult::Command(statement.tag().to_owned()))
 }
 
-/// Checks the tables of a VACUUM or an ANALYZE, and warns of those that it skips; answers whether one is left.
-fn check_tables(session: &mut SessionState, tables: &[TableColumns], verb: &str) -> Result<bool, Report> {
+/// Checks the tables of a VACUUM or an ANALYZE, and warns of those that it skips; answers whether
+/// one is left.
+fn check_tables(
+    session: &mut SessionState,
+    tables: &[TableColumns],
+    verb: &str,
+) -> Result<bool, Report> {
     let (around, role) = (DdlContext::of(session), session.role());
     let state = &around.state;
     let owns = |object: Oid| state.has_rights_of(role, state.owner(object));
     let may = |table: Oid| owns(state.own_database()) || owns(table);
     let statistics = &session.coordinator.planner.statistics;
     if tables.is_empty() {
-        state.tables().filter(|table| may(table.oid)).for_each(|table| statistics.forget(table.storage));
+        state
+            .tables()
+            .filter(|table| may(table.oid))
+            .for_each(|table| statistics.forget(table.storage));
         return Ok(owns(state.own_database()) || state.tables().any(|table| owns(table.oid)));
     }
     let mut is_any_left = false;
@@ -75,9 +97,10 @@ fn check_tables(session: &mut SessionState, tables: &[TableColumns], verb: &str)
             Relation::Other => Some(format!("cannot {verb} non-tables or special system tables")),
         };
         match reason {
-            Some(reason) => {
-                session.notices.push(Report::new(SqlState::WARNING, format!("skipping \"{}\" --- {reason}", split_name(name)?.1)))
-            }
+            Some(reason) => session.notices.push(Report::new(
+                SqlState::WARNING,
+                format!("skipping \"{}\" --- {reason}", split_name(name)?.1),
+            )),
             None => is_any_left = true,
         }
     }
@@ -89,7 +112,8 @@ fn check_columns(table: &Table, columns: &[Ident]) -> Result<(), Report> {
     for name in columns.iter().map(folded) {
         let at = column_index(table, &name)?;
         if seen.contains(&at) {
-            let message = format!("column \"{name}\" of relation \"{}\" appears more than once", table.name);
+            let message =
+                format!("column \"{name}\" of relation \"{}\" appears more than once", table.name);
             return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
         }
         seen.push(at);
@@ -102,7 +126,9 @@ fn cluster(session: &SessionState, name: &ObjectName, index: Option<&Ident>) -> 
     match find_relation(&around, name)? {
         Relation::Table(table) => {
             must_own(&around.state, session.role(), table.oid, "table", &bare)?;
-            index.map_or(Ok(()), |index| ignored_options::check_cluster_index(&around.state, &table, index))
+            index.map_or(Ok(()), |index| {
+                ignored_options::check_cluster_index(&around.state, &table, index)
+            })
         }
         Relation::Catalog(oid) => must_own(&around.state, session.role(), oid, "table", &bare),
         Relation::Other => Err(no_table(&bare)),

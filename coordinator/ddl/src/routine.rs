@@ -1,6 +1,8 @@
-//! User-defined functions and procedures (`routines`, `parameters`), and the `aggregates`, `operators` and `casts` built on them.
+//! User-defined functions and procedures (`routines`, `parameters`), and the `aggregates`,
+//! `operators` and `casts` built on them.
 //!
-//! [`routines::execute`] is the entry point for all of these. This folder only defines routines; it does not run them.
+//! [`routines::execute`] is the entry point for all of these. This folder only defines routines; it
+//! does not run them.
 
 mod aggregates;
 mod casts;

@@ -34,9 +34,14 @@ pub(crate) async fn create(
         let around = DdlContext::of(session);
         let (schema, name) = around.new_name(name, temporary)?;
         if around.state.relation_named(&schema.name, &name).is_some() {
-            let report = Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"));
+            let report = Report::new(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
+            );
             if if_not_exists {
-                session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+                session
+                    .notices
+                    .push(Report { message: format!("{}, skipping", report.message), ..report });
                 return Ok(StatementResult::Command("CREATE SEQUENCE".into()));
             }
             return Err(report);
@@ -46,7 +51,10 @@ pub(crate) async fn create(
         if let Some(owned_by) = &options.owned_by {
             sequence.owner = owner(&around, schema.oid, owned_by.as_ref())?;
         }
-        if propose(session, around.state.version(), &[Change::PutSequence(sequence)]).await?.is_some() {
+        if propose(session, around.state.version(), &[Change::PutSequence(sequence)])
+            .await?
+            .is_some()
+        {
             return Ok(StatementResult::Command("CREATE SEQUENCE".into()));
         }
     }
@@ -71,12 +79,18 @@ pub(crate) async fn alter(
         let mut altered = with_options(session, &around, &sequence, options).await?;
         if let Some(owned_by) = &options.owned_by {
             if sequence.owner.is_some_and(|o| o.is_identity) {
-                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot change ownership of identity sequence")
-                    .with_detail(identity_detail(&around, &sequence)));
+                return Err(Report::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot change ownership of identity sequence",
+                )
+                .with_detail(identity_detail(&around, &sequence)));
             }
             altered.owner = owner(&around, sequence.schema, owned_by.as_ref())?;
         }
-        if propose(session, around.state.version(), &[Change::PutSequence(altered)]).await?.is_some() {
+        if propose(session, around.state.version(), &[Change::PutSequence(altered)])
+            .await?
+            .is_some()
+        {
             return Ok(StatementResult::Command("ALTER SEQUENCE".into()));
         }
     }
@@ -102,12 +116,22 @@ async fn with_options(
 }
 
 /// Changes the sequence of an identity column.
-pub(crate) async fn alter_by_oid(session: &mut SessionState, oid: Oid, options: &SequenceOptions) -> Result<(), Report> {
+pub(crate) async fn alter_by_oid(
+    session: &mut SessionState,
+    oid: Oid,
+    options: &SequenceOptions,
+) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
-        let sequence = around.state.sequence(oid).ok_or_else(|| Report::internal("an identity column has no sequence"))?;
+        let sequence = around
+            .state
+            .sequence(oid)
+            .ok_or_else(|| Report::internal("an identity column has no sequence"))?;
         let altered = with_options(session, &around, &sequence, options).await?;
-        if propose(session, around.state.version(), &[Change::PutSequence(altered)]).await?.is_some() {
+        if propose(session, around.state.version(), &[Change::PutSequence(altered)])
+            .await?
+            .is_some()
+        {
             return Ok(());
         }
     }
@@ -115,26 +139,36 @@ pub(crate) async fn alter_by_oid(session: &mut SessionState, oid: Oid, options: 
 }
 
 fn identity_detail(around: &DdlContext, sequence: &Sequence) -> String {
-    let table = sequence.owner.and_then(|o| around.state.table(o.table)).map(|t| t.name.clone()).unwrap_or_default();
+    let table = sequence
+        .owner
+        .and_then(|o| around.state.table(o.table))
+        .map(|t| t.name.clone())
+        .unwrap_or_default();
     format!("Sequence \"{}\" is linked to table \"{table}\".", sequence.name)
 }
 
 /// The column that OWNED BY names.
-fn owner(around: &DdlContext, schema: Oid, name: Option<&ObjectName>) -> Result<Option<SequenceOwner>, Report> {
+fn owner(
+    around: &DdlContext,
+    schema: Oid,
+    name: Option<&ObjectName>,
+) -> Result<Option<SequenceOwner>, Report> {
     let Some(name) = name else { return Ok(None) };
     let mut parts = name.0.clone();
     let column = match parts.pop() {
         Some(column) if !parts.is_empty() => column,
         _ => {
-            return Err(
-                Report::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option").with_hint("Specify OWNED BY table.column or OWNED BY NONE.")
-            );
+            return Err(Report::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option")
+                .with_hint("Specify OWNED BY table.column or OWNED BY NONE."));
         }
     };
     let table_name = ObjectName(parts);
     let table = around.table(&table_name)?.ok_or_else(|| missing_relation(&table_name))?;
     if table.schema != schema {
-        return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "sequence must be in same schema as table it is linked to"));
+        return Err(Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "sequence must be in same schema as table it is linked to",
+        ));
     }
     let column = split_name(&ObjectName(vec![column]))?.1;
     let found = table.column_named(&column).ok_or_else(|| {
@@ -145,7 +179,12 @@ fn owner(around: &DdlContext, schema: Oid, name: Option<&ObjectName>) -> Result<
 }
 
 /// A sequence by its options.
-fn new_sequence(oid: Oid, schema: Oid, name: String, options: &SequenceOptions) -> Result<Sequence, Report> {
+fn new_sequence(
+    oid: Oid,
+    schema: Oid,
+    name: String,
+    options: &SequenceOptions,
+) -> Result<Sequence, Report> {
     let position = SequencePosition { last: 1, is_called: false };
     let blank = Sequence {
         oid,
@@ -183,7 +222,8 @@ fn invalid(message: String) -> Report {
 fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<Sequence, Report> {
     let (mut reset_max, mut reset_min) = (is_new, is_new);
     if let Some(ty) = &options.ty {
-        let ty = sql_type(ty, &functions::context::SessionSettings::default()).map_err(|e| e.report())?;
+        let ty = sql_type(ty, &functions::context::SessionSettings::default())
+            .map_err(|e| e.report())?;
         if ty.is_array || !matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8) {
             return Err(invalid("sequence type must be smallint, integer, or bigint".into()));
         }
@@ -208,7 +248,10 @@ fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<S
     }
     let name = s.ty.display_name();
     if s.max < low || s.max > high {
-        return Err(invalid(format!("MAXVALUE ({}) is out of range for sequence data type {name}", s.max)));
+        return Err(invalid(format!(
+            "MAXVALUE ({}) is out of range for sequence data type {name}",
+            s.max
+        )));
     }
     match options.min {
         Some(Some(min)) => s.min = min,
@@ -216,10 +259,16 @@ fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<S
         _ => s.min = if ascends { 1 } else { low },
     }
     if s.min < low || s.min > high {
-        return Err(invalid(format!("MINVALUE ({}) is out of range for sequence data type {name}", s.min)));
+        return Err(invalid(format!(
+            "MINVALUE ({}) is out of range for sequence data type {name}",
+            s.min
+        )));
     }
     if s.min >= s.max {
-        return Err(invalid(format!("MINVALUE ({}) must be less than MAXVALUE ({})", s.min, s.max)));
+        return Err(invalid(format!(
+            "MINVALUE ({}) must be less than MAXVALUE ({})",
+            s.min, s.max
+        )));
     }
     match options.start {
         Some(start) => s.start = start,
@@ -243,10 +292,16 @@ fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<S
 
 fn check_bounds(what: &str, value: i64, s: &Sequence) -> Result<(), Report> {
     if value < s.min {
-        return Err(invalid(format!("{what} value ({value}) cannot be less than MINVALUE ({})", s.min)));
+        return Err(invalid(format!(
+            "{what} value ({value}) cannot be less than MINVALUE ({})",
+            s.min
+        )));
     }
     if value > s.max {
-        return Err(invalid(format!("{what} value ({value}) cannot be greater than MAXVALUE ({})", s.max)));
+        return Err(invalid(format!(
+            "{what} value ({value}) cannot be greater than MAXVALUE ({})",
+            s.max
+        )));
     }
     Ok(())
 }
@@ -272,15 +327,30 @@ pub(crate) struct OwnedSequence {
 
 impl OwnedSequence {
     /// The sequence, for a column of the table; the column's default is to ask it.
-    pub(crate) fn make(&self, oid: Oid, name: String, table: &Table, attnum: i16) -> Result<Sequence, Report> {
+    pub(crate) fn make(
+        &self,
+        oid: Oid,
+        name: String,
+        table: &Table,
+        attnum: i16,
+    ) -> Result<Sequence, Report> {
         let mut options = self.options.clone();
         options.ty = None;
         let base = new_sequence_of_type(oid, table.schema, name, self.ty, &options)?;
-        Ok(Sequence { owner: Some(SequenceOwner { table: table.oid, attnum, is_identity: self.is_identity }), ..base })
+        Ok(Sequence {
+            owner: Some(SequenceOwner { table: table.oid, attnum, is_identity: self.is_identity }),
+            ..base
+        })
     }
 }
 
-fn new_sequence_of_type(oid: Oid, schema: Oid, name: String, ty: SqlType, options: &SequenceOptions) -> Result<Sequence, Report> {
+fn new_sequence_of_type(
+    oid: Oid,
+    schema: Oid,
+    name: String,
+    ty: SqlType,
+    options: &SequenceOptions,
+) -> Result<Sequence, Report> {
     let blank = new_sequence(oid, schema, name, &SequenceOptions::default())?;
     let mut sequence = defined(Sequence { ty, ..blank }, options, true)?;
     sequence.restart.position.last = sequence.start;
@@ -297,9 +367,14 @@ pub(crate) fn drop_sequence(
 ) -> Result<(), Report> {
     if let Some(owner) = sequence.owner.filter(|o| o.is_identity) {
         let table = around.state.table(owner.table);
-        let (table, column) =
-            table.as_ref().and_then(|t| t.column(owner.attnum).map(|c| (t.name.as_str(), c.name.as_str()))).unwrap_or_default();
-        let message = format!("cannot drop sequence {} because column {column} of table {table} requires it", sequence.name);
+        let (table, column) = table
+            .as_ref()
+            .and_then(|t| t.column(owner.attnum).map(|c| (t.name.as_str(), c.name.as_str())))
+            .unwrap_or_default();
+        let message = format!(
+            "cannot drop sequence {} because column {column} of table {table} requires it",
+            sequence.name
+        );
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_hint(format!("You can drop column {column} of table {table} instead.")));
     }
@@ -308,8 +383,15 @@ pub(crate) fn drop_sequence(
         let mut altered = Table::clone(table);
         let mut names = false;
         for column in &mut altered.columns {
-            if column.default.as_deref().is_some_and(|d| d.contains(&format!("'{}'::regclass", sequence.oid))) {
-                dependents.push(format!("default value for column {} of table {}", column.name, table.name));
+            if column
+                .default
+                .as_deref()
+                .is_some_and(|d| d.contains(&format!("'{}'::regclass", sequence.oid)))
+            {
+                dependents.push(format!(
+                    "default value for column {} of table {}",
+                    column.name, table.name
+                ));
                 column.default = None;
                 names = true;
             }
@@ -319,7 +401,10 @@ pub(crate) fn drop_sequence(
         }
     }
     if !dependents.is_empty() && !cascade {
-        let lines: Vec<String> = dependents.iter().map(|d| format!("{d} depends on sequence {}", sequence.name)).collect();
+        let lines: Vec<String> = dependents
+            .iter()
+            .map(|d| format!("{d} depends on sequence {}", sequence.name))
+            .collect();
         return Err(Report::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             format!("cannot drop sequence {} because other objects depend on it", sequence.name),

@@ -1,4 +1,5 @@
-//! CREATE, ALTER and DROP TRIGGER. A trigger is a part of its table's definition; who writes the table without knowing it is refused.
+//! CREATE, ALTER and DROP TRIGGER. A trigger is a part of its table's definition; who writes the
+//! table without knowing it is refused.
 
 use crate::definition::partition_triggers;
 use catalog::objects::triggers::SEARCH_TRIGGERS;
@@ -24,7 +25,9 @@ use syntax::statement::routine::{RoutineName, RoutineWord};
 use syntax::statement::trigger::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
 
 use crate::change::ids::Ids;
-use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};
+use crate::change::proposal::{
+    ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
+};
 use crate::change::table_locks::locked;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{missing_relation, skipped_relation};
@@ -32,7 +35,10 @@ use crate::lookup::signatures::find_routine;
 use crate::lookup::support_functions::may_call;
 
 /// Runs one.
-pub(crate) async fn execute(session: &mut SessionState, statement: &TriggerStatement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    statement: &TriggerStatement,
+) -> Result<StatementResult, Report> {
     let (tag, table, if_exists) = match statement {
         TriggerStatement::Create(create) => ("CREATE TRIGGER", &create.table, false),
         TriggerStatement::Drop { table, if_exists, .. } => ("DROP TRIGGER", table, *if_exists),
@@ -55,18 +61,38 @@ pub(crate) async fn execute(session: &mut SessionState, statement: &TriggerState
         let around = DdlContext::of(session);
         let mut table = Table::clone(&old);
         let mut triggers = std::mem::take(&mut table.triggers);
-        let columns = table.visible_columns().map(|column| (column.name.clone(), column.attnum, column.ty)).collect();
+        let columns = table
+            .visible_columns()
+            .map(|column| (column.name.clone(), column.attnum, column.ty))
+            .collect();
         let owner = Owner { name: table.name.clone(), columns, is_view: false };
         if !change(session, &around, &owner, &mut triggers, statement).await? {
             return done();
         }
         table.triggers = triggers;
-        if table.is_divided() && table.triggers.iter().any(|trigger| trigger.is_row && trigger.has_transition_tables()) {
-            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("\"{}\" is a partitioned table", table.name))
-                .with_detail("ROW triggers with transition tables are not supported on partitioned tables."));
+        if table.is_divided()
+            && table
+                .triggers
+                .iter()
+                .any(|trigger| trigger.is_row && trigger.has_transition_tables())
+        {
+            return Err(Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("\"{}\" is a partitioned table", table.name),
+            )
+            .with_detail(
+                "ROW triggers with transition tables are not supported on partitioned tables.",
+            ));
         }
         let epochs = with_next_epochs(&around.state, &old)?;
-        if propose(session, around.state.version(), &[Change::AlterTable(table), Change::PutPartitionMap(epochs)]).await?.is_some() {
+        if propose(
+            session,
+            around.state.version(),
+            &[Change::AlterTable(table), Change::PutPartitionMap(epochs)],
+        )
+        .await?
+        .is_some()
+        {
             if old.is_divided() {
                 partition_triggers::spread(session, old.oid).await?;
             }
@@ -76,8 +102,14 @@ pub(crate) async fn execute(session: &mut SessionState, statement: &TriggerState
     Err(too_many_attempts())
 }
 
-/// ENABLE and DISABLE TRIGGER. ALL includes foreign keys and deferrable keys, which are triggers in PostgreSQL.
-pub(crate) async fn switch(session: &mut SessionState, oid: Oid, which: &TriggerChoice, state: TriggerState) -> Result<(), Report> {
+/// ENABLE and DISABLE TRIGGER. ALL includes foreign keys and deferrable keys, which are triggers in
+/// PostgreSQL.
+pub(crate) async fn switch(
+    session: &mut SessionState,
+    oid: Oid,
+    which: &TriggerChoice,
+    state: TriggerState,
+) -> Result<(), Report> {
     let is_enabled = state != TriggerState::Disabled;
     let firing = match state {
         TriggerState::Disabled | TriggerState::Enabled => TriggerFiring::Origin,
@@ -88,11 +120,21 @@ pub(crate) async fn switch(session: &mut SessionState, oid: Oid, which: &Trigger
         switch_foreign_keys(session, oid, !is_enabled).await?;
     }
     redefine(session, oid, |table, _| {
-        let named =
-            if let TriggerChoice::Named(name) = which { Some(place_of(&table.name, &table.triggers, &folded(name))?) } else { None };
+        let named = if let TriggerChoice::Named(name) = which {
+            Some(place_of(&table.name, &table.triggers, &folded(name))?)
+        } else {
+            None
+        };
         for (at, trigger) in table.triggers.iter_mut().enumerate() {
-            let is_exclusion = table.uniques.iter().any(|unique| unique.oid == trigger.oid && unique.is_exclusion());
-            if !is_exclusion && named.map_or(*which == TriggerChoice::All || !trigger.is_of_key(), |named| named == at) {
+            let is_exclusion = table
+                .uniques
+                .iter()
+                .any(|unique| unique.oid == trigger.oid && unique.is_exclusion());
+            if !is_exclusion
+                && named.map_or(*which == TriggerChoice::All || !trigger.is_of_key(), |named| {
+                    named == at
+                })
+            {
                 (trigger.is_enabled, trigger.firing) = (is_enabled, firing);
             }
         }
@@ -101,8 +143,13 @@ pub(crate) async fn switch(session: &mut SessionState, oid: Oid, which: &Trigger
     .await
 }
 
-/// Turns off, or on again, what foreign keys demand of changes to one table. Only a superuser may suspend a constraint.
-async fn switch_foreign_keys(session: &mut SessionState, oid: Oid, is_disabled: bool) -> Result<(), Report> {
+/// Turns off, or on again, what foreign keys demand of changes to one table. Only a superuser may
+/// suspend a constraint.
+async fn switch_foreign_keys(
+    session: &mut SessionState,
+    oid: Oid,
+    is_disabled: bool,
+) -> Result<(), Report> {
     let state = session.state();
     let Some(table) = state.table(oid) else { return Ok(()) };
     let mut concerned: BTreeSet<Oid> = state.referencing(oid).map(|child| child.oid).collect();
@@ -131,13 +178,22 @@ async fn switch_foreign_keys(session: &mut SessionState, oid: Oid, is_disabled: 
 }
 
 /// The same for a view.
-async fn of_view(session: &mut SessionState, name: &ObjectName, statement: &TriggerStatement) -> Result<(), Report> {
+async fn of_view(
+    session: &mut SessionState,
+    name: &ObjectName,
+    statement: &TriggerStatement,
+) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let Some(found) = around.view(name)? else { return Err(missing_relation(name)) };
         let mut view = View::clone(&found);
         let mut triggers = std::mem::take(&mut view.triggers);
-        let columns = view.columns.iter().zip(1..).map(|((name, ty), attnum)| (name.clone(), attnum, *ty)).collect();
+        let columns = view
+            .columns
+            .iter()
+            .zip(1..)
+            .map(|((name, ty), attnum)| (name.clone(), attnum, *ty))
+            .collect();
         let owner = Owner { name: view.name.clone(), columns, is_view: true };
         if !change(session, &around, &owner, &mut triggers, statement).await? {
             return Ok(());
@@ -159,15 +215,23 @@ struct Owner {
 
 impl Owner {
     /// The condition of a trigger as the catalog keeps it.
-    fn stored_condition(&self, condition: &Expr, settings: &SessionSettings) -> Result<String, Report> {
-        let columns: Vec<_> = self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty, None)).collect();
-        if let Err(error) = binder::bind_trigger_condition(&condition.to_string(), &columns, settings).map_err(|error| error.report())
+    fn stored_condition(
+        &self,
+        condition: &Expr,
+        settings: &SessionSettings,
+    ) -> Result<String, Report> {
+        let columns: Vec<_> =
+            self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty, None)).collect();
+        if let Err(error) =
+            binder::bind_trigger_condition(&condition.to_string(), &columns, settings)
+                .map_err(|error| error.report())
             && error.sqlstate == SqlState::UNDEFINED_COLUMN
         {
             return Err(error);
         }
-        let meaning =
-            |text: &str, settings: &SessionSettings| binder::bind_trigger_condition(text, &columns, settings).ok().map(|b| b.expr);
+        let meaning = |text: &str, settings: &SessionSettings| {
+            binder::bind_trigger_condition(text, &columns, settings).ok().map(|b| b.expr)
+        };
         pinned_text(&condition.to_string(), settings, meaning)
     }
 }
@@ -182,20 +246,29 @@ async fn change(
 ) -> Result<bool, Report> {
     match statement {
         TriggerStatement::Create(create) => add(session, around, owner, triggers, create).await?,
-        TriggerStatement::Drop { if_exists, name, .. } => match place_of(&owner.name, triggers, &folded(name)) {
-            Ok(at) if triggers[at].parent.is_some() => {
-                let message =
-                    format!("cannot drop trigger {name} on table {} because a trigger of its partitioned table requires it", owner.name);
-                return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        TriggerStatement::Drop { if_exists, name, .. } => {
+            match place_of(&owner.name, triggers, &folded(name)) {
+                Ok(at) if triggers[at].parent.is_some() => {
+                    let message = format!(
+                        "cannot drop trigger {name} on table {} because a trigger of its \
+                         partitioned table requires it",
+                        owner.name
+                    );
+                    return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+                }
+                Ok(at) => drop(triggers.remove(at)),
+                Err(_) if *if_exists => {
+                    let message = format!(
+                        "trigger \"{}\" for relation \"{}\" does not exist, skipping",
+                        folded(name),
+                        owner.name
+                    );
+                    session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                    return Ok(false);
+                }
+                Err(error) => return Err(error),
             }
-            Ok(at) => drop(triggers.remove(at)),
-            Err(_) if *if_exists => {
-                let message = format!("trigger \"{}\" for relation \"{}\" does not exist, skipping", folded(name), owner.name);
-                session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
-                return Ok(false);
-            }
-            Err(error) => return Err(error),
-        },
+        }
         TriggerStatement::Rename { name, to, .. } => {
             let at = place_of(&owner.name, triggers, &folded(name))?;
             refuse_taken(owner, triggers, &folded(to))?;
@@ -208,7 +281,12 @@ async fn change(
 }
 
 fn place_of(owner: &str, triggers: &[Trigger], name: &str) -> Result<usize, Report> {
-    let missing = || Report::new(SqlState::UNDEFINED_OBJECT, format!("trigger \"{name}\" for table \"{owner}\" does not exist"));
+    let missing = || {
+        Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("trigger \"{name}\" for table \"{owner}\" does not exist"),
+        )
+    };
     triggers.iter().position(|trigger| trigger.name == name).ok_or_else(missing)
 }
 
@@ -216,7 +294,10 @@ fn refuse_taken(owner: &Owner, triggers: &[Trigger], name: &str) -> Result<(), R
     if place_of(&owner.name, triggers, name).is_err() {
         return Ok(());
     }
-    Err(Report::new(SqlState::DUPLICATE_OBJECT, format!("trigger \"{name}\" for relation \"{}\" already exists", owner.name)))
+    Err(Report::new(
+        SqlState::DUPLICATE_OBJECT,
+        format!("trigger \"{name}\" for relation \"{}\" already exists", owner.name),
+    ))
 }
 
 async fn add(
@@ -244,17 +325,32 @@ async fn add(
     }
     refuse_timing(owner, create, events)?;
     if let Some(name) = &create.referenced {
-        around.named(name, catalog::state::CatalogState::relation_named)?.ok_or_else(|| around.missing(name))?;
+        around
+            .named(name, catalog::state::CatalogState::relation_named)?
+            .ok_or_else(|| around.missing(name))?;
     }
-    let names_columns = |event: &TriggerEvent| matches!(event, TriggerEvent::Update(of) if !of.is_empty());
-    let (old_table, new_table) = transition_names(create, events, create.events.iter().any(names_columns))?;
-    for column in create.events.iter().flat_map(|event| if let TriggerEvent::Update(of) = event { of.as_slice() } else { &[] }) {
+    let names_columns =
+        |event: &TriggerEvent| matches!(event, TriggerEvent::Update(of) if !of.is_empty());
+    let (old_table, new_table) =
+        transition_names(create, events, create.events.iter().any(names_columns))?;
+    for column in create
+        .events
+        .iter()
+        .flat_map(|event| if let TriggerEvent::Update(of) = event { of.as_slice() } else { &[] })
+    {
         let column = folded(column);
-        let message = || format!("column \"{column}\" of relation \"{}\" does not exist", owner.name);
-        let (_, attnum, _) =
-            owner.columns.iter().find(|(name, ..)| *name == column).ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, message()))?;
+        let message =
+            || format!("column \"{column}\" of relation \"{}\" does not exist", owner.name);
+        let (_, attnum, _) = owner
+            .columns
+            .iter()
+            .find(|(name, ..)| *name == column)
+            .ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, message()))?;
         if columns.contains(attnum) {
-            return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{column}\" specified more than once")));
+            return Err(Report::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{column}\" specified more than once"),
+            ));
         }
         columns.push(*attnum);
     }
@@ -275,7 +371,11 @@ async fn add(
         is_row: create.is_row,
         events,
         columns,
-        condition: create.condition.as_ref().map(|tree| owner.stored_condition(tree, &around.settings)).transpose()?,
+        condition: create
+            .condition
+            .as_ref()
+            .map(|tree| owner.stored_condition(tree, &around.settings))
+            .transpose()?,
         function,
         arguments: create.arguments.clone(),
         is_enabled: true,
@@ -284,15 +384,23 @@ async fn add(
         old_table,
         new_table,
         parent: None,
-        constraint: create.constraint.map(|(is_deferrable, initially_deferred)| ConstraintTiming { is_deferrable, initially_deferred }),
+        constraint: create.constraint.map(|(is_deferrable, initially_deferred)| ConstraintTiming {
+            is_deferrable,
+            initially_deferred,
+        }),
     });
     Ok(())
 }
 
 /// Refuses what tables or views do not have.
-fn refuse_timing(owner: &Owner, create: &CreateTrigger, events: TriggerEvents) -> Result<(), Report> {
+fn refuse_timing(
+    owner: &Owner,
+    create: &CreateTrigger,
+    events: TriggerEvents,
+) -> Result<(), Report> {
     let wrong = |what: &str, detail: &str| {
-        Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is a {what}", owner.name)).with_detail(detail))
+        Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is a {what}", owner.name))
+            .with_detail(detail))
     };
     let is_instead = create.timing == TriggerTiming::InsteadOf;
     if owner.is_view && create.is_row && !is_instead {
@@ -305,9 +413,15 @@ fn refuse_timing(owner: &Owner, create: &CreateTrigger, events: TriggerEvents) -
         return wrong("table", "Tables cannot have INSTEAD OF triggers.");
     }
     if create.is_row && events.truncate {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "TRUNCATE FOR EACH ROW triggers are not supported"));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "TRUNCATE FOR EACH ROW triggers are not supported",
+        ));
     }
-    let names_columns = create.events.iter().any(|event| matches!(event, TriggerEvent::Update(of) if !of.is_empty()));
+    let names_columns = create
+        .events
+        .iter()
+        .any(|event| matches!(event, TriggerEvent::Update(of) if !of.is_empty()));
     let refused = match (is_instead, create.is_row, create.condition.is_some(), names_columns) {
         (true, false, ..) => "INSTEAD OF triggers must be FOR EACH ROW",
         (true, _, true, _) => "INSTEAD OF triggers cannot have WHEN conditions",
@@ -328,8 +442,11 @@ fn transition_names(
     let wrong = |message: &str| Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     for transition in &create.referencing {
         if !transition.is_table {
-            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "ROW variable naming in the REFERENCING clause is not supported")
-                .with_hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
+            return Err(Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "ROW variable naming in the REFERENCING clause is not supported",
+            )
+            .with_hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
         }
         if create.timing != TriggerTiming::After {
             return wrong("transition table name can only be specified for an AFTER trigger");
@@ -338,10 +455,14 @@ fn transition_names(
             return unsupported("TRUNCATE triggers with transition tables are not supported");
         }
         if create.events.len() > 1 {
-            return unsupported("transition tables cannot be specified for triggers with more than one event");
+            return unsupported(
+                "transition tables cannot be specified for triggers with more than one event",
+            );
         }
         if names_columns {
-            return unsupported("transition tables cannot be specified for triggers with column lists");
+            return unsupported(
+                "transition tables cannot be specified for triggers with column lists",
+            );
         }
         let (slot, fits, events, word) = match transition.is_new {
             true => (&mut new, events.insert || events.update, "an INSERT or UPDATE", "NEW"),
@@ -362,11 +483,18 @@ fn transition_names(
 
 /// Refuses a condition over rows that there are not.
 fn refuse_condition(create: &CreateTrigger, events: TriggerEvents) -> Result<(), Report> {
-    let names = |row: &str| create.condition.as_ref().is_some_and(|condition| names_row(condition, row));
+    let names =
+        |row: &str| create.condition.as_ref().is_some_and(|condition| names_row(condition, row));
     let message = match (create.is_row, names("old"), names("new")) {
-        (false, true, _) | (false, _, true) => "statement trigger's WHEN condition cannot reference column values",
-        (true, true, _) if events.insert => "INSERT trigger's WHEN condition cannot reference OLD values",
-        (true, _, true) if events.delete => "DELETE trigger's WHEN condition cannot reference NEW values",
+        (false, true, _) | (false, _, true) => {
+            "statement trigger's WHEN condition cannot reference column values"
+        }
+        (true, true, _) if events.insert => {
+            "INSERT trigger's WHEN condition cannot reference OLD values"
+        }
+        (true, _, true) if events.delete => {
+            "DELETE trigger's WHEN condition cannot reference NEW values"
+        }
         _ => return Ok(()),
     };
     Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message))
@@ -381,7 +509,11 @@ fn names_row(condition: &Expr, row: &str) -> bool {
             Expr::QualifiedWildcard(name, _) => name.0.first().and_then(|part| part.as_ident()),
             _ => None,
         };
-        if first.is_some_and(|ident| folded(ident) == row) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if first.is_some_and(|ident| folded(ident) == row) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     });
     found.is_break()
 }
@@ -389,7 +521,9 @@ fn names_row(condition: &Expr, row: &str) -> bool {
 fn function_of(around: &DdlContext, name: &ObjectName) -> Result<Oid, Report> {
     let wanted = RoutineName { name: name.clone(), arguments: Some(Vec::new()) };
     let (schema, bare) = schema::names::split_name(name)?;
-    let built_in = SEARCH_TRIGGERS.iter().find(|known| known.1 == bare && schema.as_ref().is_none_or(|schema| schema == "pg_catalog"));
+    let built_in = SEARCH_TRIGGERS.iter().find(|known| {
+        known.1 == bare && schema.as_ref().is_none_or(|schema| schema == "pg_catalog")
+    });
     let found = match (find_routine(around, RoutineWord::Function, &wanted), built_in) {
         (Err(_), Some((oid, _))) => return Ok(*oid),
         (found, _) => found?,

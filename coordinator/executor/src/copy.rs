@@ -1,7 +1,8 @@
 //! COPY. The formats are in the crate `types`, and the wire carries the client's data.
 //!
 //! - [`copy_in`] and [`copy_out`]: COPY FROM and COPY TO.
-//! - `target`: the table and its columns. `options`: the option list. `files`: files on the server in place of the client.
+//! - `target`: the table and its columns. `options`: the option list. `files`: files on the server
+//!   in place of the client.
 
 pub mod copy_in;
 pub mod copy_out;

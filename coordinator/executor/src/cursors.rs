@@ -1,7 +1,10 @@
-//! The cursors of a session: DECLARE makes them, FETCH and MOVE walk them, CLOSE or the end of their transaction ends them.
+//! The cursors of a session: DECLARE makes them, FETCH and MOVE walk them, CLOSE or the end of
+//! their transaction ends them.
 //!
-//! A cursor reads a query's rows as they are asked for ([`scroll::ScrollRows`]). It belongs to its block, and to the savepoint behind which it was made; one WITH
-//! HOLD has all its rows read when the block commits, and stays until the session ends. Portals of the protocol become cursors when a statement names them.
+//! A cursor reads a query's rows as they are asked for ([`scroll::ScrollRows`]). It belongs to its
+//! block, and to the savepoint behind which it was made; one WITH HOLD has all its rows read when
+//! the block commits, and stays until the session ends. Portals of the protocol become cursors when
+//! a statement names them.
 
 pub(crate) mod scroll;
 mod spool;
@@ -92,7 +95,10 @@ impl Cursor {
     /// 55000 after an error.
     pub fn check(&self) -> Result<(), Report> {
         match self.failed.load(Ordering::Relaxed) {
-            true => Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{}\" cannot be run", self.name))),
+            true => Err(Report::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("portal \"{}\" cannot be run", self.name),
+            )),
             false => Ok(()),
         }
     }
@@ -104,21 +110,35 @@ impl Cursor {
         }
     }
 
-    /// The key of the current row of a table, and the table that it is in: the same, or one that inherits from it.
+    /// The key of the current row of a table, and the table that it is in: the same, or one that
+    /// inherits from it.
     fn row_key(&self, relation: Oid, relation_name: &str) -> Result<(Vec<u8>, Oid), Report> {
         let state = |message: String| Report::new(SqlState::INVALID_CURSOR_STATE, message);
-        let not_simple = || state(format!("cursor \"{}\" is not a simply updatable scan of table \"{relation_name}\"", self.name));
+        let not_simple = || {
+            state(format!(
+                "cursor \"{}\" is not a simply updatable scan of table \"{relation_name}\"",
+                self.name
+            ))
+        };
         let named = self.keys.iter().position(|key| *key == relation);
         let current = self.current.lock();
         let Some((batch, row)) = current.as_ref() else {
-            let not_there = || state(format!("cursor \"{}\" is not positioned on a row", self.name));
+            let not_there =
+                || state(format!("cursor \"{}\" is not positioned on a row", self.name));
             return Err(if named.is_some() { not_there() } else { not_simple() });
         };
-        let column = |place: usize, part: usize| batch.columns().get(self.columns.len() + KEY_COLUMNS * place + part);
-        let table = |place: usize| Some(Oid(column(place, 1)?.as_primitive_opt::<UInt32Type>()?.value(*row)));
-        let place = named.or_else(|| (0..self.keys.len()).find(|place| table(*place) == Some(relation))).ok_or_else(not_simple)?;
+        let column = |place: usize, part: usize| {
+            batch.columns().get(self.columns.len() + KEY_COLUMNS * place + part)
+        };
+        let table = |place: usize| {
+            Some(Oid(column(place, 1)?.as_primitive_opt::<UInt32Type>()?.value(*row)))
+        };
+        let place = named
+            .or_else(|| (0..self.keys.len()).find(|place| table(*place) == Some(relation)))
+            .ok_or_else(not_simple)?;
         let keys = column(place, 0).and_then(|column| column.as_binary_opt::<i32>());
-        let key = keys.filter(|keys| keys.is_valid(*row)).ok_or_else(not_simple)?.value(*row).to_vec();
+        let key =
+            keys.filter(|keys| keys.is_valid(*row)).ok_or_else(not_simple)?.value(*row).to_vec();
         Ok((key, table(place).ok_or_else(not_simple)?))
     }
 }
@@ -175,25 +195,44 @@ impl Cursors {
 
     /// All cursors, by name.
     pub fn all(&self) -> Vec<Arc<Cursor>> {
-        let mut all: Vec<_> = self.0.lock().values().map(|entry| Arc::clone(&entry.cursor)).collect();
+        let mut all: Vec<_> =
+            self.0.lock().values().map(|entry| Arc::clone(&entry.cursor)).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
 
     /// The key of the row of a table where a cursor stands, and the table that the row is in.
-    pub fn row_key(&self, now: &CatalogState, name: &str, relation: Oid, relation_name: &str) -> Result<(Vec<u8>, Oid), Report> {
+    pub fn row_key(
+        &self,
+        now: &CatalogState,
+        name: &str,
+        relation: Oid,
+        relation_name: &str,
+    ) -> Result<(Vec<u8>, Oid), Report> {
         let cursor = self.get(name).ok_or_else(|| missing(name))?;
         let (key, table) = cursor.row_key(relation, relation_name)?;
-        let [before, after] = [&*cursor.state, now].map(|state| state.table(table).map(|table| table.storage));
-        let is_repartitioned =
-            before != after && after.and_then(|storage| now.partition_map(storage)).is_some_and(|map| map.origin.is_some());
-        if is_repartitioned { Err(query::access::table::repartitioned(relation_name)) } else { Ok((key, table)) }
+        let [before, after] =
+            [&*cursor.state, now].map(|state| state.table(table).map(|table| table.storage));
+        let is_repartitioned = before != after
+            && after
+                .and_then(|storage| now.partition_map(storage))
+                .is_some_and(|map| map.origin.is_some());
+        if is_repartitioned {
+            Err(query::access::table::repartitioned(relation_name))
+        } else {
+            Ok((key, table))
+        }
     }
 
     /// Before the block commits: reads what the cursors that outlive it have not read yet.
     pub(crate) async fn hold(&self) -> Result<(), Report> {
-        let held: Vec<Arc<Cursor>> =
-            self.0.lock().values().filter(|e| e.cursor.is_holdable && e.level.is_some()).map(|e| Arc::clone(&e.cursor)).collect();
+        let held: Vec<Arc<Cursor>> = self
+            .0
+            .lock()
+            .values()
+            .filter(|e| e.cursor.is_holdable && e.level.is_some())
+            .map(|e| Arc::clone(&e.cursor))
+            .collect();
         for cursor in held {
             cursor.rows.lock().await.read_all().await?;
         }

@@ -1,7 +1,9 @@
-//! Runs a bound statement: chooses the point path or a plan, surrounds it with its triggers and foreign key checks, and retries after a stale partition map.
+//! Runs a bound statement: chooses the point path or a plan, surrounds it with its triggers and
+//! foreign key checks, and retries after a stale partition map.
 //!
-//! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as its largest branch, and is copied at each level, so
-//! the branches that a short read does not take are boxed.
+//! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as
+//! its largest branch, and is copied at each level, so the branches that a short read does not take
+//! are boxed.
 
 use std::sync::Arc;
 
@@ -35,7 +37,8 @@ pub enum Origin {
     Nested,
 }
 
-/// Runs a statement. One whose plan met a stale partition map, which no worker carried out, runs again with a newer one.
+/// Runs a statement. One whose plan met a stale partition map, which no worker carried out, runs
+/// again with a newer one.
 pub async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
@@ -48,7 +51,9 @@ pub async fn execute(
     require_own_writes(session, prepared, origin)?;
     crate::usage::count(session, prepared);
     if prepared.has_consequences {
-        return Box::pin(foreign_keys::execute(session, prepared, parameters)).await.map_err(|error| redact(session, prepared, error));
+        return Box::pin(foreign_keys::execute(session, prepared, parameters))
+            .await
+            .map_err(|error| redact(session, prepared, error));
     }
     let mut current = Arc::clone(prepared);
     let before = session.transaction.mark();
@@ -59,7 +64,8 @@ pub async fn execute(
         };
         match done {
             Err(error) if is_stale(&error) => {
-                Box::pin(stale_map::pause(&session.coordinator, current.view.state().version())).await;
+                Box::pin(stale_map::pause(&session.coordinator, current.view.state().version()))
+                    .await;
                 // One worker may have carried out its part where another refused.
                 Box::pin(session.transaction.undo(&before)).await?;
                 current = prepare_again(session, &current)?;
@@ -75,7 +81,11 @@ pub async fn execute(
 }
 
 /// Refuses a client's statement whose routes no longer lead to the writes of its transaction.
-fn require_own_writes(session: &mut SessionState, prepared: &Prepared, origin: Origin) -> Result<(), Report> {
+fn require_own_writes(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    origin: Origin,
+) -> Result<(), Report> {
     if origin == Origin::Nested || transaction_control::ends_block(&prepared.statement) {
         return Ok(());
     }
@@ -84,14 +94,19 @@ fn require_own_writes(session: &mut SessionState, prepared: &Prepared, origin: O
 
 /// Waits for the first batch of a query: a stale partition map is met before it.
 async fn begun(result: StatementResult) -> Result<StatementResult, Report> {
-    let StatementResult::Rows { columns, rows: Rows::Batches(mut batches), tag } = result else { return Ok(result) };
+    let StatementResult::Rows { columns, rows: Rows::Batches(mut batches), tag } = result else {
+        return Ok(result);
+    };
     let first = batches.next().await.transpose()?;
     let rows = Rows::Batches(futures::stream::iter(first.map(Ok)).chain(batches).boxed());
     Ok(StatementResult::Rows { columns, rows, tag })
 }
 
 /// Runs a statement without parameters inside of another one.
-pub fn execute_inside<'a>(session: &'a mut SessionState, prepared: &'a Arc<Prepared>) -> BoxFuture<'a, Result<StatementResult, Report>> {
+pub fn execute_inside<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
     execute_inside_with(session, prepared, Vec::new())
 }
 
@@ -104,7 +119,8 @@ pub(crate) fn execute_inside_with<'a>(
     Box::pin(execute(session, prepared, parameters, Origin::Nested))
 }
 
-/// Runs a statement in an open block, and what its foreign keys demand; again when something of it met a stale partition map.
+/// Runs a statement in an open block, and what its foreign keys demand; again when something of it
+/// met a stale partition map.
 pub(crate) async fn execute_checked(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
@@ -150,8 +166,10 @@ async fn execute_once(
     cursors::statements::check(session, prepared)?;
     session.statement.stamp = prepared.bound.stamps_rows.then(|| session.transaction_stamp());
     // Only the point path looks into the transaction's write buffer.
-    let locks_by_plan = !prepared.bound.locking.is_empty() && !matches!(prepared.point, Some(PointPlan::LockingSelect(_)));
-    session.statement.may_buffer = origin == Origin::Client && !locks_by_plan && !prepared.bound.calls_routines;
+    let locks_by_plan = !prepared.bound.locking.is_empty()
+        && !matches!(prepared.point, Some(PointPlan::LockingSelect(_)));
+    session.statement.may_buffer =
+        origin == Origin::Client && !locks_by_plan && !prepared.bound.calls_routines;
     if let Some(point) = prepared.point.as_ref().filter(|_| session.statement.may_buffer)
         && let Some(result) = point.execute(session, prepared, parameters).await?
     {
@@ -178,7 +196,9 @@ pub(crate) async fn execute_bound(
     {
         return Ok(result);
     }
-    if let (BoundStatement::Query { query, .. }, false) = (&prepared.bound.statement, session.wants_batches) {
+    if let (BoundStatement::Query { query, .. }, false) =
+        (&prepared.bound.statement, session.wants_batches)
+    {
         return select::execute(session, prepared, query, parameters, Wanted::Rows).await;
     }
     Box::pin(execute_by_plan(session, prepared, &prepared.bound.statement, parameters)).await
@@ -199,20 +219,50 @@ pub(crate) async fn execute_by_plan(
         return Box::pin(change.run(session, prepared, &view, parameters)).await;
     }
     match statement {
-        BoundStatement::Query { query: bound, .. } => select::execute(session, prepared, bound, parameters, Wanted::Batches).await,
+        BoundStatement::Query { query: bound, .. } => {
+            select::execute(session, prepared, bound, parameters, Wanted::Batches).await
+        }
         // The rows of several tables collide.
-        BoundStatement::Insert(bound) if bound.on_conflict.is_some() && is_divided(prepared, bound.target) => {
+        BoundStatement::Insert(bound)
+            if bound.on_conflict.is_some() && is_divided(prepared, bound.target) =>
+        {
             Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await
         }
-        BoundStatement::Insert(bound) => Box::pin(insert::execute(session, prepared, bound, parameters)).await,
-        BoundStatement::Update(bound) => update_delete::update(session, prepared, bound, parameters).await,
-        BoundStatement::Delete(bound) => update_delete::delete(session, prepared, bound, parameters).await,
-        BoundStatement::Merge(_) => Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await,
-        BoundStatement::Parts(bound) => Box::pin(modifying_ctes::execute(session, prepared, &bound.parts, &bound.main, parameters)).await,
-        BoundStatement::Explain { analyze, statement, format, .. } => {
-            Box::pin(explain::execute(session, prepared, (*analyze, *format), statement, parameters)).await
+        BoundStatement::Insert(bound) => {
+            Box::pin(insert::execute(session, prepared, bound, parameters)).await
         }
-        BoundStatement::Cursor(bound) => Box::pin(cursors::statements::execute(session, prepared, bound, parameters)).await,
+        BoundStatement::Update(bound) => {
+            update_delete::update(session, prepared, bound, parameters).await
+        }
+        BoundStatement::Delete(bound) => {
+            update_delete::delete(session, prepared, bound, parameters).await
+        }
+        BoundStatement::Merge(_) => {
+            Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await
+        }
+        BoundStatement::Parts(bound) => {
+            Box::pin(modifying_ctes::execute(
+                session,
+                prepared,
+                &bound.parts,
+                &bound.main,
+                parameters,
+            ))
+            .await
+        }
+        BoundStatement::Explain { analyze, statement, format, .. } => {
+            Box::pin(explain::execute(
+                session,
+                prepared,
+                (*analyze, *format),
+                statement,
+                parameters,
+            ))
+            .await
+        }
+        BoundStatement::Cursor(bound) => {
+            Box::pin(cursors::statements::execute(session, prepared, bound, parameters)).await
+        }
         BoundStatement::Maintenance(_)
         | BoundStatement::Object(_)
         | BoundStatement::Routine(_)
@@ -220,7 +270,9 @@ pub(crate) async fn execute_by_plan(
         | BoundStatement::Database(_)
         | BoundStatement::TwoPhase(_)
         | BoundStatement::Utility(_) => {
-            Arc::clone(&session.hosts.statements).execute_utility(session, prepared, statement, parameters).await
+            Arc::clone(&session.hosts.statements)
+                .execute_utility(session, prepared, statement, parameters)
+                .await
         }
         BoundStatement::Empty => Ok(StatementResult::Empty),
     }

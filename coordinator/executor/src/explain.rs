@@ -31,7 +31,12 @@ mod traffic;
 
 /// The column of the result.
 pub(crate) fn columns(format: ExplainFormat) -> Vec<OutputColumn> {
-    vec![OutputColumn { name: "QUERY PLAN".into(), ty: formats::column_type(format).into(), origin: None, collation: None }]
+    vec![OutputColumn {
+        name: "QUERY PLAN".into(),
+        ty: formats::column_type(format).into(),
+        origin: None,
+        collation: None,
+    }]
 }
 
 /// Explains a statement; with `analyze`, by carrying it out.
@@ -46,11 +51,20 @@ pub(crate) async fn execute(
         && let Statement::Execute { name: Some(name), parameters, .. } = tree.as_ref()
     {
         let (executed, values) = prepared_with_values(session, name, parameters)?;
-        return Box::pin(execute(session, &executed, (analyze, format), &executed.bound.statement, &values)).await;
+        return Box::pin(execute(
+            session,
+            &executed,
+            (analyze, format),
+            &executed.bound.statement,
+            &values,
+        ))
+        .await;
     }
     if let BoundStatement::Parts(parts) = statement {
         if analyze {
-            return Err(Report::unsupported("EXPLAIN ANALYZE of a statement whose WITH list is carried out part by part"));
+            return Err(Report::unsupported(
+                "EXPLAIN ANALYZE of a statement whose WITH list is carried out part by part",
+            ));
         }
         return Ok(explained(parts_lines(session, prepared, parts, parameters).await?, format));
     }
@@ -62,20 +76,30 @@ pub(crate) async fn execute(
         calls_routines: prepared.bound.calls_routines,
         stamps_rows: prepared.bound.stamps_rows,
     };
-    let point = PointPlan::plan(&bound, &prepared.view, &session.expression_settings())?.filter(|point| point.target().is_some());
+    let point = PointPlan::plan(&bound, &prepared.view, &session.expression_settings())?
+        .filter(|point| point.target().is_some());
     let text = match (point, source(statement)) {
-        (point, _) if analyze && verb(statement).is_some() => analyze_change(session, prepared, point, statement, parameters).await?,
+        (point, _) if analyze && verb(statement).is_some() => {
+            analyze_change(session, prepared, point, statement, parameters).await?
+        }
         (Some(point), _) if !analyze => point_lines(&point, statement),
-        (_, Some(plan)) => plan_lines(session, prepared, plan, analyze, parameters, statement).await?,
+        (_, Some(plan)) => {
+            plan_lines(session, prepared, plan, analyze, parameters, statement).await?
+        }
         _ => vec!["Utility statement".to_owned()],
     };
     Ok(explained(text, format))
 }
 
 fn explained(text: Vec<String>, format: ExplainFormat) -> StatementResult {
-    let text = if format == ExplainFormat::Text { text } else { vec![formats::document(&text, format)] };
+    let text =
+        if format == ExplainFormat::Text { text } else { vec![formats::document(&text, format)] };
     let rows = text.into_iter().map(|line| vec![Datum::Text(line)]).collect();
-    StatementResult::Rows { columns: columns(format).into(), rows: Rows::Values(rows), tag: RowsTag::Fixed("EXPLAIN".into()) }
+    StatementResult::Rows {
+        columns: columns(format).into(),
+        rows: Rows::Values(rows),
+        tag: RowsTag::Fixed("EXPLAIN".into()),
+    }
 }
 
 /// The plans of a statement of several parts, in the order in which they are carried out.
@@ -91,8 +115,14 @@ async fn parts_lines(
         given.add(&part.rows, &part.types, &[])?;
     }
     let mut text = Vec::new();
-    let numbered = parts.parts.iter().enumerate().map(|(at, part)| (format!("Part {} of WITH", at + 1), &part.statement));
-    for (title, statement) in numbered.chain(std::iter::once(("Statement".to_owned(), parts.main.as_ref()))) {
+    let numbered = parts
+        .parts
+        .iter()
+        .enumerate()
+        .map(|(at, part)| (format!("Part {} of WITH", at + 1), &part.statement));
+    for (title, statement) in
+        numbered.chain(std::iter::once(("Statement".to_owned(), parts.main.as_ref())))
+    {
         text.push(title);
         if let Some(plan) = source(statement) {
             let plan = given.fill(plan)?;
@@ -113,7 +143,10 @@ async fn analyze_change(
 ) -> Result<Vec<String>, Report> {
     let start = session.coordinator.clock.monotonic();
     let by_key = match &point {
-        Some(point) => point.execute(session, prepared, parameters).await?.map(|result| (point_lines(point, statement), result)),
+        Some(point) => point
+            .execute(session, prepared, parameters)
+            .await?
+            .map(|result| (point_lines(point, statement), result)),
         None => None,
     };
     let (mut text, result) = match by_key {
@@ -182,8 +215,15 @@ pub(crate) fn point_lines(point: &PointPlan, statement: &BoundStatement) -> Vec<
         BoundStatement::Query { .. } => "Get",
         other => verb(other).unwrap_or("Get"),
     };
-    let others = if route.total > 1 { "; the others were pruned by the condition on the key" } else { "" };
-    vec![route_text(&route), format!("{operator}: {}, 1 of {} partitions by key{others}", target.table.name, route.total)]
+    let others =
+        if route.total > 1 { "; the others were pruned by the condition on the key" } else { "" };
+    vec![
+        route_text(&route),
+        format!(
+            "{operator}: {}, 1 of {} partitions by key{others}",
+            target.table.name, route.total
+        ),
+    ]
 }
 
 async fn plan_lines(
@@ -199,35 +239,46 @@ async fn plan_lines(
     if analyze {
         session.hosts.catalog.prefetch(plan, &context).await;
     } else {
-        // Nobody sees what the trial reads, so it neither waits for a table nor counts at the commit.
+        // Nobody sees what the trial reads, so it neither waits for a table nor counts at the
+        // commit.
         let trial = Arc::make_mut(&mut context);
         (trial.reads, trial.read.wait) = (None, trial.read.wait.with_limit(WaitLimit::No));
     }
     let clock = &session.coordinator.clock;
-    let (mut start, wanted) = (clock.monotonic(), if analyze { Wanted::Analysis } else { Wanted::Trial });
-    let answer = match ByRows::of(session, prepared, plan, (&prepared.bound.parameters, parameters), wanted) {
-        Some(by_rows) => by_rows.run(session, &context).await,
-        None => Ok(Answer::Declined(Vec::new())),
-    };
-    let (mut text, rows) =
-        match answer.or_else(|error| if analyze || is_stale(&error) { Err(error) } else { Ok(Answer::Declined(Vec::new())) })? {
-            Answer::Rows(rows, text) => (text.unwrap_or_default(), count(by_rows::batches(rows)?).await?),
-            Answer::Declined(avoided) => {
-                let (context, planner, types) = (avoiding(&context, avoided), &session.coordinator.planner, &prepared.bound.parameters);
-                let mut optimised = planner.optimise(plan, &context)?;
-                if !types.is_empty() && parameters.len() == types.len() {
-                    optimised = planner.bind_parameters(optimised, types, parameters, &context)?;
-                }
-                if analyze {
-                    let physical = planner.physical(&optimised, &context).await?;
-                    start = clock.monotonic();
-                    let rows = count(planner.execute(Arc::clone(&physical), &context)?).await?;
-                    (lines(&physical, true), rows)
-                } else {
-                    (planner.explain(&optimised, &context).await?, 0)
-                }
-            }
+    let (mut start, wanted) =
+        (clock.monotonic(), if analyze { Wanted::Analysis } else { Wanted::Trial });
+    let answer =
+        match ByRows::of(session, prepared, plan, (&prepared.bound.parameters, parameters), wanted)
+        {
+            Some(by_rows) => by_rows.run(session, &context).await,
+            None => Ok(Answer::Declined(Vec::new())),
         };
+    let (mut text, rows) = match answer.or_else(|error| {
+        if analyze || is_stale(&error) { Err(error) } else { Ok(Answer::Declined(Vec::new())) }
+    })? {
+        Answer::Rows(rows, text) => {
+            (text.unwrap_or_default(), count(by_rows::batches(rows)?).await?)
+        }
+        Answer::Declined(avoided) => {
+            let (context, planner, types) = (
+                avoiding(&context, avoided),
+                &session.coordinator.planner,
+                &prepared.bound.parameters,
+            );
+            let mut optimised = planner.optimise(plan, &context)?;
+            if !types.is_empty() && parameters.len() == types.len() {
+                optimised = planner.bind_parameters(optimised, types, parameters, &context)?;
+            }
+            if analyze {
+                let physical = planner.physical(&optimised, &context).await?;
+                start = clock.monotonic();
+                let rows = count(planner.execute(Arc::clone(&physical), &context)?).await?;
+                (lines(&physical, true), rows)
+            } else {
+                (planner.explain(&optimised, &context).await?, 0)
+            }
+        }
+    };
     if let Some(verb) = verb(statement) {
         text.insert(1, verb.to_owned());
     }

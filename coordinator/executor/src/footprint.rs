@@ -6,13 +6,16 @@ use catalog::state::CatalogState;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableType};
 
-/// The beginnings of the names of built-in functions that write, or that lock what a query then reads.
-const WRITING_FUNCTIONS: [&str; 5] = ["nextval(", "setval(", "pg_advisory_", "pg_try_advisory_", "pg_export_snapshot("];
+/// The beginnings of the names of built-in functions that write, or that lock what a query then
+/// reads.
+const WRITING_FUNCTIONS: [&str; 5] =
+    ["nextval(", "setval(", "pg_advisory_", "pg_try_advisory_", "pg_export_snapshot("];
 
 /// What a statement needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Footprint {
-    /// It is a query that reads no table, so it runs without the oracle: system views can be read while the catalog has no leader.
+    /// It is a query that reads no table, so it runs without the oracle: system views can be read
+    /// while the catalog has no leader.
     NoRows,
     /// It is a query that only reads, so a stale snapshot will do.
     Reads,
@@ -24,9 +27,14 @@ impl Footprint {
     pub(crate) fn of(bound: &Bound, state: &CatalogState) -> Self {
         let BoundStatement::Query { query, .. } = &bound.statement else { return Self::Other };
         let routines = &bound.accesses.routines;
-        let is_volatile = |oid: &_| state.routine(*oid).is_none_or(|routine| routine.volatility == Volatility::Volatile);
+        let is_volatile = |oid: &_| {
+            state.routine(*oid).is_none_or(|routine| routine.volatility == Volatility::Volatile)
+        };
         // The functions of casts and domains are not listed.
-        if !bound.locking.is_empty() || routines.iter().any(is_volatile) || (bound.calls_routines && routines.is_empty()) {
+        if !bound.locking.is_empty()
+            || routines.iter().any(is_volatile)
+            || (bound.calls_routines && routines.is_empty())
+        {
             return Self::Other;
         }
         let (mut reads, mut writes) = (bound.calls_routines, false);

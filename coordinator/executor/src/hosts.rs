@@ -1,7 +1,8 @@
 //! What the executor needs of the crates above it.
 //!
-//! Statements nest: a trigger runs a function, the function runs DDL, the DDL runs a query. These three traits turn the dependencies around, so that the
-//! executor imports none of its callers. Reads and writes by key call none of them.
+//! Statements nest: a trigger runs a function, the function runs DDL, the DDL runs a query. These
+//! three traits turn the dependencies around, so that the executor imports none of its callers.
+//! Reads and writes by key call none of them.
 
 use std::sync::Arc;
 
@@ -34,14 +35,19 @@ pub struct Hosts {
     pub catalog: &'static dyn CatalogFunctions,
 }
 
-/// Runs statements on behalf of other statements, like PostgreSQL's SPI. The dispatcher implements it.
+/// Runs statements on behalf of other statements, like PostgreSQL's SPI. The dispatcher implements
+/// it.
 pub trait StatementRunner: Send + Sync {
     /// The statements of a text.
     fn parse(&self, text: &str) -> Result<Arc<[ParsedStatement]>, Report>;
 
     /// Binds a statement; `declared` are the types that the caller gives its parameters.
-    fn prepare(&self, session: &SessionState, statement: &ParsedStatement, declared: Vec<Option<SqlType>>)
-    -> Result<Arc<Prepared>, Report>;
+    fn prepare(
+        &self,
+        session: &SessionState,
+        statement: &ParsedStatement,
+        declared: Vec<Option<SqlType>>,
+    ) -> Result<Arc<Prepared>, Report>;
 
     /// Runs a statement as if the client had sent it.
     fn execute<'a>(
@@ -51,7 +57,8 @@ pub trait StatementRunner: Send + Sync {
         parameters: Vec<Datum>,
     ) -> Running<'a, StatementResult>;
 
-    /// Runs a statement that is neither a query nor DML: DDL, DO, CALL, SET, transaction control and so on.
+    /// Runs a statement that is neither a query nor DML: DDL, DO, CALL, SET, transaction control
+    /// and so on.
     fn execute_utility<'a>(
         &self,
         session: &'a mut SessionState,
@@ -82,10 +89,16 @@ pub struct SaltChange {
     pub caller: Option<i32>,
 }
 
-/// Runs user-defined functions. The crate `routines` implements it, with one instance for each session.
+/// Runs user-defined functions. The crate `routines` implements it, with one instance for each
+/// session.
 pub trait RoutineHost: Send + Sync {
     /// Calls a function. The result is its value, or the rows of its set as an array.
-    fn call<'a>(&'a self, session: &'a mut SessionState, invocation: &'a Invocation, arguments: Vec<Datum>) -> Running<'a, Datum>;
+    fn call<'a>(
+        &'a self,
+        session: &'a mut SessionState,
+        invocation: &'a Invocation,
+        arguments: Vec<Datum>,
+    ) -> Running<'a, Datum>;
 
     /// CALL.
     fn call_procedure<'a>(
@@ -97,19 +110,28 @@ pub trait RoutineHost: Send + Sync {
     ) -> Running<'a, StatementResult>;
 
     /// Calls a trigger's function. The result is the row that it returns, `None` for NULL.
-    fn fire<'a>(&'a self, session: &'a mut SessionState, firing: &'a Firing<'a>) -> Running<'a, Option<Vec<Datum>>>;
+    fn fire<'a>(
+        &'a self,
+        session: &'a mut SessionState,
+        firing: &'a Firing<'a>,
+    ) -> Running<'a, Option<Vec<Datum>>>;
 
     /// Checks the body of a routine that is being created.
     fn validate(&self, session: &mut SessionState, routine: Routine) -> Result<(), Report>;
 }
 
-/// Answers the functions that read the catalog or the session, such as `pg_get_indexdef` and `nextval`. The crate `pg_catalog` implements it.
+/// Answers the functions that read the catalog or the session, such as `pg_get_indexdef` and
+/// `nextval`. The crate `pg_catalog` implements it.
 pub trait CatalogFunctions: Sync {
     /// What the kernels of one statement ask; the statement was bound against `view`.
     fn lookup(&self, session: &SessionState, view: &SchemaView) -> Arc<dyn CatalogLookup>;
 
     /// Fetches from the workers what the functions of a plan need, because kernels cannot wait.
-    fn prefetch<'a>(&self, plan: &'a LogicalPlan, statement: &'a StatementContext) -> BoxFuture<'a, ()>;
+    fn prefetch<'a>(
+        &self,
+        plan: &'a LogicalPlan,
+        statement: &'a StatementContext,
+    ) -> BoxFuture<'a, ()>;
 
     /// Sends the statement's calls of user-defined functions to `caller`.
     fn route_calls(&self, statement: &StatementContext, caller: Caller);

@@ -15,13 +15,22 @@ pub async fn has_row(session: &mut SessionState, text: &str) -> Result<bool, Rep
 }
 
 /// The text in a query's first row.
-pub(crate) async fn first_text(session: &mut SessionState, text: &str) -> Result<Option<String>, Report> {
+pub(crate) async fn first_text(
+    session: &mut SessionState,
+    text: &str,
+) -> Result<Option<String>, Report> {
     let row = rows_of(session, text, &[Scalar::Text.into()]).await?.into_iter().next();
-    Ok(row.and_then(|row| row.into_iter().next()).and_then(|value| if let Datum::Text(text) = value { Some(text) } else { None }))
+    Ok(row
+        .and_then(|row| row.into_iter().next())
+        .and_then(|value| if let Datum::Text(text) = value { Some(text) } else { None }))
 }
 
 /// All rows of a query, as values of these types.
-pub async fn rows_of(session: &mut SessionState, text: &str, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
+pub async fn rows_of(
+    session: &mut SessionState,
+    text: &str,
+    types: &[SqlType],
+) -> Result<Vec<Vec<Datum>>, Report> {
     rows_with(session, text, Vec::new(), types).await
 }
 
@@ -32,7 +41,10 @@ pub(crate) async fn rows_with(
     parameters: Vec<(SqlType, Datum)>,
     types: &[SqlType],
 ) -> Result<Vec<Vec<Datum>>, Report> {
-    let parsed = syntax::parse::parse_generated(text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let parsed = syntax::parse::parse_generated(text)?
+        .into_iter()
+        .next()
+        .ok_or_else(|| Report::internal("no statement"))?;
     let (declared, values) = parameters.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
     // What is looked up here is not shown to anybody.
     let prepared = definer::prepare_as_server(session, &parsed, declared)?;
@@ -40,7 +52,9 @@ pub(crate) async fn rows_with(
     let result = execute::execute_inside_with(session, &prepared, values).await;
     session.wants_batches = before;
     match result? {
-        StatementResult::Rows { rows: Rows::Batches(stream), .. } => collect_rows(stream, types, 1 << 20).await,
+        StatementResult::Rows { rows: Rows::Batches(stream), .. } => {
+            collect_rows(stream, types, 1 << 20).await
+        }
         StatementResult::Rows { rows: Rows::Values(rows), .. } => Ok(rows),
         _ => Ok(Vec::new()),
     }

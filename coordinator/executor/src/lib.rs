@@ -1,25 +1,35 @@
 //! Runs queries and DML for a session.
 //!
-//! A statement runs in one of three ways: on the point path (a cached template and one call to the row's owner), as a plan with one fragment for each worker,
-//! or at the coordinator over the batches that those fragments return.
+//! A statement runs in one of three ways: on the point path (a cached template and one call to the
+//! row's owner), as a plan with one fragment for each worker, or at the coordinator over the
+//! batches that those fragments return.
 //!
-//! - [`session`]: a client's state. [`prepared`]: a bound statement. [`execute`]: runs one; start here. [`result`]: what it returns.
-//! - `point`: statements by key, without a plan. [`read`] and `write`: queries and DML through a plan. [`locks`]: row and table locks.
+//! - [`session`]: a client's state. [`prepared`]: a bound statement. [`execute`]: runs one; start
+//!   here. [`result`]: what it returns.
+//! - `point`: statements by key, without a plan. [`read`] and `write`: queries and DML through a
+//!   plan. [`locks`]: row and table locks.
 //! - [`constraints`] and [`triggers`]: what follows from the rows that a statement writes.
 //! - [`copy`], [`cursors`], `explain` and [`transaction_control`]: the statements of those names.
-//! - [`hosts`]: the traits through which this crate calls the crates above it. [`routine_calls`]: calls of user-defined functions from plans.
+//! - [`hosts`]: the traits through which this crate calls the crates above it. [`routine_calls`]:
+//!   calls of user-defined functions from plans.
 //!   [`inner_queries`]: queries that the server runs for itself.
-//! - [`read_only`], `redaction`, `stale_map`, [`transcoder`] and `volatility`: one rule or conversion each.
+//! - [`read_only`], `redaction`, `stale_map`, [`transcoder`] and `volatility`: one rule or
+//!   conversion each.
 //!
-//! Statements, constraints and triggers call each other, and the session holds prepared statements, so imports form a cycle across these folders.
+//! Statements, constraints and triggers call each other, and the session holds prepared statements,
+//! so imports form a cycle across these folders.
 //!
 //! Invariants:
 //!
-//! - A statement as a whole sees one snapshot. If a row has changed before it is locked, the statement keeps its locks and reads again at a new snapshot, or
-//!   fails with 40001 if its transaction keeps one snapshot.
-//! - A statement that fires triggers or involves foreign keys runs in a transaction block, which is opened for it if there is none.
-//! - What the server runs for itself is bound without privilege checks; the functions that it calls run with the caller's privileges ([`session::definer`]).
-//! - A function or trigger starts with an empty `StatementState`, and the caller's is restored when it returns.
+//! - A statement as a whole sees one snapshot. If a row has changed before it is locked, the
+//!   statement keeps its locks and reads again at a new snapshot, or fails with 40001 if its
+//!   transaction keeps one snapshot.
+//! - A statement that fires triggers or involves foreign keys runs in a transaction block, which is
+//!   opened for it if there is none.
+//! - What the server runs for itself is bound without privilege checks; the functions that it calls
+//!   run with the caller's privileges ([`session::definer`]).
+//! - A function or trigger starts with an empty `StatementState`, and the caller's is restored when
+//!   it returns.
 
 pub mod constraints;
 pub mod copy;

@@ -1,7 +1,9 @@
 //! Row and table locks, which the workers keep. Advisory locks are in `txn::advisory_locks`.
 //!
-//! - `lock_rows`: locks rows at their owners, in the order of workers, partitions and keys, so that two statements on the same rows do not deadlock.
-//! - `for_update`: queries with FOR UPDATE and its weaker forms. Each runs before the statement that contains it.
+//! - `lock_rows`: locks rows at their owners, in the order of workers, partitions and keys, so that
+//!   two statements on the same rows do not deadlock.
+//! - `for_update`: queries with FOR UPDATE and its weaker forms. Each runs before the statement
+//!   that contains it.
 //! - `called_locking`: those that depend on an outer row, and run for each one instead.
 //! - [`lock_table`]: LOCK TABLE, and the same locks for DDL.
 

@@ -1,20 +1,25 @@
-//! The point path: a statement that binds the whole key of one row never builds a plan. One message goes to the row's owner.
+//! The point path: a statement that binds the whole key of one row never builds a plan. One message
+//! goes to the row's owner.
 //!
-//! A template is made once for each prepared statement ([`PointPlan::plan`]); running it evaluates the key, routes it, and calls the owner:
+//! A template is made once for each prepared statement ([`PointPlan::plan`]); running it evaluates
+//! the key, routes it, and calls the owner:
 //!
-//! - SELECT: one [`WorkerApi::get`](rpc::worker_api::WorkerApi::get) of the newest committed state (outside a block); stored columns go to the wire
-//!   as they are.
+//! - SELECT: one [`WorkerApi::get`](rpc::worker_api::WorkerApi::get) of the newest committed state
+//!   (outside a block); stored columns go to the wire as they are.
 //! - SELECT … FOR UPDATE in a block: a read, and a lock if the row is there.
 //! - INSERT of one row: one commit with `Precondition::Absent`.
-//! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed, the row cannot change in between.
-//! - In a block, a write that changes no index entry is one call, which locks the row (`row_lock`). The write stays in the transaction's buffer, where
-//!   point statements find it. Any other statement flushes the buffer first.
+//! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed,
+//!   the row cannot change in between.
+//! - In a block, a write that changes no index entry is one call, which locks the row (`row_lock`).
+//!   The write stays in the transaction's buffer, where point statements find it. Any other
+//!   statement flushes the buffer first.
 //!
-//! What is not as simple as that (ON CONFLICT, RETURNING of expressions over several tables, volatile functions) gives no template, and the
-//! general path takes it.
+//! What is not as simple as that (ON CONFLICT, RETURNING of expressions over several tables,
+//! volatile functions) gives no template, and the general path takes it.
 //!
-//! `select`, `locking_select`, `insert` and `change` each build and run one kind of template, with `planner`, `key` and `expression`. `partitioned` picks the partition of a
-//! declaratively partitioned table first.
+//! `select`, `locking_select`, `insert` and `change` each build and run one kind of template, with
+//! `planner`, `key` and `expression`. `partitioned` picks the partition of a declaratively
+//! partitioned table first.
 
 mod change;
 mod expression;
@@ -57,7 +62,11 @@ pub enum PointPlan {
 
 impl PointPlan {
     /// The template of a bound statement, if it has that shape.
-    pub fn plan(bound: &Bound, view: &Arc<SchemaView>, settings: &SessionSettings) -> Result<Option<Self>, Report> {
+    pub fn plan(
+        bound: &Bound,
+        view: &Arc<SchemaView>,
+        settings: &SessionSettings,
+    ) -> Result<Option<Self>, Report> {
         let planner = Planner { view, settings, parameters: &bound.parameters, partition: None };
         if let BoundStatement::Query { simple: Some(select), .. } = &bound.statement
             && select.is_locking
@@ -70,7 +79,8 @@ impl PointPlan {
         planner.statement(&bound.statement)
     }
 
-    /// Runs it; `None` when the general path must take this execution (a key value that is NULL, say).
+    /// Runs it; `None` when the general path must take this execution (a key value that is NULL,
+    /// say).
     pub async fn execute(
         &self,
         session: &mut SessionState,
@@ -79,10 +89,14 @@ impl PointPlan {
     ) -> Result<Option<StatementResult>, Report> {
         match self {
             Self::Select(select) => select.execute(session, prepared, parameters).await,
-            Self::LockingSelect(select) => Box::pin(select.execute(session, prepared, parameters)).await,
+            Self::LockingSelect(select) => {
+                Box::pin(select.execute(session, prepared, parameters)).await
+            }
             Self::Insert(insert) => Box::pin(insert.execute(session, prepared, parameters)).await,
             Self::Change(change) => Box::pin(change.execute(session, prepared, parameters)).await,
-            Self::InPartition(statement) => Box::pin(statement.execute(session, prepared, parameters)).await,
+            Self::InPartition(statement) => {
+                Box::pin(statement.execute(session, prepared, parameters)).await
+            }
         }
     }
 
@@ -100,7 +114,10 @@ impl PointPlan {
 
 impl Planner<'_> {
     /// The template of a statement on one table.
-    pub(crate) fn statement(&self, statement: &BoundStatement) -> Result<Option<PointPlan>, Report> {
+    pub(crate) fn statement(
+        &self,
+        statement: &BoundStatement,
+    ) -> Result<Option<PointPlan>, Report> {
         match statement {
             BoundStatement::Query { simple: Some(select), query } => {
                 let types: Vec<SqlType> = query.columns.iter().map(|c| c.ty).collect();
@@ -115,10 +132,19 @@ impl Planner<'_> {
 }
 
 /// The result of a statement that wrote at most one row.
-fn done(tag: String, prepared: &Prepared, has_returning: bool, row: Option<Vec<Datum>>) -> StatementResult {
+fn done(
+    tag: String,
+    prepared: &Prepared,
+    has_returning: bool,
+    row: Option<Vec<Datum>>,
+) -> StatementResult {
     if has_returning {
         let rows = Rows::Values(row.into_iter().collect());
-        StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Fixed(tag) }
+        StatementResult::Rows {
+            columns: Arc::clone(prepared.columns()),
+            rows,
+            tag: RowsTag::Fixed(tag),
+        }
     } else {
         StatementResult::Command(tag)
     }

@@ -1,6 +1,8 @@
-//! A statement that was parsed and bound, with everything that can be done once: its result columns, its point template, its row plans, its optimised plan.
+//! A statement that was parsed and bound, with everything that can be done once: its result
+//! columns, its point template, its row plans, its optimised plan.
 //!
-//! The [`Binding`] outlives changes of the catalog that do not concern it (the statement cache); a [`Prepared`] pairs it with one state to run against.
+//! The [`Binding`] outlives changes of the catalog that do not concern it (the statement cache); a
+//! [`Prepared`] pairs it with one state to run against.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -83,10 +85,14 @@ impl Binding {
         let columns: Arc<[OutputColumn]> = result_columns(&bound.statement).into();
         let has_triggers = triggers::concern(&bound.statement, view, &settings)?;
         let point = if has_triggers { None } else { PointPlan::plan(&bound, view, &settings)? };
-        let has_consequences = has_triggers || foreign_keys::concerns(&bound.statement, view, &settings)?;
+        let has_consequences =
+            has_triggers || foreign_keys::concerns(&bound.statement, view, &settings)?;
         let denied = privileges::refusal(view.state(), session.role(), &bound.accesses);
-        let denied = denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
-        let denied = denied.or_else(|| privileges::refused_function(view.state(), session.role(), &bound)).map(Box::new);
+        let denied =
+            denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
+        let denied = denied
+            .or_else(|| privileges::refused_function(view.state(), session.role(), &bound))
+            .map(Box::new);
         Ok(Self {
             role: session.role(),
             denied,
@@ -112,16 +118,32 @@ impl Prepared {
     }
 
     /// Binds.
-    pub fn bind(session: &SessionState, statement: &ParsedStatement, declared: Vec<Option<SqlType>>) -> Result<Self, Report> {
+    pub fn bind(
+        session: &SessionState,
+        statement: &ParsedStatement,
+        declared: Vec<Option<SqlType>>,
+    ) -> Result<Self, Report> {
         let view = session.view();
-        Ok(Self { binding: Arc::new(Binding::new(session, &view, statement, declared, None)?), view })
+        Ok(Self {
+            binding: Arc::new(Binding::new(session, &view, statement, declared, None)?),
+            view,
+        })
     }
 
-    /// Lets a statement that [`Self::bind`] has just returned write rows whoever may not: what it reads is still looked at.
+    /// Lets a statement that [`Self::bind`] has just returned write rows whoever may not: what it
+    /// reads is still looked at.
     pub fn allow_insert(&mut self, session: &SessionState) {
-        if let Some(binding) = Arc::get_mut(&mut self.binding).filter(|binding| binding.denied.is_some()) {
-            binding.bound.accesses.relations.retain(|access| access.kind != binder::accesses::AccessKind::Insert);
-            binding.denied = privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses).map(Box::new);
+        if let Some(binding) =
+            Arc::get_mut(&mut self.binding).filter(|binding| binding.denied.is_some())
+        {
+            binding
+                .bound
+                .accesses
+                .relations
+                .retain(|access| access.kind != binder::accesses::AccessKind::Insert);
+            binding.denied =
+                privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses)
+                    .map(Box::new);
         }
     }
 
@@ -130,7 +152,8 @@ impl Prepared {
         self.derived(statement, Arc::clone(&self.row_plans))
     }
 
-    /// The same statement without the plans that are kept with it, for plans that differ from its own only in their constants.
+    /// The same statement without the plans that are kept with it, for plans that differ from its
+    /// own only in their constants.
     pub(crate) fn without_plans(&self) -> Self {
         self.derived(self.bound.statement.clone(), Arc::default())
     }
@@ -163,7 +186,8 @@ impl Prepared {
             BoundStatement::Delete(delete) => &delete.source,
             _ => return false,
         };
-        ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows).is_some_and(|by_rows| by_rows.looks_rows_up())
+        ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows)
+            .is_some_and(|by_rows| by_rows.looks_rows_up())
     }
 
     /// What a [`telemetry::tally`] knows it by, also with rows filled in.
@@ -208,9 +232,15 @@ impl Prepared {
 pub(crate) fn result_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
     match statement {
         BoundStatement::Query { query, .. } => query.columns.clone(),
-        BoundStatement::Insert(insert) => insert.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default(),
-        BoundStatement::Update(update) => update.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default(),
-        BoundStatement::Delete(delete) => delete.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default(),
+        BoundStatement::Insert(insert) => {
+            insert.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default()
+        }
+        BoundStatement::Update(update) => {
+            update.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default()
+        }
+        BoundStatement::Delete(delete) => {
+            delete.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default()
+        }
         BoundStatement::Parts(parts) => result_columns(&parts.main),
         BoundStatement::Call(call) => call.columns.clone(),
         other => utility_columns(other),
@@ -219,7 +249,12 @@ pub(crate) fn result_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
 
 /// The result columns of statements that are no queries.
 fn utility_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
-    let text = |name: &str| OutputColumn { name: name.to_owned(), ty: Scalar::Text.into(), origin: None, collation: None };
+    let text = |name: &str| OutputColumn {
+        name: name.to_owned(),
+        ty: Scalar::Text.into(),
+        origin: None,
+        collation: None,
+    };
     match statement {
         BoundStatement::Explain { format, .. } => explain::columns(*format),
         BoundStatement::Utility(tree) => match tree.as_ref() {

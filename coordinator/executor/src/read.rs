@@ -2,7 +2,8 @@
 //!
 //! - `select`: takes the snapshot, then optimises and runs the plan. DML uses it to find its rows.
 //! - `by_rows`: tries the row plan, which comes before that.
-//! - `local_rows`: rows that the coordinator holds and a plan reads, such as the results of data-modifying CTEs.
+//! - `local_rows`: rows that the coordinator holds and a plan reads, such as the results of
+//!   data-modifying CTEs.
 
 pub(crate) mod by_rows;
 pub mod local_rows;

@@ -25,12 +25,17 @@ pub fn check(session: &SessionState, bound: &Bound) -> Result<(), Report> {
     if writes_own {
         return Ok(());
     }
-    writing_command(&bound.statement).or_else(|| locking_command(bound)).map_or(Ok(()), |command| Err(refused(&command)))
+    writing_command(&bound.statement)
+        .or_else(|| locking_command(bound))
+        .map_or(Ok(()), |command| Err(refused(&command)))
 }
 
 /// What a read-only transaction answers to a command, or to a function, that writes.
 pub fn refused(command: &str) -> Report {
-    Report::new(SqlState::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {command} in a read-only transaction"))
+    Report::new(
+        SqlState::READ_ONLY_SQL_TRANSACTION,
+        format!("cannot execute {command} in a read-only transaction"),
+    )
 }
 
 /// The name of the command, if it writes.
@@ -40,9 +45,11 @@ fn writing_command(statement: &BoundStatement) -> Option<String> {
         BoundStatement::Update(_) => Some("UPDATE".into()),
         BoundStatement::Delete(_) => Some("DELETE".into()),
         BoundStatement::Merge(_) => Some("MERGE".into()),
-        BoundStatement::Parts(bound) => {
-            bound.parts.iter().find_map(|part| writing_command(&part.statement)).or_else(|| writing_command(&bound.main))
-        }
+        BoundStatement::Parts(bound) => bound
+            .parts
+            .iter()
+            .find_map(|part| writing_command(&part.statement))
+            .or_else(|| writing_command(&bound.main)),
         BoundStatement::Explain { analyze: true, statement, .. } => writing_command(statement),
         BoundStatement::Utility(tree) => utility_command(tree).map(str::to_owned),
         BoundStatement::Object(object) => object_command(object),
@@ -82,7 +89,9 @@ fn object_command(statement: &ObjectStatement) -> Option<String> {
         ObjectStatement::SchemaWithElements { .. } => "CREATE SCHEMA".into(),
         ObjectStatement::AlterTable(alter) => format!("ALTER {}", alter.kind.keyword()),
         ObjectStatement::RenameSchema { .. } => "ALTER SCHEMA".into(),
-        ObjectStatement::AlterAttributes { .. } | ObjectStatement::SetTypeSchema { .. } => "ALTER TYPE".into(),
+        ObjectStatement::AlterAttributes { .. } | ObjectStatement::SetTypeSchema { .. } => {
+            "ALTER TYPE".into()
+        }
         ObjectStatement::Trigger(TriggerStatement::Create(_)) => "CREATE TRIGGER".into(),
         ObjectStatement::Trigger(TriggerStatement::Drop { .. }) => "DROP TRIGGER".into(),
         ObjectStatement::Trigger(TriggerStatement::Rename { .. }) => "ALTER TRIGGER".into(),

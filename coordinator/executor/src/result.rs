@@ -1,6 +1,7 @@
 //! What executing a statement gives to the wire.
 //!
-//! [`stream`] has results that arrive in batches; `buffer` has those that are computed in full before the first row is sent.
+//! [`stream`] has results that arrive in batches; `buffer` has those that are computed in full
+//! before the first row is sent.
 
 pub(crate) mod buffer;
 pub mod stream;
@@ -43,7 +44,8 @@ pub struct StoredRows {
 impl StoredRows {
     fn values(&self) -> Result<VecDeque<Vec<Datum>>, Report> {
         let values = |row: &Bytes| {
-            let stored = decode_row(&self.types, &self.missing, row).map_err(|error| error.report())?;
+            let stored =
+                decode_row(&self.types, &self.missing, row).map_err(|error| error.report())?;
             Ok(self.outputs.iter().map(|at| stored[*at].clone()).collect())
         };
         self.rows.iter().map(values).collect()
@@ -117,7 +119,9 @@ impl StatementResult {
     pub fn goes_on(&self) -> bool {
         match self {
             Self::Rows { rows: Rows::Batches(_), .. } | Self::CopyIn(_) | Self::CopyOut(_) => true,
-            Self::Rows { rows: Rows::Stored(_) | Rows::Values(_), .. } | Self::Command(_) | Self::Empty => false,
+            Self::Rows { rows: Rows::Stored(_) | Rows::Values(_), .. }
+            | Self::Command(_)
+            | Self::Empty => false,
         }
     }
 }

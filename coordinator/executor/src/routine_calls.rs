@@ -1,5 +1,5 @@
-//! Calls out of plans. A kernel asks the session's task, which runs the function in the open transaction, and waits for the answer; its thread's other
-//! work goes on elsewhere meanwhile.
+//! Calls out of plans. A kernel asks the session's task, which runs the function in the open
+//! transaction, and waits for the answer; its thread's other work goes on elsewhere meanwhile.
 
 pub mod expression;
 
@@ -29,7 +29,8 @@ use txn::sequences;
 use crate::result::stream::ResultStream;
 use crate::session::SessionState;
 
-/// Kernels of all sessions that wait at a time, each with a thread. More could leave none for the functions.
+/// Kernels of all sessions that wait at a time, each with a thread. More could leave none for the
+/// functions.
 const WAITING_MAX: usize = common::tasks::BLOCKING_THREADS_MAX * 4 / 5;
 
 static WAITING: AtomicUsize = AtomicUsize::new(0);
@@ -55,16 +56,27 @@ impl Drop for Waiting {
 
 impl Caller {
     /// Has a function run, and waits.
-    pub fn call(&self, invocation: Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+    pub fn call(
+        &self,
+        invocation: Invocation,
+        rows: Vec<Vec<Datum>>,
+    ) -> Result<Vec<Datum>, Report> {
         let before = WAITING.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting;
         if before >= WAITING_MAX {
-            return Err(Report::new(SqlState::INSUFFICIENT_RESOURCES, "too many function calls are running")
-                .with_detail(format!("The queries of all sessions may wait for {WAITING_MAX} user-defined functions at a time.")));
+            return Err(Report::new(
+                SqlState::INSUFFICIENT_RESOURCES,
+                "too many function calls are running",
+            )
+            .with_detail(format!(
+                "The queries of all sessions may wait for {WAITING_MAX} user-defined functions at \
+                 a time."
+            )));
         }
         let (answer, answered) = oneshot::channel();
         let request = Request { invocation, rows, answer };
-        let gone = || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
+        let gone =
+            || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
         sequences::wait(async {
             self.0.send(request).await.map_err(|_| gone())?;
             answered.await.map_err(|_| gone())?
@@ -73,7 +85,11 @@ impl Caller {
 }
 
 /// Opens the channel for the calls of a plan; `None` when it has none.
-pub fn expected(session: &SessionState, plan: &LogicalPlan, context: &StatementContext) -> Option<mpsc::Receiver<Request>> {
+pub fn expected(
+    session: &SessionState,
+    plan: &LogicalPlan,
+    context: &StatementContext,
+) -> Option<mpsc::Receiver<Request>> {
     let mut found = false;
     let walked = plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {
@@ -93,7 +109,11 @@ pub fn expected(session: &SessionState, plan: &LogicalPlan, context: &StatementC
 }
 
 /// Reads all batches of a plan while its calls are answered.
-pub async fn serve(session: &mut SessionState, batches: ResultStream, mut calls: mpsc::Receiver<Request>) -> Result<ResultStream, Report> {
+pub async fn serve(
+    session: &mut SessionState,
+    batches: ResultStream,
+    mut calls: mpsc::Receiver<Request>,
+) -> Result<ResultStream, Report> {
     let signal = interrupt::current();
     let reading = async move {
         match signal {
@@ -120,7 +140,11 @@ pub async fn serve(session: &mut SessionState, batches: ResultStream, mut calls:
 }
 
 /// Runs a user-defined function, or a locking query of the statement.
-fn call<'a>(session: &'a mut SessionState, invocation: &'a Invocation, arguments: Vec<Datum>) -> Running<'a, Datum> {
+fn call<'a>(
+    session: &'a mut SessionState,
+    invocation: &'a Invocation,
+    arguments: Vec<Datum>,
+) -> Running<'a, Datum> {
     Box::pin(async move {
         match invocation.oid < FIRST_USER_OID {
             true => called_locking::call(session, invocation, arguments).await,
@@ -130,7 +154,11 @@ fn call<'a>(session: &'a mut SessionState, invocation: &'a Invocation, arguments
 }
 
 /// Runs a function for the arguments of several rows.
-pub(crate) async fn run_for_rows(session: &mut SessionState, invocation: &Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+pub(crate) async fn run_for_rows(
+    session: &mut SessionState,
+    invocation: &Invocation,
+    rows: Vec<Vec<Datum>>,
+) -> Result<Vec<Datum>, Report> {
     let mut answers = Vec::with_capacity(rows.len());
     for row in rows {
         answers.push(call(session, invocation, row).await?);
@@ -138,7 +166,8 @@ pub(crate) async fn run_for_rows(session: &mut SessionState, invocation: &Invoca
     Ok(answers)
 }
 
-/// Runs a step of writing a row, and the user-defined functions that the table's definition calls in it.
+/// Runs a step of writing a row, and the user-defined functions that the table's definition calls
+/// in it.
 pub async fn answering<T>(
     session: &mut SessionState,
     target: &TargetTable,
@@ -151,12 +180,20 @@ pub async fn answering<T>(
     loop {
         let done = answers.during(|| step(session.settings.format()));
         let Some(call) = answers.take_missing()? else { return done };
-        let result = Arc::clone(&session.hosts.routines).call(session, &call.0, call.1.clone()).await?;
+        let result =
+            Arc::clone(&session.hosts.routines).call(session, &call.0, call.1.clone()).await?;
         answers.add(call, result);
     }
 }
 
 /// Fills in the generated columns of a visible row, and checks it.
-pub(crate) async fn complete_row(session: &mut SessionState, target: &TargetTable, visible: &mut [Datum]) -> Result<(), Report> {
-    answering(session, target, |format| target.generate(visible).and_then(|()| target.check(visible, format))).await
+pub(crate) async fn complete_row(
+    session: &mut SessionState,
+    target: &TargetTable,
+    visible: &mut [Datum],
+) -> Result<(), Report> {
+    answering(session, target, |format| {
+        target.generate(visible).and_then(|()| target.check(visible, format))
+    })
+    .await
 }

@@ -58,7 +58,8 @@ pub struct SessionState {
     pub coordinator: Arc<Coordinator>,
     pub connected: Arc<ConnectedSession>,
     pub settings: Settings,
-    /// What `set_config` has set while a statement ran; the session takes it over before it does anything else.
+    /// What `set_config` has set while a statement ran; the session takes it over before it does
+    /// anything else.
     pub set_by_functions: Arc<Mutex<Vec<SetByFunction>>>,
     /// SQL PREPARE and the protocol's Parse share one name space, as in PostgreSQL.
     pub prepared: PreparedStatements,
@@ -72,11 +73,13 @@ pub struct SessionState {
     pub settings_scope: SettingsScope,
     /// The newest commit of this session: what `index_freshness = 'session'` must see.
     pub last_commit: Timestamp,
-    /// When the message came that is carried out, or the first of a pipeline, in microseconds since 1970 UTC.
+    /// When the message came that is carried out, or the first of a pipeline, in microseconds since
+    /// 1970 UTC.
     pub asked_micros: Option<i64>,
     /// What the wire shall send before the next result: notices, and parameters that changed.
     pub notices: Vec<Report>,
-    /// Who runs the statement wants its rows as batches: a client that takes them in parts may go on to take them by FETCH.
+    /// Who runs the statement wants its rows as batches: a client that takes them in parts may go
+    /// on to take them by FETCH.
     pub wants_batches: bool,
     /// Where a statement that is being analyzed leaves the plan that it ran.
     pub observed_plan: Option<ObservedPlan>,
@@ -106,7 +109,12 @@ pub struct SessionState {
 
 impl SessionState {
     /// A session for a client that was admitted.
-    pub fn new(coordinator: Arc<Coordinator>, connected: Arc<ConnectedSession>, settings: Settings, hosts: Hosts) -> Self {
+    pub fn new(
+        coordinator: Arc<Coordinator>,
+        connected: Arc<ConnectedSession>,
+        settings: Settings,
+        hosts: Hosts,
+    ) -> Self {
         Self {
             locks: SessionLocks::new(&coordinator, &connected),
             notifications: Arc::default(),
@@ -138,9 +146,13 @@ impl SessionState {
         }
     }
 
-    /// The catalog as this session's statements see it, with all that is computed once for each version.
+    /// The catalog as this session's statements see it, with all that is computed once for each
+    /// version.
     pub fn view(&self) -> Arc<SchemaView> {
-        self.schema_changes.as_ref().map_or_else(|| self.connected.open_database.view(&self.coordinator), |changes| changes.view())
+        self.schema_changes.as_ref().map_or_else(
+            || self.connected.open_database.view(&self.coordinator),
+            |changes| changes.view(),
+        )
     }
 
     /// The catalog as this session's statements see it.
@@ -148,30 +160,42 @@ impl SessionState {
         Arc::clone(self.view().state())
     }
 
-    /// When the client asked for what runs now: one time for all that its message makes the session do.
+    /// When the client asked for what runs now: one time for all that its message makes the session
+    /// do.
     pub fn asked_at(&self) -> i64 {
         self.asked_micros.unwrap_or_else(|| self.coordinator.clock.unix_micros())
     }
 
     /// Binds a statement; `declared` are the parameter types that the client gave.
-    pub fn prepare(&self, statement: &ParsedStatement, declared: Vec<Option<SqlType>>) -> Result<Arc<Prepared>, Report> {
+    pub fn prepare(
+        &self,
+        statement: &ParsedStatement,
+        declared: Vec<Option<SqlType>>,
+    ) -> Result<Arc<Prepared>, Report> {
         self.refuse_in_failed_block(statement)?;
         self.hosts.statements.prepare(self, statement, declared)
     }
 
-    /// What answers the functions that read the catalog or the session, in a statement that was bound against `view`.
+    /// What answers the functions that read the catalog or the session, in a statement that was
+    /// bound against `view`.
     pub fn catalog_lookup(&self, view: &SchemaView) -> Arc<dyn CatalogLookup> {
         self.hosts.catalog.lookup(self, view)
     }
 
     /// The sequences as a statement sees them.
     pub fn sequence_reader(&self, state: &Arc<CatalogState>) -> SequenceReader {
-        SequenceReader { coordinator: Arc::clone(&self.coordinator), memory: Arc::clone(&self.sequences), state: Arc::clone(state) }
+        SequenceReader {
+            coordinator: Arc::clone(&self.coordinator),
+            memory: Arc::clone(&self.sequences),
+            state: Arc::clone(state),
+        }
     }
 
     /// What tells the names of objects, if the texts of these types may have some.
     pub fn object_names(&self, of: &[SqlType]) -> Option<Arc<dyn ObjectNames>> {
-        of.iter().any(|ty| object_names::are_in(*ty)).then(|| self.catalog_lookup(&self.view()) as _)
+        of.iter()
+            .any(|ty| object_names::are_in(*ty))
+            .then(|| self.catalog_lookup(&self.view()) as _)
     }
 
     /// Types as the newest catalog version has them: an enum may have got labels, a row columns.
@@ -179,7 +203,8 @@ impl SessionState {
         let view = self.view();
         let current = |ty: &SqlType| {
             let is_made = ty.scalar.is_made() || ty.alias.is_some();
-            let newest = if is_made { view.state().user_types().value_type(ty.oid()) } else { None };
+            let newest =
+                if is_made { view.state().user_types().value_type(ty.oid()) } else { None };
             newest.map_or(*ty, |newest| SqlType { typmod: ty.typmod, ..newest })
         };
         types.iter().map(current).collect()

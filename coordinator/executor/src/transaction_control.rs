@@ -7,7 +7,9 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::isolation::{Isolation, Modes, NewModes};
 use schema::names::folded;
-use sqlparser::ast::{Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
+use sqlparser::ast::{
+    Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
+};
 use syntax::parse::{ParsedStatement, Syntax};
 use syntax::statement::transaction::TwoPhase;
 
@@ -36,7 +38,11 @@ impl StatementKind {
                 | BoundStatement::TwoPhase(_)
                 | BoundStatement::Routine(_)
                 | BoundStatement::Call(_) => Self::Control,
-                BoundStatement::Cursor(cursor) if !matches!(cursor.as_ref(), BoundCursor::Declare(_)) => Self::Control,
+                BoundStatement::Cursor(cursor)
+                    if !matches!(cursor.as_ref(), BoundCursor::Declare(_)) =>
+                {
+                    Self::Control
+                }
                 _ => Self::Query,
             };
         };
@@ -69,24 +75,38 @@ impl StatementKind {
     }
 }
 
-/// Whether a failed block takes a statement: what ends the block or goes back to a savepoint, and nothing at all.
+/// Whether a failed block takes a statement: what ends the block or goes back to a savepoint, and
+/// nothing at all.
 pub(crate) fn ends_block(statement: &ParsedStatement) -> bool {
     match &statement.syntax {
-        Syntax::Statement(tree) => matches!(tree.as_ref(), Statement::Commit { .. } | Statement::Rollback { .. }),
-        Syntax::Empty | Syntax::TwoPhase(TwoPhase::Prepare) => true,
-        Syntax::Maintenance(_) | Syntax::Object(_) | Syntax::Cursor(_) | Syntax::Routine(_) | Syntax::Database(_) | Syntax::TwoPhase(_) => {
-            false
+        Syntax::Statement(tree) => {
+            matches!(tree.as_ref(), Statement::Commit { .. } | Statement::Rollback { .. })
         }
+        Syntax::Empty | Syntax::TwoPhase(TwoPhase::Prepare) => true,
+        Syntax::Maintenance(_)
+        | Syntax::Object(_)
+        | Syntax::Cursor(_)
+        | Syntax::Routine(_)
+        | Syntax::Database(_)
+        | Syntax::TwoPhase(_) => false,
     }
 }
 
 /// Runs one of these; `None` when the statement is something else.
-pub async fn execute(session: &mut SessionState, prepared: &Prepared, tree: &Statement) -> Result<Option<StatementResult>, Report> {
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    tree: &Statement,
+) -> Result<Option<StatementResult>, Report> {
     let deferrable = prepared.statement.deferrable;
     match tree {
-        Statement::StartTransaction { modes, begin: is_begin, .. } => begin(session, new_modes(modes, deferrable)?, *is_begin).map(Some),
+        Statement::StartTransaction { modes, begin: is_begin, .. } => {
+            begin(session, new_modes(modes, deferrable)?, *is_begin).map(Some)
+        }
         Statement::Commit { chain, .. } => end(session, true, *chain).await.map(Some),
-        Statement::Rollback { chain, savepoint: None } => end(session, false, *chain).await.map(Some),
+        Statement::Rollback { chain, savepoint: None } => {
+            end(session, false, *chain).await.map(Some)
+        }
         Statement::Rollback { savepoint: Some(name), .. } => {
             require_block(session, "ROLLBACK TO SAVEPOINT")?;
             let place = session.transaction.savepoint(&folded(name))?;
@@ -94,7 +114,8 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, tree: &Sta
             command("ROLLBACK")
         }
         Statement::Set(Set::SetTransaction { snapshot: Some(identifier), .. }) => {
-            let identifier = identifier.clone().into_string().unwrap_or_else(|| identifier.to_string());
+            let identifier =
+                identifier.clone().into_string().unwrap_or_else(|| identifier.to_string());
             Box::pin(import_snapshot::import(session, &identifier)).await?;
             command("SET")
         }
@@ -121,7 +142,10 @@ fn require_block(session: &SessionState, what: &str) -> Result<(), Report> {
     if session.transaction.is_explicit() {
         return Ok(());
     }
-    Err(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, format!("{what} can only be used in transaction blocks")))
+    Err(Report::new(
+        SqlState::NO_ACTIVE_SQL_TRANSACTION,
+        format!("{what} can only be used in transaction blocks"),
+    ))
 }
 
 /// The modes that a list names; of several of a kind, the last one.
@@ -129,14 +153,18 @@ fn new_modes(modes: &[TransactionMode], deferrable: Option<bool>) -> Result<NewM
     let mut new = NewModes { deferrable, ..NewModes::default() };
     for mode in modes {
         match mode {
-            TransactionMode::AccessMode(access) => new.read_only = Some(*access == TransactionAccessMode::ReadOnly),
+            TransactionMode::AccessMode(access) => {
+                new.read_only = Some(*access == TransactionAccessMode::ReadOnly)
+            }
             TransactionMode::IsolationLevel(level) => {
                 new.isolation = Some(match level {
                     TransactionIsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
                     TransactionIsolationLevel::ReadCommitted => Isolation::ReadCommitted,
                     TransactionIsolationLevel::RepeatableRead => Isolation::RepeatableRead,
                     TransactionIsolationLevel::Serializable => Isolation::Serializable,
-                    TransactionIsolationLevel::Snapshot => return Err(Report::unsupported("isolation level SNAPSHOT")),
+                    TransactionIsolationLevel::Snapshot => {
+                        return Err(Report::unsupported("isolation level SNAPSHOT"));
+                    }
                 });
             }
         }
@@ -144,9 +172,16 @@ fn new_modes(modes: &[TransactionMode], deferrable: Option<bool>) -> Result<NewM
     Ok(new)
 }
 
-fn begin(session: &mut SessionState, modes: NewModes, is_begin: bool) -> Result<StatementResult, Report> {
+fn begin(
+    session: &mut SessionState,
+    modes: NewModes,
+    is_begin: bool,
+) -> Result<StatementResult, Report> {
     if session.transaction.is_explicit() {
-        session.notices.push(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress"));
+        session.notices.push(Report::new(
+            SqlState::ACTIVE_SQL_TRANSACTION,
+            "there is already a transaction in progress",
+        ));
     }
     session.open_block(false);
     session.transaction.make_explicit();
@@ -155,13 +190,19 @@ fn begin(session: &mut SessionState, modes: NewModes, is_begin: bool) -> Result<
 }
 
 /// SET TRANSACTION, and SET SESSION CHARACTERISTICS AS TRANSACTION.
-pub fn set_modes(session: &mut SessionState, modes: &[TransactionMode], deferrable: Option<bool>, for_session: bool) -> Result<(), Report> {
+pub fn set_modes(
+    session: &mut SessionState,
+    modes: &[TransactionMode],
+    deferrable: Option<bool>,
+    for_session: bool,
+) -> Result<(), Report> {
     let new = new_modes(modes, deferrable)?;
     if !for_session {
         if !session.transaction.is_begun() {
-            session
-                .notices
-                .push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET TRANSACTION can only be used in transaction blocks"));
+            session.notices.push(Report::new(
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                "SET TRANSACTION can only be used in transaction blocks",
+            ));
             return Ok(());
         }
         return session.transaction.set_modes(new);
@@ -182,15 +223,21 @@ pub fn set_modes(session: &mut SessionState, modes: &[TransactionMode], deferrab
 }
 
 /// SET of one of the settings that are the transaction's modes; `None` for any other.
-pub fn set_mode_by_name(session: &mut SessionState, name: &str, value: &str) -> Option<Result<(), Report>> {
+pub fn set_mode_by_name(
+    session: &mut SessionState,
+    name: &str,
+    value: &str,
+) -> Option<Result<(), Report>> {
     let mut new = NewModes::default();
     // The value is checked as any setting's.
     let mut checked = session.settings.clone();
     let value = match name {
-        "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => match checked.set(name, value) {
-            Ok(()) => checked.show(name).unwrap_or_default(),
-            Err(error) => return Some(Err(error)),
-        },
+        "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => {
+            match checked.set(name, value) {
+                Ok(()) => checked.show(name).unwrap_or_default(),
+                Err(error) => return Some(Err(error)),
+            }
+        }
         _ => return None,
     };
     match name {
@@ -201,15 +248,26 @@ pub fn set_mode_by_name(session: &mut SessionState, name: &str, value: &str) -> 
     Some(session.transaction.set_modes(new))
 }
 
-async fn end(session: &mut SessionState, commit: bool, chain: bool) -> Result<StatementResult, Report> {
+async fn end(
+    session: &mut SessionState,
+    commit: bool,
+    chain: bool,
+) -> Result<StatementResult, Report> {
     let name = if commit { "COMMIT" } else { "ROLLBACK" };
     if chain {
         require_block(session, &format!("{name} AND CHAIN"))?;
     } else if !session.transaction.is_explicit() {
-        session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress"));
+        session.notices.push(Report::new(
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
+            "there is no transaction in progress",
+        ));
     }
     // A block that has failed has lost its modes, as in PostgreSQL.
-    let modes = if session.transaction.is_failed() { session.settings.default_modes() } else { session.modes() };
+    let modes = if session.transaction.is_failed() {
+        session.settings.default_modes()
+    } else {
+        session.modes()
+    };
     let committed = end_block(session, commit).await?;
     if chain {
         chain_block(session, modes)?;
@@ -217,25 +275,36 @@ async fn end(session: &mut SessionState, commit: bool, chain: bool) -> Result<St
     Ok(StatementResult::Command(if committed { "COMMIT" } else { "ROLLBACK" }.into()))
 }
 
-/// Two-phase commit by the client, as PostgreSQL answers it with `max_prepared_transactions = 0`, its default: no transaction outlives its session.
-pub async fn execute_two_phase(session: &mut SessionState, statement: &TwoPhase) -> Result<StatementResult, Report> {
+/// Two-phase commit by the client, as PostgreSQL answers it with `max_prepared_transactions = 0`,
+/// its default: no transaction outlives its session.
+pub async fn execute_two_phase(
+    session: &mut SessionState,
+    statement: &TwoPhase,
+) -> Result<StatementResult, Report> {
     match statement {
         TwoPhase::Prepare => {
             let had_work = session.transaction.is_explicit() && !session.transaction.is_failed();
             end(session, false, false).await?;
             if had_work {
-                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "prepared transactions are disabled")
-                    .with_hint("Set max_prepared_transactions to a nonzero value."));
+                return Err(Report::new(
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    "prepared transactions are disabled",
+                )
+                .with_hint("Set max_prepared_transactions to a nonzero value."));
             }
             Ok(StatementResult::Command("ROLLBACK".to_owned()))
         }
         TwoPhase::End { commits, .. } if session.transaction.is_begun() => {
             let verb = if *commits { "COMMIT" } else { "ROLLBACK" };
-            Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{verb} PREPARED cannot run inside a transaction block")))
+            Err(Report::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                format!("{verb} PREPARED cannot run inside a transaction block"),
+            ))
         }
-        TwoPhase::End { name, .. } => {
-            Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("prepared transaction with identifier \"{name}\" does not exist")))
-        }
+        TwoPhase::End { name, .. } => Err(Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("prepared transaction with identifier \"{name}\" does not exist"),
+        )),
     }
 }
 
@@ -275,8 +344,13 @@ async fn end_block(session: &mut SessionState, commit: bool) -> Result<bool, Rep
     Ok(commit)
 }
 
-/// COMMIT and ROLLBACK inside of a statement that is a block by itself: the next block follows at once.
-pub async fn next_implicit(session: &mut SessionState, commit: bool, chain: bool) -> Result<(), Report> {
+/// COMMIT and ROLLBACK inside of a statement that is a block by itself: the next block follows at
+/// once.
+pub async fn next_implicit(
+    session: &mut SessionState,
+    commit: bool,
+    chain: bool,
+) -> Result<(), Report> {
     let modes = session.modes();
     end_block(session, commit).await?;
     session.open_block(true);

@@ -1,7 +1,9 @@
-//! Values between the client's encoding and UTF-8. A session in UTF8 has no transcoder, and pays for none.
+//! Values between the client's encoding and UTF-8. A session in UTF8 has no transcoder, and pays
+//! for none.
 //!
-//! A value in text form is converted as a whole. Of a binary form only the texts in it are, wherever arrays, rows and ranges hold them, and the
-//! lengths before them are corrected. A binary form that is malformed is passed on as it is, for [`types::value::binary`] to refuse.
+//! A value in text form is converted as a whole. Of a binary form only the texts in it are,
+//! wherever arrays, rows and ranges hold them, and the lengths before them are corrected. A binary
+//! form that is malformed is passed on as it is, for [`types::value::binary`] to refuse.
 
 use std::sync::Arc;
 
@@ -26,13 +28,21 @@ impl Transcoder {
     /// `None` when the session's texts need no conversion.
     pub fn of(session: &SessionState) -> Option<Self> {
         let charset = session.settings.client_encoding();
-        charset.converts().then(|| Self { charset, types: Arc::clone(session.state().user_types()) })
+        charset
+            .converts()
+            .then(|| Self { charset, types: Arc::clone(session.state().user_types()) })
     }
 
     /// A value from the client, with its texts in UTF-8.
-    pub fn decode(&self, value: &[u8], ty: SqlType, is_binary: bool) -> Result<Vec<u8>, ValueError> {
+    pub fn decode(
+        &self,
+        value: &[u8],
+        ty: SqlType,
+        is_binary: bool,
+    ) -> Result<Vec<u8>, ValueError> {
         let mut out = Vec::with_capacity(value.len());
-        Conversion { transcoder: self, is_input: true, out: &mut out }.value(value, is_binary.then_some(ty))?;
+        Conversion { transcoder: self, is_input: true, out: &mut out }
+            .value(value, is_binary.then_some(ty))?;
         Ok(out)
     }
 
@@ -41,8 +51,14 @@ impl Transcoder {
         Conversion { transcoder: self, is_input: false, out }.value(value, Some(ty))
     }
 
-    /// Appends the values of a DataRow, each after its length. `forms` has the type of each one that is binary.
-    pub fn encode_row(&self, mut row: &[u8], forms: impl Iterator<Item = Option<SqlType>>, out: &mut Vec<u8>) -> Result<(), ValueError> {
+    /// Appends the values of a DataRow, each after its length. `forms` has the type of each one
+    /// that is binary.
+    pub fn encode_row(
+        &self,
+        mut row: &[u8],
+        forms: impl Iterator<Item = Option<SqlType>>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ValueError> {
         let mut conversion = Conversion { transcoder: self, is_input: false, out };
         for form in forms {
             conversion.with_length(&mut row, form)?;
@@ -62,11 +78,16 @@ impl Conversion<'_> {
     fn value(&mut self, mut rest: &[u8], form: Option<SqlType>) -> Result<(), ValueError> {
         let Some(ty) = form else {
             let charset = self.transcoder.charset;
-            return if self.is_input { charset.decode(rest, self.out) } else { charset.encode(rest, self.out) };
+            return if self.is_input {
+                charset.decode(rest, self.out)
+            } else {
+                charset.encode(rest, self.out)
+            };
         };
         match ty.scalar {
             _ if ty.is_array => {
-                // Dimensions, flags and the element's type; then a length and a lower bound for each dimension.
+                // Dimensions, flags and the element's type; then a length and a lower bound for
+                // each dimension.
                 let dimensions = word(rest).map_or(0, |count| count as usize);
                 self.copy(&mut rest, dimensions.saturating_mul(2 * WORD).saturating_add(3 * WORD));
                 self.each(rest, ty.element())
@@ -99,13 +120,22 @@ impl Conversion<'_> {
         }
     }
 
-    /// A count, then an oid and a value for each column. Input goes by the declared type, so that a client cannot choose how deep rows nest.
+    /// A count, then an oid and a value for each column. Input goes by the declared type, so that a
+    /// client cannot choose how deep rows nest.
     fn row(&mut self, mut rest: &[u8], ty: SqlType) -> Result<(), ValueError> {
-        let definition = if let Scalar::Row(row) = ty.scalar { Some(row.definition()) } else { None };
-        let mut declared = definition.into_iter().flat_map(|definition| definition.visible()).map(|(_, attribute)| attribute.ty);
+        let definition =
+            if let Scalar::Row(row) = ty.scalar { Some(row.definition()) } else { None };
+        let mut declared = definition
+            .into_iter()
+            .flat_map(|definition| definition.visible())
+            .map(|(_, attribute)| attribute.ty);
         self.copy(&mut rest, WORD);
         while let Some(oid) = word(rest).map(Oid) {
-            let ty = if self.is_input { declared.next() } else { SqlType::from_oid(oid).or_else(|| self.transcoder.types.value_type(oid)) };
+            let ty = if self.is_input {
+                declared.next()
+            } else {
+                SqlType::from_oid(oid).or_else(|| self.transcoder.types.value_type(oid))
+            };
             self.copy(&mut rest, WORD);
             self.with_length(&mut rest, Some(ty.unwrap_or_else(|| Scalar::Bytea.into())))?;
         }
@@ -123,7 +153,9 @@ impl Conversion<'_> {
 
     fn with_length(&mut self, rest: &mut &[u8], form: Option<SqlType>) -> Result<(), ValueError> {
         let (all, length) = (*rest, word(rest));
-        let Some((value, after)) = length.and_then(|length| all[WORD..].split_at_checked(length as usize)) else {
+        let Some((value, after)) =
+            length.and_then(|length| all[WORD..].split_at_checked(length as usize))
+        else {
             let is_null = length == Some(u32::MAX);
             self.copy(rest, if is_null { WORD } else { usize::MAX });
             return Ok(());

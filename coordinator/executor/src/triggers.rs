@@ -1,16 +1,19 @@
 //! Triggers: which of them a statement fires, and when.
 //!
-//! A statement that writes a table with triggers runs in a transaction block, as one that foreign keys are concerned with does
-//! ([`crate::constraints::foreign_keys`]), and goes through these steps:
+//! A statement that writes a table with triggers runs in a transaction block, as one that foreign
+//! keys are concerned with does ([`crate::constraints::foreign_keys`]), and goes through these
+//! steps:
 //!
 //! 1. [`before_statement`];
-//! 2. for each row, before it is checked and written: [`insert_row`], [`update_row`] or [`delete_row`], which may change it or leave it out;
+//! 2. for each row, before it is checked and written: [`insert_row`], [`update_row`] or
+//!    [`delete_row`], which may change it or leave it out;
 //! 3. what foreign keys demand;
 //! 4. [`after_rows`], for the rows that were written, as the table's [`RowEvent`]s tell;
 //! 5. [`after_statement`].
 //!
-//! Rows that foreign keys change or delete fire the triggers AFTER, not those BEFORE. `session_replication_role` and ENABLE [REPLICA | ALWAYS] decide which
-//! triggers fire at all ([`Trigger::is_active`]).
+//! Rows that foreign keys change or delete fire the triggers AFTER, not those BEFORE.
+//! `session_replication_role` and ENABLE [REPLICA | ALWAYS] decide which triggers fire at all
+//! ([`Trigger::is_active`]).
 
 pub mod firing;
 
@@ -86,7 +89,9 @@ impl Owner {
     fn relation(&self) -> Relation<'_> {
         match self {
             Self::Table(target) => Relation::of(target),
-            Self::View(view, schema) => Relation { oid: view.oid, name: &view.name, schema, view: Some(view) },
+            Self::View(view, schema) => {
+                Relation { oid: view.oid, name: &view.name, schema, view: Some(view) }
+            }
         }
     }
 }
@@ -95,27 +100,49 @@ impl Owner {
 pub struct Written {
     owner: Owner,
     event: Event,
-    /// The statement names it: of tables that inherit from that one, only the triggers FOR EACH ROW fire.
+    /// The statement names it: of tables that inherit from that one, only the triggers FOR EACH ROW
+    /// fire.
     is_named: bool,
 }
 
-/// Whether a statement writes a table that has triggers, or whose definition calls user-defined functions.
-pub(crate) fn concern(statement: &BoundStatement, view: &SchemaView, settings: &SessionSettings) -> Result<bool, Report> {
+/// Whether a statement writes a table that has triggers, or whose definition calls user-defined
+/// functions.
+pub(crate) fn concern(
+    statement: &BoundStatement,
+    view: &SchemaView,
+    settings: &SessionSettings,
+) -> Result<bool, Report> {
     Ok(!written(statement, view, settings)?.is_empty())
 }
 
 /// The tables with triggers that a statement writes.
-fn written(statement: &BoundStatement, view: &SchemaView, settings: &SessionSettings) -> Result<Vec<(Written, Vec<usize>)>, Report> {
+fn written(
+    statement: &BoundStatement,
+    view: &SchemaView,
+    settings: &SessionSettings,
+) -> Result<Vec<(Written, Vec<usize>)>, Report> {
     let mut out = Vec::new();
     let mut add = |table: Oid, events: &[(Event, Vec<usize>)]| -> Result<(), Report> {
-        let heirs = view.state().children(table).next().map(|_| view.state().descendants(table)).unwrap_or_default();
+        let heirs = view
+            .state()
+            .children(table)
+            .next()
+            .map(|_| view.state().descendants(table))
+            .unwrap_or_default();
         let Some(named) = view.state().table(table) else {
             let found = view.state().view(table).filter(|found| !found.triggers.is_empty());
             if let Some(found) = found {
-                let schema = view.state().schema(found.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+                let schema = view
+                    .state()
+                    .schema(found.schema)
+                    .map(|schema| schema.name.clone())
+                    .unwrap_or_default();
                 let owner = Owner::View(found, schema);
                 let written = |(event, assigned): &(Event, Vec<usize>)| {
-                    (Written { owner: owner.clone(), event: *event, is_named: true }, assigned.clone())
+                    (
+                        Written { owner: owner.clone(), event: *event, is_named: true },
+                        assigned.clone(),
+                    )
                 };
                 out.extend(events.iter().map(written));
             }
@@ -123,14 +150,20 @@ fn written(statement: &BoundStatement, view: &SchemaView, settings: &SessionSett
         };
         for member in std::iter::once(&named).chain(&heirs) {
             let target = view.target_table(member.oid, settings)?;
-            let runs_functions = |target: &Arc<TargetTable>| !member.triggers.is_empty() || target.is_watched || target.calls_routines;
+            let runs_functions = |target: &Arc<TargetTable>| {
+                !member.triggers.is_empty() || target.is_watched || target.calls_routines
+            };
             let Some(target) = target.filter(runs_functions) else { continue };
-            let place = |name: &String| member.visible_columns().position(|column| column.name == *name);
+            let place =
+                |name: &String| member.visible_columns().position(|column| column.name == *name);
             let names: Vec<&String> = named.visible_columns().map(|column| &column.name).collect();
             for (event, assigned) in events {
                 let assigned = assigned.iter().filter_map(|at| place(names.get(*at)?)).collect();
                 let owner = Owner::Table(Arc::clone(&target));
-                out.push((Written { owner, event: *event, is_named: member.oid == table }, assigned));
+                out.push((
+                    Written { owner, event: *event, is_named: member.oid == table },
+                    assigned,
+                ));
             }
         }
         Ok(())
@@ -138,17 +171,25 @@ fn written(statement: &BoundStatement, view: &SchemaView, settings: &SessionSett
     match statement {
         BoundStatement::Insert(insert) => {
             let mut events = vec![(Event::Insert, Vec::new())];
-            if let Some(ConflictAction::Update { assignments, .. }) = insert.on_conflict.as_ref().map(|on_conflict| &on_conflict.action) {
+            if let Some(ConflictAction::Update { assignments, .. }) =
+                insert.on_conflict.as_ref().map(|on_conflict| &on_conflict.action)
+            {
                 events.push((Event::Update, assignments.iter().map(|(at, _)| *at).collect()));
             }
             add(insert.target, &events)?;
         }
-        BoundStatement::Update(update) => add(update.target, &[(Event::Update, update.assigned.clone())])?,
+        BoundStatement::Update(update) => {
+            add(update.target, &[(Event::Update, update.assigned.clone())])?
+        }
         BoundStatement::Delete(delete) => add(delete.target, &[(Event::Delete, Vec::new())])?,
         BoundStatement::Merge(merge) => {
             let target = view.target_table(merge.target, settings)?;
-            if target.is_some_and(|target| target.table.triggers.iter().any(|trigger| !trigger.is_row)) {
-                return Err(Report::unsupported("MERGE into a table with triggers FOR EACH STATEMENT"));
+            if target
+                .is_some_and(|target| target.table.triggers.iter().any(|trigger| !trigger.is_row))
+            {
+                return Err(Report::unsupported(
+                    "MERGE into a table with triggers FOR EACH STATEMENT",
+                ));
             }
             add(merge.target, &[(Event::Insert, Vec::new())])?;
         }
@@ -158,14 +199,19 @@ fn written(statement: &BoundStatement, view: &SchemaView, settings: &SessionSett
             }
             out.extend(written(&parts.main, view, settings)?);
         }
-        BoundStatement::Explain { statement, analyze: true, .. } => out.extend(written(statement, view, settings)?),
+        BoundStatement::Explain { statement, analyze: true, .. } => {
+            out.extend(written(statement, view, settings)?)
+        }
         _ => {}
     }
     Ok(out)
 }
 
 /// Begins a statement: the tables whose triggers it fires, after those BEFORE it.
-pub(crate) async fn before_statement(session: &mut SessionState, statement: &BoundStatement) -> Result<Vec<Written>, Report> {
+pub(crate) async fn before_statement(
+    session: &mut SessionState,
+    statement: &BoundStatement,
+) -> Result<Vec<Written>, Report> {
     if session.statement.ignores_row_events {
         return Ok(Vec::new());
     }
@@ -173,7 +219,8 @@ pub(crate) async fn before_statement(session: &mut SessionState, statement: &Bou
     session.statement.assigned.clear();
     for (written, assigned) in &found {
         if let (Event::Update, Owner::Table(target)) = (written.event, &written.owner) {
-            let columns: Vec<i16> = target.table.visible_columns().map(|column| column.attnum).collect();
+            let columns: Vec<i16> =
+                target.table.visible_columns().map(|column| column.attnum).collect();
             let attnums = assigned.iter().filter_map(|at| columns.get(*at).copied());
             session.statement.assigned.entry(target.table.oid).or_default().extend(attnums);
         }
@@ -184,7 +231,10 @@ pub(crate) async fn before_statement(session: &mut SessionState, statement: &Bou
 }
 
 /// Ends it.
-pub(crate) async fn after_statement(session: &mut SessionState, written: &[Written]) -> Result<(), Report> {
+pub(crate) async fn after_statement(
+    session: &mut SessionState,
+    written: &[Written],
+) -> Result<(), Report> {
     fire_for_statement(session, written, false).await
 }
 
@@ -199,22 +249,38 @@ pub fn of_table(target: &Arc<TargetTable>, event: Event) -> Vec<Written> {
 
 /// The same of a view.
 pub fn of_view(session: &SessionState, view: &Arc<View>, event: Event) -> Vec<Written> {
-    let schema = session.state().schema(view.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    let schema =
+        session.state().schema(view.schema).map(|schema| schema.name.clone()).unwrap_or_default();
     vec![Written { owner: Owner::View(Arc::clone(view), schema), event, is_named: true }]
 }
 
 /// Runs the triggers FOR EACH STATEMENT.
-pub async fn fire_for_statement(session: &mut SessionState, written: &[Written], is_before: bool) -> Result<(), Report> {
+pub async fn fire_for_statement(
+    session: &mut SessionState,
+    written: &[Written],
+    is_before: bool,
+) -> Result<(), Report> {
     if is_before {
         session.statement.changed_rows.clear();
     }
     // Those behind the statement end what those before it have begun.
-    let in_order: Vec<&Written> = if is_before { written.iter().collect() } else { written.iter().rev().collect() };
+    let in_order: Vec<&Written> =
+        if is_before { written.iter().collect() } else { written.iter().rev().collect() };
     for Written { owner, event, .. } in in_order.into_iter().filter(|written| written.is_named) {
         let relation = owner.relation();
-        for trigger in owner.triggers().iter().filter(|trigger| !trigger.is_row && trigger.is_before == is_before) {
+        for trigger in owner
+            .triggers()
+            .iter()
+            .filter(|trigger| !trigger.is_row && trigger.is_before == is_before)
+        {
             if event.fires(trigger, session) && is_assigned(session, trigger, relation.oid, None) {
-                let firing = Firing { trigger, relation, operation: event.operation(), old: None, new: None };
+                let firing = Firing {
+                    trigger,
+                    relation,
+                    operation: event.operation(),
+                    old: None,
+                    new: None,
+                };
                 fire(session, &firing).await?;
             }
         }
@@ -222,8 +288,14 @@ pub async fn fire_for_statement(session: &mut SessionState, written: &[Written],
     Ok(())
 }
 
-/// UPDATE OF: whether the statement assigns one of the columns. Of a change that no statement made, whether one has another value.
-fn is_assigned(session: &SessionState, trigger: &Trigger, table: Oid, rows: Option<(&[Datum], &[Datum])>) -> bool {
+/// UPDATE OF: whether the statement assigns one of the columns. Of a change that no statement made,
+/// whether one has another value.
+fn is_assigned(
+    session: &SessionState,
+    trigger: &Trigger,
+    table: Oid,
+    rows: Option<(&[Datum], &[Datum])>,
+) -> bool {
     if trigger.columns.is_empty() {
         return true;
     }
@@ -238,7 +310,11 @@ fn is_assigned(session: &SessionState, trigger: &Trigger, table: Oid, rows: Opti
 }
 
 /// The visible row that is inserted in place of this one; `None`: none.
-pub(crate) async fn insert_row(session: &mut SessionState, target: &TargetTable, new: Vec<Datum>) -> Result<Option<Vec<Datum>>, Report> {
+pub(crate) async fn insert_row(
+    session: &mut SessionState,
+    target: &TargetTable,
+    new: Vec<Datum>,
+) -> Result<Option<Vec<Datum>>, Report> {
     if target.table.triggers.is_empty() {
         return Ok(Some(new));
     }
@@ -255,15 +331,22 @@ pub(crate) async fn update_row(
     if target.table.triggers.is_empty() {
         return Ok(Some(new));
     }
-    Box::pin(before_row(session, target, Event::Update, Some(target.visible_of(old)), Some(new))).await
+    Box::pin(before_row(session, target, Event::Update, Some(target.visible_of(old)), Some(new)))
+        .await
 }
 
 /// Whether a stored row is deleted.
-pub(crate) async fn delete_row(session: &mut SessionState, target: &TargetTable, old: &[Datum]) -> Result<bool, Report> {
+pub(crate) async fn delete_row(
+    session: &mut SessionState,
+    target: &TargetTable,
+    old: &[Datum],
+) -> Result<bool, Report> {
     if target.table.triggers.is_empty() {
         return Ok(true);
     }
-    Ok(Box::pin(before_row(session, target, Event::Delete, Some(target.visible_of(old)), None)).await?.is_some())
+    Ok(Box::pin(before_row(session, target, Event::Delete, Some(target.visible_of(old)), None))
+        .await?
+        .is_some())
 }
 
 async fn before_row(
@@ -274,12 +357,22 @@ async fn before_row(
     mut new: Option<Vec<Datum>>,
 ) -> Result<Option<Vec<Datum>>, Report> {
     if !session.statement.ignores_row_events {
-        for trigger in target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_before) {
-            if !event.fires(trigger, session) || event == Event::Update && !is_assigned(session, trigger, target.table.oid, None) {
+        for trigger in
+            target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_before)
+        {
+            if !event.fires(trigger, session)
+                || event == Event::Update && !is_assigned(session, trigger, target.table.oid, None)
+            {
                 continue;
             }
             let relation = Relation::of(target);
-            let firing = Firing { trigger, relation, operation: event.operation(), old: old.as_deref(), new: new.as_deref() };
+            let firing = Firing {
+                trigger,
+                relation,
+                operation: event.operation(),
+                old: old.as_deref(),
+                new: new.as_deref(),
+            };
             match fire(session, &firing).await? {
                 Some(row) if event != Event::Delete => new = Some(row),
                 Some(_) => {}
@@ -291,7 +384,10 @@ async fn before_row(
 }
 
 /// Of what was written, the rows that triggers must know of.
-pub(crate) fn after_row_events(session: &SessionState, events: &[RowEvent]) -> Result<Vec<RowEvent>, Report> {
+pub(crate) fn after_row_events(
+    session: &SessionState,
+    events: &[RowEvent],
+) -> Result<Vec<RowEvent>, Report> {
     let (view, settings) = (session.view(), session.expression_settings());
     let mut fires: HashMap<Oid, bool> = HashMap::new();
     let mut out = Vec::new();
@@ -299,7 +395,9 @@ pub(crate) fn after_row_events(session: &SessionState, events: &[RowEvent]) -> R
         let known = fires.get(&event.table).copied();
         let fires_here = match known {
             Some(known) => known,
-            None => view.target_table(event.table, &settings)?.is_some_and(|target| target.fires_after_rows()),
+            None => view
+                .target_table(event.table, &settings)?
+                .is_some_and(|target| target.fires_after_rows()),
         };
         fires.insert(event.table, fires_here);
         if fires_here {
@@ -309,21 +407,39 @@ pub(crate) fn after_row_events(session: &SessionState, events: &[RowEvent]) -> R
     Ok(out)
 }
 
-/// Runs the triggers FOR EACH ROW behind the changes; those of constraints that are deferred wait for the end of the transaction.
-pub(crate) async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result<(), Report> {
+/// Runs the triggers FOR EACH ROW behind the changes; those of constraints that are deferred wait
+/// for the end of the transaction.
+pub(crate) async fn after_rows(
+    session: &mut SessionState,
+    events: Vec<RowEvent>,
+) -> Result<(), Report> {
     keep_changed(session, &events)?;
     let (mut deferred, mut of_keys) = (Vec::new(), KeyChecks::new());
     for event in events {
-        let Some(target) = session.view().target_table(event.table, &session.expression_settings())? else { continue };
-        for trigger in target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_after()) {
+        let Some(target) =
+            session.view().target_table(event.table, &session.expression_settings())?
+        else {
+            continue;
+        };
+        for trigger in
+            target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_after())
+        {
             // Whether a deferred trigger fires is decided now.
             if !trigger.is_active(session.settings.is_replica()) {
                 continue;
             }
-            if trigger.constraint.is_some_and(|timing| session.transaction.defers_trigger(trigger.oid, timing)) {
+            if trigger
+                .constraint
+                .is_some_and(|timing| session.transaction.defers_trigger(trigger.oid, timing))
+            {
                 session.settings.roles().refuse_restricted("fire deferred trigger")?;
                 let what = What::Fires(Box::new(event.clone()));
-                deferred.push(Task { constraint: trigger.oid, child: event.table, number: 0, what });
+                deferred.push(Task {
+                    constraint: trigger.oid,
+                    child: event.table,
+                    number: 0,
+                    what,
+                });
             } else if trigger.is_of_key() {
                 of_keys.entry((event.table, trigger.oid)).or_default().push(event.clone());
             } else {
@@ -350,18 +466,23 @@ fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), R
     let (view, settings) = (session.view(), session.expression_settings());
     for event in events {
         let Some(target) = view.target_table(event.table, &settings)? else { continue };
-        let own = Some(Arc::clone(&target.table)).filter(|table| table.triggers.iter().any(Trigger::has_transition_tables));
+        let own = Some(Arc::clone(&target.table))
+            .filter(|table| table.triggers.iter().any(Trigger::has_transition_tables));
         for table in own.into_iter().chain(watchers(view.state(), &target.table)) {
             // An UPDATE that moves a row to another partition deletes and inserts it.
-            let is_move = session.statement.assigned.contains_key(&table.oid) && events.iter().any(|event| event.new.is_none());
+            let is_move = session.statement.assigned.contains_key(&table.oid)
+                && events.iter().any(|event| event.new.is_none());
             let operation = if is_move { Event::Update } else { event_of(event) }.operation();
-            let place = |name: &str| target.table.visible_columns().position(|column| column.name == name);
-            let places: Vec<usize> = table.visible_columns().filter_map(|column| place(&column.name)).collect();
+            let place =
+                |name: &str| target.table.visible_columns().position(|column| column.name == name);
+            let places: Vec<usize> =
+                table.visible_columns().filter_map(|column| place(&column.name)).collect();
             let shown = |row: &Vec<Datum>| {
                 let visible = target.visible_of(row);
                 places.iter().map(|at| visible[*at].clone()).collect::<Vec<Datum>>()
             };
-            let (old, new) = session.statement.changed_rows.entry((table.oid, operation)).or_default();
+            let (old, new) =
+                session.statement.changed_rows.entry((table.oid, operation)).or_default();
             old.extend(event.old.as_ref().map(shown));
             new.extend(event.new.as_ref().map(shown));
         }
@@ -370,11 +491,18 @@ fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), R
 }
 
 /// Runs the triggers that have waited.
-pub(crate) async fn after_deferred(session: &mut SessionState, tasks: &[Task]) -> Result<(), Report> {
+pub(crate) async fn after_deferred(
+    session: &mut SessionState,
+    tasks: &[Task],
+) -> Result<(), Report> {
     let mut of_keys = KeyChecks::new();
     for task in tasks {
         let What::Fires(event) = &task.what else { continue };
-        let Some(target) = session.view().target_table(task.child, &session.expression_settings())? else { continue };
+        let Some(target) =
+            session.view().target_table(task.child, &session.expression_settings())?
+        else {
+            continue;
+        };
         match target.table.triggers.iter().find(|trigger| trigger.oid == task.constraint) {
             Some(trigger) if trigger.is_of_key() => {
                 of_keys.entry((task.child, trigger.oid)).or_default().push(RowEvent::clone(event));
@@ -394,19 +522,36 @@ fn event_of(event: &RowEvent) -> Event {
     }
 }
 
-async fn after_row(session: &mut SessionState, target: &TargetTable, trigger: &Trigger, row: &RowEvent) -> Result<(), Report> {
+async fn after_row(
+    session: &mut SessionState,
+    target: &TargetTable,
+    trigger: &Trigger,
+    row: &RowEvent,
+) -> Result<(), Report> {
     let event = event_of(row);
     let rows = row.old.as_deref().zip(row.new.as_deref());
-    if !event.concerns(trigger) || event == Event::Update && !is_assigned(session, trigger, row.table, rows) {
+    if !event.concerns(trigger)
+        || event == Event::Update && !is_assigned(session, trigger, row.table, rows)
+    {
         return Ok(());
     }
-    let (old, new) = (row.old.as_ref().map(|row| target.visible_of(row)), row.new.as_ref().map(|row| target.visible_of(row)));
+    let (old, new) = (
+        row.old.as_ref().map(|row| target.visible_of(row)),
+        row.new.as_ref().map(|row| target.visible_of(row)),
+    );
     let relation = Relation::of(target);
-    let firing = Firing { trigger, relation, operation: event.operation(), old: old.as_deref(), new: new.as_deref() };
+    let firing = Firing {
+        trigger,
+        relation,
+        operation: event.operation(),
+        old: old.as_deref(),
+        new: new.as_deref(),
+    };
     fire(session, &firing).await.map(|_| ())
 }
 
-/// Carries out the change of a view's row by its triggers: the row that comes of it; `None`: there was nothing to change.
+/// Carries out the change of a view's row by its triggers: the row that comes of it; `None`: there
+/// was nothing to change.
 pub(crate) async fn instead_of(
     session: &mut SessionState,
     view: &Arc<View>,
@@ -414,13 +559,20 @@ pub(crate) async fn instead_of(
     old: Option<Vec<Datum>>,
     mut new: Option<Vec<Datum>>,
 ) -> Result<Option<Vec<Datum>>, Report> {
-    let schema = session.state().schema(view.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    let schema =
+        session.state().schema(view.schema).map(|schema| schema.name.clone()).unwrap_or_default();
     let relation = Relation { oid: view.oid, name: &view.name, schema: &schema, view: Some(view) };
     for trigger in view.triggers.iter().filter(|trigger| trigger.is_instead) {
         if !event.fires(trigger, session) {
             continue;
         }
-        let firing = Firing { trigger, relation, operation: event.operation(), old: old.as_deref(), new: new.as_deref() };
+        let firing = Firing {
+            trigger,
+            relation,
+            operation: event.operation(),
+            old: old.as_deref(),
+            new: new.as_deref(),
+        };
         match fire(session, &firing).await? {
             Some(row) if event != Event::Delete => new = Some(row),
             Some(_) => {}
@@ -430,6 +582,9 @@ pub(crate) async fn instead_of(
     Ok(new.or(old))
 }
 
-async fn fire(session: &mut SessionState, firing: &Firing<'_>) -> Result<Option<Vec<Datum>>, Report> {
+async fn fire(
+    session: &mut SessionState,
+    firing: &Firing<'_>,
+) -> Result<Option<Vec<Datum>>, Report> {
     Arc::clone(&session.hosts.routines).fire(session, firing).await
 }

@@ -1,4 +1,5 @@
-//! Counts the calls of a bound statement: by its shape for `partita.advice`, and by its text for `pg_stat_statements`.
+//! Counts the calls of a bound statement: by its shape for `partita.advice`, and by its text for
+//! `pg_stat_statements`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -44,7 +45,8 @@ impl Measurement {
     /// Begins it.
     pub fn begin(session: &SessionState, prepared: &Prepared) -> Self {
         let wants_plan = &identity(session, prepared).wants_plan;
-        let wants_plan = wants_plan.load(Ordering::Relaxed) && wants_plan.swap(false, Ordering::Relaxed);
+        let wants_plan =
+            wants_plan.load(Ordering::Relaxed) && wants_plan.swap(false, Ordering::Relaxed);
         if wants_plan {
             tally::with(|tally| tally.wants_plan_of = Some(prepared.tally_id()));
         }
@@ -53,11 +55,19 @@ impl Measurement {
 
     /// Counts the call, which has failed unless it has `rows`. Answers how long it took.
     pub fn end(self, session: &SessionState, prepared: &Prepared, rows: Option<u64>) -> Duration {
-        let (took, identity) = (session.coordinator.clock.monotonic().saturating_sub(self.began), identity(session, prepared));
+        let (took, identity) = (
+            session.coordinator.clock.monotonic().saturating_sub(self.began),
+            identity(session, prepared),
+        );
         tally::with(|tally| {
             tally.wants_plan_of = None;
             let plan = self.wants_plan.then(|| {
-                let by_key = || prepared.point.as_ref().map(|point| crate::explain::point_lines(point, &prepared.bound.statement));
+                let by_key = || {
+                    prepared
+                        .point
+                        .as_ref()
+                        .map(|point| crate::explain::point_lines(point, &prepared.bound.statement))
+                };
                 let plan = tally.plan.take().or_else(by_key).unwrap_or_default().join("\n");
                 plan[..plan.floor_char_boundary(PLAN_BYTES_MAX)].into()
             });
@@ -72,10 +82,18 @@ impl Measurement {
 
 fn identity<'a>(session: &SessionState, prepared: &'a Prepared) -> &'a Identity {
     prepared.usage.by_text.get_or_init(|| {
-        let text = syntax::constants::without_constants(prepared.statement.text(), prepared.bound.parameters.len());
+        let text = syntax::constants::without_constants(
+            prepared.statement.text(),
+            prepared.bound.parameters.len(),
+        );
         let id = xxhash_rust::xxh3::xxh3_64(text.as_bytes()).cast_signed();
-        let key = StatementKey { role: prepared.role, database: session.connected.database_oid(), id };
-        Identity { key, text: text.into(), wants_plan: session.coordinator.counters.lacks_plan(session.connected.pid, key).into() }
+        let key =
+            StatementKey { role: prepared.role, database: session.connected.database_oid(), id };
+        Identity {
+            key,
+            text: text.into(),
+            wants_plan: session.coordinator.counters.lacks_plan(session.connected.pid, key).into(),
+        }
     })
 }
 
@@ -101,5 +119,9 @@ fn enter(session: &SessionState, prepared: &Prepared) -> Option<Calls> {
         _ => return None,
     };
     let shape = Some(query::access::shape::of(plan)).filter(|shape| *shape != Shape::default())?;
-    Some(session.coordinator.frequent.enter((session.connected.database_oid(), prepared.role), prepared.statement.source(), shape))
+    Some(session.coordinator.frequent.enter(
+        (session.connected.database_oid(), prepared.role),
+        prepared.statement.source(),
+        shape,
+    ))
 }

@@ -12,9 +12,11 @@ pub(crate) fn is_at_most(expr: &Expr, most: Volatility) -> bool {
     let exceeds = expr.exists(|e| {
         Ok(match e {
             Expr::ScalarFunction(call) => call.func.signature().volatility > most,
-            Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::OuterReferenceColumn(..) => {
-                true
-            }
+            Expr::ScalarSubquery(_)
+            | Expr::Exists(_)
+            | Expr::InSubquery(_)
+            | Expr::SetComparison(_)
+            | Expr::OuterReferenceColumn(..) => true,
             _ => false,
         })
     });

@@ -1,8 +1,9 @@
 //! DML through a plan. Statements on one row by its key are in `point`.
 //!
 //! - `insert` and `on_conflict`: INSERT.
-//! - `update_delete`: the plan returns each row's key, version, and old and new columns. The keys are locked; if a row has changed, the locks are kept and the
-//!   plan runs again at a new snapshot. `found_rows` holds the rows until they are written.
+//! - `update_delete`: the plan returns each row's key, version, and old and new columns. The keys
+//!   are locked; if a row has changed, the locks are kept and the plan runs again at a new
+//!   snapshot. `found_rows` holds the rows until they are written.
 //! - `modifying_ctes` and `merge`: statements that make several changes at one snapshot.
 //! - `instead_of`: DML on views with INSTEAD OF triggers.
 //! - `returning`: RETURNING.

@@ -1,7 +1,8 @@
-//! Functions that the catalog answers, by name. The table of names, argument types and results is in `functions::library::system::catalog_information`.
+//! Functions that the catalog answers, by name. The table of names, argument types and results is
+//! in `functions::library::system::catalog_information`.
 //!
-//! An object that does not exist answers NULL unless PostgreSQL makes it an error. Kinds of objects that do not exist here (rules, statistics)
-//! answer NULL to whatever is asked of them.
+//! An object that does not exist answers NULL unless PostgreSQL makes it an error. Kinds of objects
+//! that do not exist here (rules, statistics) answer NULL to whatever is asked of them.
 
 mod descriptions;
 mod identities;
@@ -46,8 +47,11 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         functions::CURSOR_ROW_KEY | functions::CURSOR_ROW_TABLE => {
             let wants_key = name == functions::CURSOR_ROW_KEY;
             let relation = Oid(args.oid(1)?);
-            let name = objects::by_oid(&system.catalog, relation).map(|(name, _)| name).unwrap_or_default();
-            let (key, table) = system.cursors.row_key(&system.catalog, args.text(0)?, relation, &name)?;
+            let name = objects::by_oid(&system.catalog, relation)
+                .map(|(name, _)| name)
+                .unwrap_or_default();
+            let (key, table) =
+                system.cursors.row_key(&system.catalog, args.text(0)?, relation, &name)?;
             Ok(if wants_key { Datum::Bytea(key.into()) } else { Datum::Oid(table.0) })
         }
         "partita.verify_index" => crate::hot_spots::verify_index(system, Oid(args.oid(0)?)),
@@ -57,7 +61,11 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         "pg_get_userbyid" => Ok(Datum::Text(user(system, args.oid(0)?))),
         "format_type" => {
             let oid = Oid(args.oid(0)?);
-            Ok(text(system.user_type_name(oid).or_else(|| pg_type::by_oid(oid).map(|ty| quote_ident(ty.name)))))
+            Ok(text(
+                system
+                    .user_type_name(oid)
+                    .or_else(|| pg_type::by_oid(oid).map(|ty| quote_ident(ty.name))),
+            ))
         }
         "oidvectortypes" => Ok(type_names(system, args.value(0))),
         "pg_get_expr" => stored_expression(system, &args),
@@ -83,19 +91,36 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         "obj_description" => object_comment(system, &args),
         "col_description" => Ok(comment(system, args.oid(0)?, args.int4(1)?)),
         "pg_get_viewdef" => view_definition(system, &args),
-        _ if name.contains("pg_partition_") => Ok(about_partitions(system, name, Oid(args.oid(0)?))),
+        _ if name.contains("pg_partition_") => {
+            Ok(about_partitions(system, name, Oid(args.oid(0)?)))
+        }
         "pg_get_constraintdef" => constraint_definition(system, &args),
         "pg_get_triggerdef" => trigger_definition(system, &args),
         "pg_get_serial_sequence" => serial_sequence(system, &args),
-        _ if name.starts_with("pg_get_function") => Ok(text(about_function(system, name, Oid(args.oid(0)?)))),
-        "pg_describe_object" => Ok(text(descriptions::describe(system, Oid(args.oid(0)?), Oid(args.oid(1)?), args.int4(2)?))),
+        _ if name.starts_with("pg_get_function") => {
+            Ok(text(about_function(system, name, Oid(args.oid(0)?))))
+        }
+        "pg_describe_object" => Ok(text(descriptions::describe(
+            system,
+            Oid(args.oid(0)?),
+            Oid(args.oid(1)?),
+            args.int4(2)?,
+        ))),
         "pg_sequence_parameters" => sequence_parameters(system, Oid(args.oid(0)?)),
         _ if name.starts_with("pg_ts_") => {
-            Ok(rows::pg_catalog::extensions::is_visible(system, Oid(args.oid(0)?)).map_or(Datum::Null, Datum::Bool))
+            Ok(rows::pg_catalog::extensions::is_visible(system, Oid(args.oid(0)?))
+                .map_or(Datum::Null, Datum::Bool))
         }
-        _ if name.ends_with("_is_visible") => Ok(rows::pg_catalog::types::is_known(name, args.oid(0)?).map_or(Datum::Null, Datum::Bool)),
-        "current_setting" | "set_config" | "pg_postmaster_start_time" | "pg_conf_load_time" => server::call(system, name, &args),
-        "pg_notify" | "set_of_pg_listening_channels" | "pg_notification_queue_usage" => server::notification_call(system, name, &args),
+        _ if name.ends_with("_is_visible") => {
+            Ok(rows::pg_catalog::types::is_known(name, args.oid(0)?)
+                .map_or(Datum::Null, Datum::Bool))
+        }
+        "current_setting" | "set_config" | "pg_postmaster_start_time" | "pg_conf_load_time" => {
+            server::call(system, name, &args)
+        }
+        "pg_notify" | "set_of_pg_listening_channels" | "pg_notification_queue_usage" => {
+            server::notification_call(system, name, &args)
+        }
         "shobj_description" => Ok(server::shared_comment(system, Oid(args.oid(0)?), args.text(1)?)),
         _ if is_about_absent_objects(name) => Ok(Datum::Null),
         _ => relation_fact(system, name, &args),
@@ -104,36 +129,56 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
 
 fn type_names(system: &SystemContext, types: &Datum) -> Datum {
     let Datum::Array(types) = types else { return types.clone() };
-    let name = |ty: &Datum| if let Datum::Oid(oid) = ty { type_name(system, Oid(*oid)) } else { String::new() };
+    let name = |ty: &Datum| {
+        if let Datum::Oid(oid) = ty { type_name(system, Oid(*oid)) } else { String::new() }
+    };
     Datum::Text(types.iter().map(name).collect::<Vec<_>>().join(", "))
 }
 
-/// Objects of any kind, partitions, statistics, keywords, and the statement itself; `None` for other functions.
-fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Option<Result<Datum, Report>> {
-    let about_statistics = |shown: fn(&SystemContext, u32) -> Option<String>| args.oid(0).map(|oid| text(shown(system, oid)));
+/// Objects of any kind, partitions, statistics, keywords, and the statement itself; `None` for
+/// other functions.
+fn other_object(
+    system: &SystemContext,
+    name: &str,
+    args: &Arguments<'_>,
+) -> Option<Result<Datum, Report>> {
+    let about_statistics = |shown: fn(&SystemContext, u32) -> Option<String>| {
+        args.oid(0).map(|oid| text(shown(system, oid)))
+    };
     let of_table = |shown: &dyn Fn(&Arc<Table>) -> Option<String>| {
         args.oid(0).map(|oid| text(system.catalog.table(Oid(oid)).and_then(|table| shown(&table))))
     };
     Some(match name {
         "pg_get_statisticsobjdef" => about_statistics(rows::pg_catalog::statistics::definition),
-        "pg_get_statisticsobjdef_columns" => about_statistics(rows::pg_catalog::statistics::columns),
+        "pg_get_statisticsobjdef_columns" => {
+            about_statistics(rows::pg_catalog::statistics::columns)
+        }
         "pg_get_partkeydef" => of_table(&|table| definition_text::partition_key(system, table)),
-        "pg_get_partition_constraintdef" => of_table(&|table| partition_constraint::definition(system, table)),
+        "pg_get_partition_constraintdef" => {
+            of_table(&|table| partition_constraint::definition(system, table))
+        }
         "pg_identify_object_as_address" => identities::identify_as_address(system, args),
         "pg_identify_object" => identities::identify(system, args),
         "pg_get_object_address" => identities::address(system, args),
         "inet_client_addr" | "inet_client_port" | "inet_server_addr" | "inet_server_port" => {
             Ok(server::address(system, name).unwrap_or(Datum::Null))
         }
-        "pg_show_all_settings" => Ok(Datum::Array(rows::pg_catalog::activity::settings(system).into_iter().flatten().collect())),
+        "pg_show_all_settings" => Ok(Datum::Array(
+            rows::pg_catalog::activity::settings(system).into_iter().flatten().collect(),
+        )),
         "pg_get_keywords" => Ok(server::keywords()),
         "pg_get_catalog_foreign_keys" => Ok(server::catalog_foreign_keys(system)),
         "pg_settings_get_flags" => args.text(0).map(|name| server::setting_flags(system, name)),
-        "set_of_pg_tablespace_databases" => args.oid(0).map(|tablespace| server::databases_in(system, tablespace)),
-        "pg_xact_commit_timestamp" | "pg_xact_commit_timestamp_origin" | "pg_last_committed_xact" => {
-            Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not get commit timestamp data")
-                .with_hint("Make sure the configuration parameter \"track_commit_timestamp\" is set."))
+        "set_of_pg_tablespace_databases" => {
+            args.oid(0).map(|tablespace| server::databases_in(system, tablespace))
         }
+        "pg_xact_commit_timestamp"
+        | "pg_xact_commit_timestamp_origin"
+        | "pg_last_committed_xact" => Err(Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "could not get commit timestamp data",
+        )
+        .with_hint("Make sure the configuration parameter \"track_commit_timestamp\" is set.")),
         "current_query" => Ok(text(system.query())),
         // Statistics are read when they are asked for.
         "pg_stat_clear_snapshot" => Ok(Datum::Null),
@@ -142,23 +187,39 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
 }
 
 /// How large a relation is, where it lies, and what may be done with it.
-fn relation_fact(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
+fn relation_fact(
+    system: &SystemContext,
+    name: &str,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
     match name {
-        "pg_relation_size" | "pg_table_size" | "pg_indexes_size" | "pg_total_relation_size" | "pg_database_size" | "pg_tablespace_size" => {
-            size::size(system, name, args)
-        }
+        "pg_relation_size"
+        | "pg_table_size"
+        | "pg_indexes_size"
+        | "pg_total_relation_size"
+        | "pg_database_size"
+        | "pg_tablespace_size" => size::size(system, name, args),
         "pg_relation_filenode" => filenode(system, Oid(args.oid(0)?)),
-        "pg_relation_is_publishable" => Ok(exists(system, args)?.map_or(Datum::Null, |_| Datum::Bool(false))),
+        "pg_relation_is_publishable" => {
+            Ok(exists(system, args)?.map_or(Datum::Null, |_| Datum::Bool(false)))
+        }
         // Bit 3: INSERT, bit 2: UPDATE, bit 4: DELETE.
-        "pg_relation_is_updatable" => Ok(Datum::Int4(if system.catalog.table(Oid(args.oid(0)?)).is_some() { 28 } else { 0 })),
-        "pg_column_is_updatable" => Ok(Datum::Bool(system.catalog.table(Oid(args.oid(0)?)).is_some())),
+        "pg_relation_is_updatable" => {
+            Ok(Datum::Int4(if system.catalog.table(Oid(args.oid(0)?)).is_some() { 28 } else { 0 }))
+        }
+        "pg_column_is_updatable" => {
+            Ok(Datum::Bool(system.catalog.table(Oid(args.oid(0)?)).is_some()))
+        }
         "pg_tablespace_location" => Ok(Datum::Text(String::new())),
         "pg_index_column_has_property" => index_column_property(system, args),
         "pg_index_has_property" => index_property(system, args),
         "pg_indexam_has_property" => Ok(access_method_property(args.oid(0)?, args.text(1)?)),
         "row_security_active" => {
             let user = system.settings.role;
-            let is_active = |table| row_security(&system.catalog, user, table, None, true).is_ok_and(|found| found.is_some());
+            let is_active = |table| {
+                row_security(&system.catalog, user, table, None, true)
+                    .is_ok_and(|found| found.is_some())
+            };
             Ok(exists(system, args)?.map_or(Datum::Null, |table| Datum::Bool(is_active(table))))
         }
         _ => Err(Report::unsupported(format!("function {name}()"))),
@@ -172,16 +233,22 @@ fn check_sequence(system: &SystemContext, name: &str, sequence: Oid) -> Result<(
         "currval" | "pg_sequence_last_value" => Privileges::USAGE.and(Privileges::SELECT),
         _ => Privileges::UPDATE,
     };
-    let of_identity = |owner: catalog::objects::SequenceOwner| name == "nextval" && owner.is_identity;
+    let of_identity =
+        |owner: catalog::objects::SequenceOwner| name == "nextval" && owner.is_identity;
     // Whether there is such a sequence is told by who uses it.
-    let is_free = system.catalog.sequence(sequence).is_none_or(|found| found.owner.is_some_and(of_identity));
+    let is_free =
+        system.catalog.sequence(sequence).is_none_or(|found| found.owner.is_some_and(of_identity));
     if is_free {
         return Ok(());
     }
     check_sequence_privileges(&system.catalog, system.settings.role, sequence, any_of)
 }
 
-fn sequence_call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
+fn sequence_call(
+    system: &SystemContext,
+    name: &str,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
     let (reader, sequence) = (system.sequence_reader()?, Oid(args.oid(0)?));
     match name {
         "nextval" => reader.next_now(sequence),
@@ -195,9 +262,15 @@ fn sequence_call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Re
 fn about_function(system: &SystemContext, name: &str, oid: Oid) -> Option<String> {
     let of_user = system.catalog.routine(oid);
     match (name, of_user) {
-        ("pg_get_function_arguments", Some(routine)) => Some(routine_text::arguments(system, routine, true)),
-        ("pg_get_function_identity_arguments", Some(routine)) => Some(routine_text::arguments(system, routine, false)),
-        ("pg_get_function_arguments" | "pg_get_function_identity_arguments", None) => built_in::functions::arguments(oid),
+        ("pg_get_function_arguments", Some(routine)) => {
+            Some(routine_text::arguments(system, routine, true))
+        }
+        ("pg_get_function_identity_arguments", Some(routine)) => {
+            Some(routine_text::arguments(system, routine, false))
+        }
+        ("pg_get_function_arguments" | "pg_get_function_identity_arguments", None) => {
+            built_in::functions::arguments(oid)
+        }
         ("pg_get_function_result", Some(routine)) => routine_text::result(system, routine),
         ("pg_get_function_result", None) => built_in::functions::result(oid),
         ("pg_get_functiondef", Some(routine)) => Some(routine_text::definition(system, routine)),
@@ -207,10 +280,17 @@ fn about_function(system: &SystemContext, name: &str, oid: Oid) -> Option<String
 
 /// Functions of objects that do not exist here: there is nothing that they could be called for.
 fn is_about_absent_objects(name: &str) -> bool {
-    matches!(name, "pg_get_partkeydef" | "pg_get_ruledef" | "pg_get_replica_identity_index" | "pg_relation_filepath")
+    matches!(
+        name,
+        "pg_get_partkeydef"
+            | "pg_get_ruledef"
+            | "pg_get_replica_identity_index"
+            | "pg_relation_filepath"
+    )
 }
 
-/// The arguments of one call; a value of another kind than the function's signature promises is a bug of ours.
+/// The arguments of one call; a value of another kind than the function's signature promises is a
+/// bug of ours.
 struct Arguments<'a>(&'a [Datum]);
 
 impl<'a> Arguments<'a> {
@@ -261,7 +341,8 @@ fn text(value: Option<String>) -> Datum {
 
 fn object_comment(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     let object = args.oid(0)?;
-    let is_key = args.text(1).is_ok_and(|class| class == "pg_constraint") && objects::by_oid(&system.catalog, Oid(object)).is_some();
+    let is_key = args.text(1).is_ok_and(|class| class == "pg_constraint")
+        && objects::by_oid(&system.catalog, Oid(object)).is_some();
     Ok(comment(system, object, if is_key { objects::KEY_CONSTRAINT.into() } else { 0 }))
 }
 
@@ -271,10 +352,13 @@ fn user(system: &SystemContext, oid: u32) -> String {
 
 fn index(system: &SystemContext, oid: u32) -> Option<ListedIndex<'_>> {
     let tables = system.catalog.tables_mentioning(Oid(oid));
-    tables.flat_map(|table| objects::indexes_of(&system.catalog, table)).find(|index| index.oid == Oid(oid))
+    tables
+        .flat_map(|table| objects::indexes_of(&system.catalog, table))
+        .find(|index| index.oid == Oid(oid))
 }
 
-/// The relation that the first argument names; 42P01 for a name of nothing, `None` for an oid of nothing.
+/// The relation that the first argument names; 42P01 for a name of nothing, `None` for an oid of
+/// nothing.
 fn exists(system: &SystemContext, args: &Arguments<'_>) -> Result<Option<Oid>, Report> {
     let Datum::Text(name) = args.value(0) else {
         let oid = Oid(args.oid(0)?);
@@ -284,7 +368,8 @@ fn exists(system: &SystemContext, args: &Arguments<'_>) -> Result<Option<Oid>, R
 }
 
 fn named_relation(system: &SystemContext, name: &str) -> Result<Oid, Report> {
-    let missing = || Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"));
+    let missing =
+        || Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"));
     system.relation_by_name(name)?.ok_or_else(missing)
 }
 
@@ -292,7 +377,9 @@ fn named_relation(system: &SystemContext, name: &str) -> Result<Oid, Report> {
 fn stored_expression(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     let Datum::Text(stored) = args.value(0) else { return Ok(args.value(0).clone()) };
     Ok(Datum::Text(match system.catalog.table(Oid(args.oid(1)?)) {
-        Some(table) => definition_text::of_table(system, &table, stored, None, args.is_true(2)).text,
+        Some(table) => {
+            definition_text::of_table(system, &table, stored, None, args.is_true(2)).text
+        }
         None => definition_text::with_names(system, stored),
     }))
 }
@@ -305,11 +392,14 @@ fn index_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datu
         return Ok(Datum::Text(definition_text::index(system, &index, qualify, args.is_true(2))));
     }
     // PostgreSQL answers an empty text for a column that the index has not.
-    Ok(Datum::Text(definition_text::index_column(system, &index, number, args.is_true(2)).unwrap_or_default()))
+    Ok(Datum::Text(
+        definition_text::index_column(system, &index, number, args.is_true(2)).unwrap_or_default(),
+    ))
 }
 
 fn comment(system: &SystemContext, object: u32, column: i32) -> Datum {
-    let found = i16::try_from(column).ok().and_then(|attnum| system.catalog.comment(Oid(object), attnum));
+    let found =
+        i16::try_from(column).ok().and_then(|attnum| system.catalog.comment(Oid(object), attnum));
     text(found.map(|comment| comment.text.clone()))
 }
 
@@ -317,9 +407,20 @@ fn view_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum
     let Some(oid) = exists(system, args)? else { return Ok(Datum::Null) };
     // Instead of the flag there may be the column at which lines end.
     let pretty = matches!(args.value(1), Datum::Bool(true) | Datum::Int4(_));
-    if let Some(materialized) = system.catalog.table(oid).and_then(|table| table.materialized.clone()) {
-        let columns = system.catalog.table(oid).map(|table| view_text::column_names(&table)).unwrap_or_default();
-        return Ok(Datum::Text(view_text::definition(system, &materialized.query, &columns, pretty)));
+    if let Some(materialized) =
+        system.catalog.table(oid).and_then(|table| table.materialized.clone())
+    {
+        let columns = system
+            .catalog
+            .table(oid)
+            .map(|table| view_text::column_names(&table))
+            .unwrap_or_default();
+        return Ok(Datum::Text(view_text::definition(
+            system,
+            &materialized.query,
+            &columns,
+            pretty,
+        )));
     }
     Ok(text(system.catalog.view(oid).map(|view| view_text::of_view(system, &view, pretty))))
 }
@@ -333,9 +434,20 @@ enum Constraint<'a> {
 
 fn constraint(system: &SystemContext, oid: Oid) -> Option<Constraint<'_>> {
     system.catalog.tables_mentioning(oid).find_map(|table| {
-        let check = table.checks.iter().find(|c| c.oid == oid).map(|check| Constraint::Check(table, check));
-        let foreign = || table.foreign_keys.iter().find(|key| key.oid == oid).map(|key| Constraint::Foreign(table, key));
-        check.or_else(|| table.uniques.iter().find(|u| u.oid == oid).map(|u| Constraint::Unique(table, u))).or_else(foreign)
+        let check =
+            table.checks.iter().find(|c| c.oid == oid).map(|check| Constraint::Check(table, check));
+        let foreign = || {
+            table
+                .foreign_keys
+                .iter()
+                .find(|key| key.oid == oid)
+                .map(|key| Constraint::Foreign(table, key))
+        };
+        check
+            .or_else(|| {
+                table.uniques.iter().find(|u| u.oid == oid).map(|u| Constraint::Unique(table, u))
+            })
+            .or_else(foreign)
     })
 }
 
@@ -347,31 +459,57 @@ fn type_name(system: &SystemContext, oid: Oid) -> String {
 /// A domain's condition, with the type of the values that it is of.
 fn domain_check(system: &SystemContext, oid: Oid) -> Option<(SqlType, &DomainCheck)> {
     let mut domains = system.catalog.all_user_types().filter_map(|ty| ty.domain());
-    domains.find_map(|domain| Some((domain.base, domain.checks.iter().find(|check| check.oid == oid)?)))
+    domains.find_map(|domain| {
+        Some((domain.base, domain.checks.iter().find(|check| check.oid == oid)?))
+    })
 }
 
 fn constraint_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     Ok(match constraint(system, Oid(args.oid(0)?)) {
         Some(Constraint::Check(table, check)) => {
-            let mut condition = definition_text::table_check(system, table, &check.expression, args.is_true(1));
+            let mut condition =
+                definition_text::table_check(system, table, &check.expression, args.is_true(1));
             condition.push_str(if check.no_inherit { " NO INHERIT" } else { "" });
             Datum::Text(if check.not_valid { format!("{condition} NOT VALID") } else { condition })
         }
         Some(Constraint::Unique(table, unique)) => {
-            let index = if let Enforcement::Index(oid) = unique.enforced_by { system.catalog.index(oid) } else { None };
+            let index = if let Enforcement::Index(oid) = unique.enforced_by {
+                system.catalog.index(oid)
+            } else {
+                None
+            };
             let mut text = match index.as_deref().filter(|_| unique.is_exclusion()) {
-                Some(index) => definition_text::exclusion(system, table, index, &unique.operators, args.is_true(1)),
-                None => definition_text::unique(table, unique.is_primary, &unique.columns, index.as_deref()),
+                Some(index) => definition_text::exclusion(
+                    system,
+                    table,
+                    index,
+                    &unique.operators,
+                    args.is_true(1),
+                ),
+                None => definition_text::unique(
+                    table,
+                    unique.is_primary,
+                    &unique.columns,
+                    index.as_deref(),
+                ),
             };
             if let Some(timing) = table.timing_of(unique) {
-                text.push_str(if timing.initially_deferred { " DEFERRABLE INITIALLY DEFERRED" } else { " DEFERRABLE" });
+                text.push_str(if timing.initially_deferred {
+                    " DEFERRABLE INITIALLY DEFERRED"
+                } else {
+                    " DEFERRABLE"
+                });
             }
             Datum::Text(text)
         }
-        Some(Constraint::Foreign(table, key)) => text(definition_text::foreign_key(system, table, key)),
+        Some(Constraint::Foreign(table, key)) => {
+            text(definition_text::foreign_key(system, table, key))
+        }
         None => {
             let found = domain_check(system, Oid(args.oid(0)?));
-            text(found.map(|(ty, check)| definition_text::domain_check(system, ty, &check.expression, args.is_true(1))))
+            text(found.map(|(ty, check)| {
+                definition_text::domain_check(system, ty, &check.expression, args.is_true(1))
+            }))
         }
     })
 }
@@ -384,18 +522,26 @@ fn about_partitions(system: &SystemContext, name: &str, table: Oid) -> Datum {
     }
 }
 
-/// A partition and the tables that it is in; of one that is in none, and has no partitions, nothing.
+/// A partition and the tables that it is in; of one that is in none, and has no partitions,
+/// nothing.
 fn partition_ancestors(system: &SystemContext, table: Oid) -> Vec<Datum> {
     let mut found = Vec::new();
-    let mut next = system.catalog.table(table).filter(|table| table.partition_bound.is_some() || table.partition_key.is_some());
+    let mut next = system
+        .catalog
+        .table(table)
+        .filter(|table| table.partition_bound.is_some() || table.partition_key.is_some());
     while let Some(table) = next {
         found.push(Datum::Oid(table.oid.0));
-        next = table.partition_bound.as_ref().and_then(|_| system.catalog.table(*table.parents.first()?));
+        next = table
+            .partition_bound
+            .as_ref()
+            .and_then(|_| system.catalog.table(*table.parents.first()?));
     }
     found
 }
 
-/// For a table and all its partitions, level by level: itself, its table, whether it has rows of its own, how deep it is.
+/// For a table and all its partitions, level by level: itself, its table, whether it has rows of
+/// its own, how deep it is.
 fn partition_tree(system: &SystemContext, root: Oid) -> Datum {
     let mut found = Vec::new();
     let mut level: Vec<_> = system.catalog.table(root).into_iter().collect();
@@ -404,9 +550,15 @@ fn partition_tree(system: &SystemContext, root: Oid) -> Datum {
         for table in &level {
             let parent = table.partition_bound.as_ref().and_then(|_| table.parents.first());
             let parent = parent.map_or(Datum::Null, |parent| Datum::Oid(parent.0));
-            found.extend([Datum::Oid(table.oid.0), parent, Datum::Bool(table.partition_key.is_none()), Datum::Int4(depth)]);
+            found.extend([
+                Datum::Oid(table.oid.0),
+                parent,
+                Datum::Bool(table.partition_key.is_none()),
+                Datum::Int4(depth),
+            ]);
         }
-        level = level.iter().flat_map(|table| system.catalog.children(table.oid)).cloned().collect();
+        level =
+            level.iter().flat_map(|table| system.catalog.children(table.oid)).cloned().collect();
         if level.is_empty() {
             break;
         }
@@ -416,9 +568,12 @@ fn partition_tree(system: &SystemContext, root: Oid) -> Datum {
 
 fn trigger_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     let wanted = Oid(args.oid(0)?);
-    let found = definition_text::TriggerOwner::all(&system.catalog)
-        .find_map(|owner| owner.triggers.iter().find(|trigger| trigger.oid == wanted).map(|trigger| (owner, trigger)));
-    Ok(text(found.map(|(owner, trigger)| definition_text::trigger(system, &owner, trigger, args.is_true(1)))))
+    let found = definition_text::TriggerOwner::all(&system.catalog).find_map(|owner| {
+        owner.triggers.iter().find(|trigger| trigger.oid == wanted).map(|trigger| (owner, trigger))
+    });
+    Ok(text(found.map(|(owner, trigger)| {
+        definition_text::trigger(system, &owner, trigger, args.is_true(1))
+    })))
 }
 
 /// The sequence that goes with a column, qualified.
@@ -428,33 +583,63 @@ fn serial_sequence(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum
     let known = match system.catalog.table(oid) {
         Some(table) => table.column_named(column).is_some(),
         None => {
-            system.catalog.view(oid).is_some_and(|view| view.columns.iter().any(|(name, _)| name == column))
-                || built_in::lookup::column_names(&system.catalog, oid).iter().any(|(_, name)| name == column)
+            system
+                .catalog
+                .view(oid)
+                .is_some_and(|view| view.columns.iter().any(|(name, _)| name == column))
+                || built_in::lookup::column_names(&system.catalog, oid)
+                    .iter()
+                    .any(|(_, name)| name == column)
         }
     };
     if known {
-        let attnum = system.catalog.table(oid).and_then(|t| t.column_named(column).map(|c| c.attnum));
+        let attnum =
+            system.catalog.table(oid).and_then(|t| t.column_named(column).map(|c| c.attnum));
         let owned = system.catalog.sequences_of(oid).find(|s| s.owner.map(|o| o.attnum) == attnum);
-        let schema = |schema: Oid| objects::schema_name(&system.catalog, schema).unwrap_or_default().to_owned();
+        let schema = |schema: Oid| {
+            objects::schema_name(&system.catalog, schema).unwrap_or_default().to_owned()
+        };
         return Ok(text(owned.map(|s| names::qualified(&schema(s.schema), &s.name))));
     }
     let relation = objects::by_oid(&system.catalog, oid).map(|(name, _)| name).unwrap_or_default();
-    Err(Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{relation}\" does not exist")))
+    Err(Report::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("column \"{column}\" of relation \"{relation}\" does not exist"),
+    ))
 }
 
 fn filenode(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
-    let storage = system.catalog.table(oid).map(|t| t.storage).or_else(|| system.catalog.index(oid).map(|i| i.storage));
+    let storage = system
+        .catalog
+        .table(oid)
+        .map(|t| t.storage)
+        .or_else(|| system.catalog.index(oid).map(|i| i.storage));
     Ok(storage.map_or(Datum::Null, |storage| Datum::Oid(storage.0)))
 }
 
 /// Start, least and greatest value, step, whether it begins again, values taken at once, and type.
 fn sequence_parameters(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
-    let missing = || Report::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {} does not exist", oid.0));
+    let missing = || {
+        Report::new(
+            SqlState::UNDEFINED_TABLE,
+            format!("relation with OID {} does not exist", oid.0),
+        )
+    };
     let sequence = system.catalog.sequence(oid).ok_or_else(missing)?;
-    check_sequence_privileges(&system.catalog, system.settings.role, oid, ObjectClass::Sequence.all())?;
+    check_sequence_privileges(
+        &system.catalog,
+        system.settings.role,
+        oid,
+        ObjectClass::Sequence.all(),
+    )?;
     let number = Datum::Int8;
     let (start, min, max) = (number(sequence.start), number(sequence.min), number(sequence.max));
-    let rest = [number(sequence.increment), Datum::Bool(sequence.cycle), number(sequence.cache), Datum::Oid(sequence.ty.oid().0)];
+    let rest = [
+        number(sequence.increment),
+        Datum::Bool(sequence.cycle),
+        number(sequence.cache),
+        Datum::Oid(sequence.ty.oid().0),
+    ];
     Ok(Datum::Array([start, min, max].into_iter().chain(rest).collect()))
 }
 

@@ -1,4 +1,5 @@
-//! The entry point of kernels: visibility of objects, the functions of `call`, the functions that wait for other nodes, and user-defined ones.
+//! The entry point of kernels: visibility of objects, the functions of `call`, the functions that
+//! wait for other nodes, and user-defined ones.
 
 use std::time::Duration;
 
@@ -44,33 +45,56 @@ impl CatalogLookup for SystemContext {
     }
 
     async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report> {
-        let Some((coordinator, session)) = self.coordinator.as_ref().zip(self.locks.as_ref()) else {
+        let Some((coordinator, session)) = self.coordinator.as_ref().zip(self.locks.as_ref())
+        else {
             return Err(Report::unsupported(format!("function {name}()")));
         };
         match (name, args) {
-            ("pg_blocking_pids", [Datum::Int4(pid)]) => Ok(locks::blocking_pids(coordinator, *pid).await),
-            ("pg_export_snapshot", []) if let Some(connected) = &self.connected => {
-                exported_snapshots::export(coordinator, connected, self.exporter.as_ref()).await.map(Datum::Text)
+            ("pg_blocking_pids", [Datum::Int4(pid)]) => {
+                Ok(locks::blocking_pids(coordinator, *pid).await)
             }
-            ("pg_cancel_backend", [Datum::Int4(pid)]) => self.end_session(coordinator, *pid, SessionEnd::Statement).await,
-            ("pg_terminate_backend", [Datum::Int4(pid), ..]) => self.end_session(coordinator, *pid, SessionEnd::Connection).await,
+            ("pg_export_snapshot", []) if let Some(connected) = &self.connected => {
+                exported_snapshots::export(coordinator, connected, self.exporter.as_ref())
+                    .await
+                    .map(Datum::Text)
+            }
+            ("pg_cancel_backend", [Datum::Int4(pid)]) => {
+                self.end_session(coordinator, *pid, SessionEnd::Statement).await
+            }
+            ("pg_terminate_backend", [Datum::Int4(pid), ..]) => {
+                self.end_session(coordinator, *pid, SessionEnd::Connection).await
+            }
             ("partita.wait_healthy", [Datum::Interval(limit)]) => {
-                let limit = Duration::from_micros(u64::try_from(limit.total_micros().max(0)).unwrap_or(u64::MAX));
+                let limit = Duration::from_micros(
+                    u64::try_from(limit.total_micros().max(0)).unwrap_or(u64::MAX),
+                );
                 Ok(Datum::Bool(health::wait(coordinator, limit).await))
             }
-            ("partita.remove_worker", [Datum::Int8(worker)]) => self.remove_worker(coordinator, *worker).await.map(|()| Datum::Null),
-            ("partita.backup_call" | "partita.release_backup" | "pg_stat_reset" | "pg_stat_statements_reset", _) => {
-                Box::pin(crate::operations::call(self, coordinator, name, args)).await
+            ("partita.remove_worker", [Datum::Int8(worker)]) => {
+                self.remove_worker(coordinator, *worker).await.map(|()| Datum::Null)
             }
-            _ if let Some(name) = name.strip_prefix("partita.") => match Box::pin(hot_spots::call(self, coordinator, name, args)).await {
-                Some(answer) => answer,
-                None => Box::pin(rebalancing::call(self, coordinator, name, args)).await,
-            },
+            (
+                "partita.backup_call"
+                | "partita.release_backup"
+                | "pg_stat_reset"
+                | "pg_stat_statements_reset",
+                _,
+            ) => Box::pin(crate::operations::call(self, coordinator, name, args)).await,
+            _ if let Some(name) = name.strip_prefix("partita.") => {
+                match Box::pin(hot_spots::call(self, coordinator, name, args)).await {
+                    Some(answer) => answer,
+                    None => Box::pin(rebalancing::call(self, coordinator, name, args)).await,
+                }
+            }
             _ => session.call(name, args, self.wait).await,
         }
     }
 
-    fn run_routine(&self, invocation: functions::routines::Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+    fn run_routine(
+        &self,
+        invocation: functions::routines::Invocation,
+        rows: Vec<Vec<Datum>>,
+    ) -> Result<Vec<Datum>, Report> {
         let caller = self.caller.lock().clone();
         let missing = || Report::unsupported("a call of a function of this kind in this place");
         caller.ok_or_else(missing)?.call(invocation, rows)
@@ -81,32 +105,57 @@ impl SystemContext {
     /// Declares a worker gone for good.
     async fn remove_worker(&self, coordinator: &Coordinator, number: i64) -> Result<(), Report> {
         if !self.catalog.is_superuser(self.settings.role) {
-            return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, "must be superuser to remove a worker"));
+            return Err(Report::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "must be superuser to remove a worker",
+            ));
         }
         coordinator.catch_up().await?;
-        let worker = u32::try_from(number).ok().map(WorkerId).filter(|id| coordinator.cache.current().worker(*id).is_some());
-        let worker = worker.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("worker {number} does not exist")))?;
+        let worker = u32::try_from(number)
+            .ok()
+            .map(WorkerId)
+            .filter(|id| coordinator.cache.current().worker(*id).is_some());
+        let worker = worker.ok_or_else(|| {
+            Report::new(SqlState::UNDEFINED_OBJECT, format!("worker {number} does not exist"))
+        })?;
         let version = coordinator.catalog.remove_worker(worker).await?;
         coordinator.cache.wait_for(version, CATALOG_WAIT).await.map(drop)
     }
 
     /// Ends a session's statement, or the session, in the whole cluster.
-    async fn end_session(&self, coordinator: &Coordinator, pid: i32, end: SessionEnd) -> Result<Datum, Report> {
+    async fn end_session(
+        &self,
+        coordinator: &Coordinator,
+        pid: i32,
+        end: SessionEnd,
+    ) -> Result<Datum, Report> {
         let sessions = coordinator.all_sessions().await;
         let session = sessions.iter().find(|session| session.pid == pid);
-        session.map_or(Ok(()), |session| may_end(&self.catalog, self.settings.role, session, end))?;
+        session
+            .map_or(Ok(()), |session| may_end(&self.catalog, self.settings.role, session, end))?;
         let found = coordinator.end_any_session(pid, end).await;
         // A statement that ends itself goes no further: it returns no row and commits nothing.
         match end {
             _ if pid != self.settings.backend_pid => Ok(Datum::Bool(found)),
-            SessionEnd::Connection => Err(Report::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")),
-            SessionEnd::Statement => Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")),
+            SessionEnd::Connection => Err(Report::new(
+                SqlState::ADMIN_SHUTDOWN,
+                "terminating connection due to administrator command",
+            )),
+            SessionEnd::Statement => Err(Report::new(
+                SqlState::QUERY_CANCELED,
+                "canceling statement due to user request",
+            )),
         }
     }
 }
 
 /// 42501 for a session that the current role may not end, nor what it does.
-fn may_end(state: &CatalogState, role: Oid, session: &SessionInfo, end: SessionEnd) -> Result<(), Report> {
+fn may_end(
+    state: &CatalogState,
+    role: Oid,
+    session: &SessionInfo,
+    end: SessionEnd,
+) -> Result<(), Report> {
     let refused = |message: &str| Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     let is_statement = matches!(end, SessionEnd::Statement);
     let other = state.role_named(&session.user).map(|role| role.oid);
@@ -116,11 +165,19 @@ fn may_end(state: &CatalogState, role: Oid, session: &SessionInfo, end: SessionE
             false => "must be a superuser to terminate superuser process",
         });
     }
-    if other.is_none_or(|other| state.has_rights_of(role, other)) || state.has_rights_of(role, SIGNAL_BACKEND) {
+    if other.is_none_or(|other| state.has_rights_of(role, other))
+        || state.has_rights_of(role, SIGNAL_BACKEND)
+    {
         return Ok(());
     }
     refused(match is_statement {
-        true => "must be a member of the role whose query is being canceled or member of pg_signal_backend",
-        false => "must be a member of the role whose process is being terminated or member of pg_signal_backend",
+        true => {
+            "must be a member of the role whose query is being canceled or member of \
+             pg_signal_backend"
+        }
+        false => {
+            "must be a member of the role whose process is being terminated or member of \
+             pg_signal_backend"
+        }
     })
 }

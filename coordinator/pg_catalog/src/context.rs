@@ -1,4 +1,5 @@
-//! What the system views and the functions that read the catalog know of the session, and how it resolves names of relations and types.
+//! What the system views and the functions that read the catalog know of the session, and how it
+//! resolves names of relations and types.
 
 use binder::expr::type_name::STANDARD_DOMAINS;
 use std::any::Any;
@@ -65,7 +66,8 @@ pub(crate) struct SystemContext {
     pub(super) connected: Option<Arc<ConnectedSession>>,
     pub(super) cursors: Arc<Cursors>,
     pub(super) prepared: PreparedStatements,
-    /// What was asked of the workers before the statement's plan, for functions such as `pg_relation_size`.
+    /// What was asked of the workers before the statement's plan, for functions such as
+    /// `pg_relation_size`.
     pub(super) sizes: OnceLock<Sizes>,
     /// The system relations whose rows the statement has computed.
     pub(super) computed: parking_lot::Mutex<Vec<(Oid, Arc<SystemRows>)>>,
@@ -80,7 +82,11 @@ pub(crate) struct SystemContext {
 
 impl SystemContext {
     /// The context of a statement that was bound against `view`.
-    pub(crate) fn new(session: &SessionState, view: &SchemaView, system_catalog: &'static dyn SystemCatalog) -> Self {
+    pub(crate) fn new(
+        session: &SessionState,
+        view: &SchemaView,
+        system_catalog: &'static dyn SystemCatalog,
+    ) -> Self {
         Self {
             catalog: Arc::clone(view.state()),
             system_catalog,
@@ -151,8 +157,8 @@ impl SystemContext {
         (statement.lookup.as_deref()? as &dyn Any).downcast_ref()
     }
 
-    /// What must be asked of the workers before a plan is optimised: the sizes of partitions, if the plan has a function that tells them. Kernels
-    /// cannot wait.
+    /// What must be asked of the workers before a plan is optimised: the sizes of partitions, if
+    /// the plan has a function that tells them. Kernels cannot wait.
     pub(crate) async fn prepare(plan: &LogicalPlan, statement: &StatementContext) {
         let Some(context) = Self::of(statement) else { return };
         let Some(coordinator) = &context.coordinator else { return };
@@ -171,37 +177,56 @@ impl SystemContext {
     }
 
     pub(super) fn schema_view(&self) -> &SchemaView {
-        self.schema_view.get_or_init(|| SchemaView::new(Arc::clone(&self.catalog), self.system_catalog))
+        self.schema_view
+            .get_or_init(|| SchemaView::new(Arc::clone(&self.catalog), self.system_catalog))
     }
 
     /// The sequences as the statement sees them.
     pub(super) fn sequence_reader(&self) -> Result<SequenceReader, Report> {
-        let coordinator = self.coordinator.as_ref().ok_or_else(|| Report::internal("sequences are asked outside of a coordinator"))?;
-        Ok(SequenceReader { coordinator: Arc::clone(coordinator), memory: Arc::clone(&self.sequences), state: Arc::clone(&self.catalog) })
+        let coordinator = self
+            .coordinator
+            .as_ref()
+            .ok_or_else(|| Report::internal("sequences are asked outside of a coordinator"))?;
+        Ok(SequenceReader {
+            coordinator: Arc::clone(coordinator),
+            memory: Arc::clone(&self.sequences),
+            state: Arc::clone(&self.catalog),
+        })
     }
 
-    /// The schemas that unqualified names are looked up in: pg_catalog comes first unless it is named.
+    /// The schemas that unqualified names are looked up in: pg_catalog comes first unless it is
+    /// named.
     pub(super) fn search_path(&self) -> Vec<&str> {
         self.settings.relation_schemas().collect()
     }
 
     fn relation_in(&self, schema: &str, name: &str) -> Option<Oid> {
-        self.catalog.relation_named(schema, name).or_else(|| lookup::oid_of(&self.catalog, schema, name))
+        self.catalog
+            .relation_named(schema, name)
+            .or_else(|| lookup::oid_of(&self.catalog, schema, name))
     }
 
     /// The relation that a name means.
     pub(super) fn relation_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
         let parts = names::split(text)?;
         Ok(match parts.as_slice() {
-            [name] => self.search_path().into_iter().find_map(|schema| self.relation_in(schema, name)),
+            [name] => {
+                self.search_path().into_iter().find_map(|schema| self.relation_in(schema, name))
+            }
             [schema, name] => self.relation_in(self.settings.schema_meant(schema), name),
-            [database, schema, name] if *database == *self.settings.database => self.relation_in(self.settings.schema_meant(schema), name),
+            [database, schema, name] if *database == *self.settings.database => {
+                self.relation_in(self.settings.schema_meant(schema), name)
+            }
             [_, _, _] => {
-                let message = format!("cross-database references are not implemented: \"{}\"", parts.join("."));
+                let message = format!(
+                    "cross-database references are not implemented: \"{}\"",
+                    parts.join(".")
+                );
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             _ => {
-                let message = format!("improper relation name (too many dotted names): {}", parts.join("."));
+                let message =
+                    format!("improper relation name (too many dotted names): {}", parts.join("."));
                 return Err(Report::new(SqlState::SYNTAX_ERROR, message));
             }
         })
@@ -210,21 +235,39 @@ impl SystemContext {
     /// Whether a bare name finds the relation; `None` when there is no such relation.
     pub(super) fn is_relation_visible(&self, oid: Oid) -> Option<bool> {
         let (name, _) = objects::by_oid(&self.catalog, oid)?;
-        Some(self.search_path().into_iter().find_map(|schema| self.relation_in(schema, &name)) == Some(oid))
+        Some(
+            self.search_path().into_iter().find_map(|schema| self.relation_in(schema, &name))
+                == Some(oid),
+        )
     }
 
-    /// The type that a text names as SQL does; or one that no value here has, by its name in pg_type.
+    /// The type that a text names as SQL does; or one that no value here has, by its name in
+    /// pg_type.
     pub(super) fn type_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
         if text.trim().is_empty() {
-            return Err(Report::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{text}\"")));
+            return Err(Report::new(
+                SqlState::SYNTAX_ERROR,
+                format!("invalid type name \"{text}\""),
+            ));
         }
-        let written = syntax::parse::parse_type(text).map_err(|error| Report { position: None, ..error })?;
-        match binder::expr::type_name::sql_type(&written, &self.settings).map_err(|error| error.report()) {
+        let written =
+            syntax::parse::parse_type(text).map_err(|error| Report { position: None, ..error })?;
+        match binder::expr::type_name::sql_type(&written, &self.settings)
+            .map_err(|error| error.report())
+        {
             Ok(ty) => Ok(Some(ty.oid())),
-            Err(error) if matches!(error.sqlstate, SqlState::UNDEFINED_OBJECT | SqlState::FEATURE_NOT_SUPPORTED) => {
+            Err(error)
+                if matches!(
+                    error.sqlstate,
+                    SqlState::UNDEFINED_OBJECT | SqlState::FEATURE_NOT_SUPPORTED
+                ) =>
+            {
                 let name = text.trim().trim_start_matches("pg_catalog.").trim_matches('"');
                 let (schema, relation) = name.split_once('.').unwrap_or(("pg_catalog", name));
-                let row_type = || definitions::named(schema, relation).map(|relation| common::composites::row_type_oids(relation.oid).0);
+                let row_type = || {
+                    definitions::named(schema, relation)
+                        .map(|relation| common::composites::row_type_oids(relation.oid).0)
+                };
                 Ok(lookup::own_type_named(name).or_else(row_type))
             }
             Err(error) => Err(error),
@@ -237,7 +280,10 @@ impl SystemContext {
     }
 
     pub(super) fn is_in_search_path(&self, schema: Oid) -> bool {
-        self.settings.search_path.iter().any(|name| self.catalog.schema_named(name).is_some_and(|found| found.oid == schema))
+        self.settings
+            .search_path
+            .iter()
+            .any(|name| self.catalog.schema_named(name).is_some_and(|found| found.oid == schema))
     }
 
     pub(super) fn is_user_type_visible(&self, oid: Oid) -> Option<bool> {
@@ -248,16 +294,29 @@ impl SystemContext {
 
     /// The name of a type that a user made, as `format_type` prints it.
     pub(super) fn user_type_name(&self, oid: Oid) -> Option<String> {
-        if let Some((ty, extension)) = SqlType::from_oid(oid).and_then(|ty| Some((ty, Extension::of_type(ty.scalar)?))) {
-            let name = self.shown_in(self.settings.types.schema_of(extension)?, ty.scalar.internal_name());
+        if let Some((ty, extension)) =
+            SqlType::from_oid(oid).and_then(|ty| Some((ty, Extension::of_type(ty.scalar)?)))
+        {
+            let name =
+                self.shown_in(self.settings.types.schema_of(extension)?, ty.scalar.internal_name());
             return Some(if ty.is_array { name + "[]" } else { name });
         }
-        if let Some((name, own, ..)) = STANDARD_DOMAINS.into_iter().find(|domain| domain.1 == oid || domain.1.0 - 1 == oid.0) {
-            return Some(self.shown_in("information_schema", name) + if own == oid { "" } else { "[]" });
+        if let Some((name, own, ..)) =
+            STANDARD_DOMAINS.into_iter().find(|domain| domain.1 == oid || domain.1.0 - 1 == oid.0)
+        {
+            return Some(
+                self.shown_in("information_schema", name) + if own == oid { "" } else { "[]" },
+            );
         }
-        if let Some(relation) = common::composites::relation_of_row_type(oid).and_then(definitions::by_oid) {
+        if let Some(relation) =
+            common::composites::relation_of_row_type(oid).and_then(definitions::by_oid)
+        {
             let name = self.shown_in(relation.schema.name, relation.name);
-            return Some(if oid == common::composites::row_type_oids(relation.oid).0 { name } else { name + "[]" });
+            return Some(if oid == common::composites::row_type_oids(relation.oid).0 {
+                name
+            } else {
+                name + "[]"
+            });
         }
         let (ty, is_array) = self.user_type(oid)?;
         let mut name = if self.is_user_type_visible(oid)? {
@@ -273,7 +332,11 @@ impl SystemContext {
 
     /// A name, with its schema unless that is in the search path.
     pub(super) fn shown_in(&self, schema: &str, name: &str) -> String {
-        if self.search_path().contains(&schema) { quote_ident(name) } else { names::qualified(schema, name) }
+        if self.search_path().contains(&schema) {
+            quote_ident(name)
+        } else {
+            names::qualified(schema, name)
+        }
     }
 
     pub(super) fn relation_name(&self, oid: Oid) -> Option<String> {
@@ -287,6 +350,8 @@ impl SystemContext {
 
 impl std::fmt::Debug for SystemContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SystemContext").field("catalog_version", &self.catalog.version()).finish_non_exhaustive()
+        f.debug_struct("SystemContext")
+            .field("catalog_version", &self.catalog.version())
+            .finish_non_exhaustive()
     }
 }

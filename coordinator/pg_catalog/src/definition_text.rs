@@ -1,4 +1,5 @@
-//! Indexes and constraints as the SQL text that makes them: what `pg_get_indexdef` and `pg_get_constraintdef` answer.
+//! Indexes and constraints as the SQL text that makes them: what `pg_get_indexdef` and
+//! `pg_get_constraintdef` answer.
 
 use binder::deparse::{DOMAIN, Definition, Deparser, Rows};
 use binder::pinning::readable;
@@ -20,16 +21,26 @@ use types::text::quoting::quote_ident;
 use crate::context::SystemContext;
 
 /// `CREATE UNIQUE INDEX … ON … USING btree (…) INCLUDE (…)`, the table with its schema or without.
-pub(super) fn index(system: &SystemContext, index: &ListedIndex<'_>, qualify: bool, pretty: bool) -> String {
+pub(super) fn index(
+    system: &SystemContext,
+    index: &ListedIndex<'_>,
+    qualify: bool,
+    pretty: bool,
+) -> String {
     let unique = if index.unique { "UNIQUE " } else { "" };
     let table = match schema_name(&system.catalog, index.table.schema) {
         Some(schema) if qualify => qualified(schema, &index.table.name),
         _ => quote_ident(&index.table.name),
     };
     let method = index.method();
-    let columns: Vec<String> = index.columns.iter().map(|c| column(system, index.table, c, method, pretty)).collect();
+    let columns: Vec<String> =
+        index.columns.iter().map(|c| column(system, index.table, c, method, pretty)).collect();
     let only = if index.table.is_divided() { "ONLY " } else { "" };
-    let mut text = format!("CREATE {unique}INDEX {} ON {only}{table} USING {method} ({})", quote_ident(index.name), columns.join(", "));
+    let mut text = format!(
+        "CREATE {unique}INDEX {} ON {only}{table} USING {method} ({})",
+        quote_ident(index.name),
+        columns.join(", ")
+    );
     if !index.include.is_empty() {
         text.push_str(&format!(" INCLUDE ({})", names(index.table, index.include)));
     }
@@ -37,17 +48,27 @@ pub(super) fn index(system: &SystemContext, index: &ListedIndex<'_>, qualify: bo
         text.push_str(" NULLS NOT DISTINCT");
     }
     let mut parameters = index.parameters(&system.catalog);
-    // One partition is what CREATE TABLE gives the global index of a constraint. pg_dump takes the parameters of constraints from pg_class.
-    parameters.retain(|(name, value)| index.constraint.is_none() || name != PARTITIONS || value != "1");
+    // One partition is what CREATE TABLE gives the global index of a constraint. pg_dump takes the
+    // parameters of constraints from pg_class.
+    parameters
+        .retain(|(name, value)| index.constraint.is_none() || name != PARTITIONS || value != "1");
     if !parameters.is_empty() {
-        let shown = |(name, value): &(String, String)| match OF_INDEXES.contains(&name.as_str()) || quote_ident(value) != *value {
+        let shown = |(name, value): &(String, String)| match OF_INDEXES.contains(&name.as_str())
+            || quote_ident(value) != *value
+        {
             true => format!("{name}='{}'", value.replace('\'', "''")),
             false => format!("{name}={value}"),
         };
-        text.push_str(&format!(" WITH ({})", parameters.iter().map(shown).collect::<Vec<_>>().join(", ")));
+        text.push_str(&format!(
+            " WITH ({})",
+            parameters.iter().map(shown).collect::<Vec<_>>().join(", ")
+        ));
     }
     if let Some(predicate) = index.index.and_then(|index| index.predicate.as_ref()) {
-        text.push_str(&format!(" WHERE {}", of_table(system, index.table, &predicate.text, None, pretty).text));
+        text.push_str(&format!(
+            " WHERE {}",
+            of_table(system, index.table, &predicate.text, None, pretty).text
+        ));
     }
     text
 }
@@ -65,14 +86,15 @@ pub(super) struct TriggerOwner<'a> {
 impl<'a> TriggerOwner<'a> {
     /// All that have some.
     pub(super) fn all(catalog: &'a CatalogState) -> impl Iterator<Item = Self> {
-        let tables = catalog.tables().filter(|table| !table.triggers.is_empty()).map(|table| Self {
-            oid: table.oid,
-            schema: table.schema,
-            name: &table.name,
-            columns: columns(table),
-            attnums: table.visible_columns().map(|column| column.attnum).collect(),
-            triggers: &table.triggers,
-        });
+        let tables =
+            catalog.tables().filter(|table| !table.triggers.is_empty()).map(|table| Self {
+                oid: table.oid,
+                schema: table.schema,
+                name: &table.name,
+                columns: columns(table),
+                attnums: table.visible_columns().map(|column| column.attnum).collect(),
+                triggers: &table.triggers,
+            });
         let views = catalog.views().filter(|view| !view.triggers.is_empty()).map(|view| Self {
             oid: view.oid,
             schema: view.schema,
@@ -86,21 +108,36 @@ impl<'a> TriggerOwner<'a> {
 
     fn names(&self, attnums: &[i16]) -> String {
         let place = |attnum: &i16| self.attnums.iter().position(|known| known == attnum);
-        attnums.iter().filter_map(place).map(|at| quote_ident(&self.columns[at].0)).collect::<Vec<_>>().join(", ")
+        attnums
+            .iter()
+            .filter_map(place)
+            .map(|at| quote_ident(&self.columns[at].0))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 
 /// `CREATE TRIGGER … ON … EXECUTE FUNCTION …`; the short form leaves the table's schema out.
-pub(super) fn trigger(system: &SystemContext, owner: &TriggerOwner<'_>, trigger: &Trigger, pretty: bool) -> String {
+pub(super) fn trigger(
+    system: &SystemContext,
+    owner: &TriggerOwner<'_>,
+    trigger: &Trigger,
+    pretty: bool,
+) -> String {
     let events = trigger.events;
-    let of = if trigger.columns.is_empty() { String::new() } else { format!(" OF {}", owner.names(&trigger.columns)) };
+    let of = if trigger.columns.is_empty() {
+        String::new()
+    } else {
+        format!(" OF {}", owner.names(&trigger.columns))
+    };
     let events = [
         (events.insert, "INSERT".to_owned()),
         (events.delete, "DELETE".to_owned()),
         (events.update, format!("UPDATE{of}")),
         (events.truncate, "TRUNCATE".to_owned()),
     ];
-    let events: Vec<String> = events.into_iter().filter(|(is_fired, _)| *is_fired).map(|(_, event)| event).collect();
+    let events: Vec<String> =
+        events.into_iter().filter(|(is_fired, _)| *is_fired).map(|(_, event)| event).collect();
     let name = match schema_name(&system.catalog, owner.schema) {
         Some(schema) if !pretty => qualified(schema, owner.name),
         _ => quote_ident(owner.name),
@@ -111,38 +148,61 @@ pub(super) fn trigger(system: &SystemContext, owner: &TriggerOwner<'_>, trigger:
         _ => "AFTER",
     };
     let constraint = if trigger.constraint.is_some() { "CONSTRAINT " } else { "" };
-    let deferral = trigger.constraint.map_or("", |timing| match (timing.is_deferrable, timing.initially_deferred) {
-        (false, _) => " NOT DEFERRABLE INITIALLY IMMEDIATE",
-        (true, false) => " DEFERRABLE INITIALLY IMMEDIATE",
-        (true, true) => " DEFERRABLE INITIALLY DEFERRED",
+    let deferral = trigger.constraint.map_or("", |timing| {
+        match (timing.is_deferrable, timing.initially_deferred) {
+            (false, _) => " NOT DEFERRABLE INITIALLY IMMEDIATE",
+            (true, false) => " DEFERRABLE INITIALLY IMMEDIATE",
+            (true, true) => " DEFERRABLE INITIALLY DEFERRED",
+        }
     });
-    let transition = |word: &str, name: &Option<String>| name.as_ref().map(|name| format!(" {word} TABLE AS {}", quote_ident(name)));
-    let transition = [transition("OLD", &trigger.old_table), transition("NEW", &trigger.new_table)].into_iter().flatten();
+    let transition = |word: &str, name: &Option<String>| {
+        name.as_ref().map(|name| format!(" {word} TABLE AS {}", quote_ident(name)))
+    };
+    let transition = [transition("OLD", &trigger.old_table), transition("NEW", &trigger.new_table)]
+        .into_iter()
+        .flatten();
     let transition: String = transition.collect();
-    let referencing = if transition.is_empty() { transition } else { format!(" REFERENCING{transition}") };
+    let referencing =
+        if transition.is_empty() { transition } else { format!(" REFERENCING{transition}") };
     let level = if trigger.is_row { "ROW" } else { "STATEMENT" };
     let rows: Rows<'_> = &[("old", &owner.columns), ("new", &owner.columns)];
-    let shown = |text: &String| format!(" WHEN ({})", expression(system, rows, text, None, pretty).text);
+    let shown =
+        |text: &String| format!(" WHEN ({})", expression(system, rows, text, None, pretty).text);
     let when = trigger.condition.as_ref().map(shown).unwrap_or_default();
-    let (trigger_name, events, call) = (quote_ident(&trigger.name), events.join(" OR "), trigger_call(system, trigger));
+    let (trigger_name, events, call) =
+        (quote_ident(&trigger.name), events.join(" OR "), trigger_call(system, trigger));
     format!(
-        "CREATE {constraint}TRIGGER {trigger_name} {timing} {events} ON {name}{deferral}{referencing} FOR EACH {level}{when} EXECUTE FUNCTION {call}"
+        "CREATE {constraint}TRIGGER {trigger_name} {timing} {events} ON \
+         {name}{deferral}{referencing} FOR EACH {level}{when} EXECUTE FUNCTION {call}"
     )
 }
 
 /// The function with its arguments.
 pub(super) fn trigger_call(system: &SystemContext, trigger: &Trigger) -> String {
     let name = system.object_name(Scalar::Regproc, trigger.function.0);
-    let arguments: Vec<String> = trigger.arguments.iter().map(|argument| types::text::quoting::quote_literal(argument)).collect();
+    let arguments: Vec<String> = trigger
+        .arguments
+        .iter()
+        .map(|argument| types::text::quoting::quote_literal(argument))
+        .collect();
     format!("{}({})", name.unwrap_or_default(), arguments.join(", "))
 }
 
-/// An expression of a table as PostgreSQL writes it; as it was written, when that cannot be told. `ty`: what a constant without a type is read as.
-pub(super) fn expression(system: &SystemContext, rows: Rows<'_>, stored: &str, ty: Option<SqlType>, pretty: bool) -> Definition {
+/// An expression of a table as PostgreSQL writes it; as it was written, when that cannot be told.
+/// `ty`: what a constant without a type is read as.
+pub(super) fn expression(
+    system: &SystemContext,
+    rows: Rows<'_>,
+    stored: &str,
+    ty: Option<SqlType>,
+    pretty: bool,
+) -> Definition {
     let deparser = Deparser { view: system.schema_view(), settings: &system.settings, pretty };
     let as_written = |_| Definition { text: stored.to_owned(), is_name_or_call: false };
     // A domain's constants are of its base type.
-    let shown = deparser.expression(stored, rows, ty.map(SqlType::without_alias)).unwrap_or_else(as_written);
+    let shown = deparser
+        .expression(stored, rows, ty.map(SqlType::without_alias))
+        .unwrap_or_else(as_written);
     Definition { text: with_names(system, &shown.text), ..shown }
 }
 
@@ -153,13 +213,19 @@ pub(super) fn with_names(system: &SystemContext, text: &str) -> String {
     for part in parts {
         let (number, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
         let named = number.parse().ok().map(Oid).and_then(|oid| match rest.as_bytes() {
-            [b'\'', ..] => Some((format!("'{}'", label_name(&system.catalog, oid)?.replace('\'', "''")), &rest[1..])),
-            // Functions, operators and types have a name after the reference; `readable` knows them.
+            [b'\'', ..] => Some((
+                format!("'{}'", label_name(&system.catalog, oid)?.replace('\'', "''")),
+                &rest[1..],
+            )),
+            // Functions, operators and types have a name after the reference; `readable` knows
+            // them.
             [b'"', b'.', ..] => None,
             [b'"', ..] => Some((system.relation_name(oid)?, &rest[1..])),
             _ => None,
         });
-        match named.or_else(|| Some(("ONLY ".to_owned(), part.strip_prefix(&ONLY[1..])?.strip_prefix("\".")?))) {
+        match named.or_else(|| {
+            Some(("ONLY ".to_owned(), part.strip_prefix(&ONLY[1..])?.strip_prefix("\".")?))
+        }) {
             Some((name, rest)) => {
                 // The opening quote.
                 out.pop();
@@ -173,12 +239,23 @@ pub(super) fn with_names(system: &SystemContext, text: &str) -> String {
 }
 
 fn label_name(catalog: &CatalogState, label: Oid) -> Option<&str> {
-    let enums = catalog.all_user_types().filter_map(|ty| if let UserTypeKind::Enum(of) = ty.kind { Some(of.definition()) } else { None });
-    enums.flat_map(|of| &of.labels).find(|found| found.oid == label).map(|found| found.name.as_str())
+    let enums = catalog.all_user_types().filter_map(|ty| {
+        if let UserTypeKind::Enum(of) = ty.kind { Some(of.definition()) } else { None }
+    });
+    enums
+        .flat_map(|of| &of.labels)
+        .find(|found| found.oid == label)
+        .map(|found| found.name.as_str())
 }
 
 /// The same over the columns of a table.
-pub(super) fn of_table(system: &SystemContext, table: &Table, stored: &str, ty: Option<SqlType>, pretty: bool) -> Definition {
+pub(super) fn of_table(
+    system: &SystemContext,
+    table: &Table,
+    stored: &str,
+    ty: Option<SqlType>,
+    pretty: bool,
+) -> Definition {
     expression(system, &[("", &columns(table))], stored, ty, pretty)
 }
 
@@ -192,8 +269,14 @@ fn computed(system: &SystemContext, table: &Table, text: &str, pretty: bool) -> 
     if shown.is_name_or_call { shown.text } else { format!("({})", shown.text) }
 }
 
-/// One column of an index, counted from 1, without its order, as `pg_get_indexdef(oid, n, …)` answers.
-pub(super) fn index_column(system: &SystemContext, index: &ListedIndex<'_>, number: i32, pretty: bool) -> Option<String> {
+/// One column of an index, counted from 1, without its order, as `pg_get_indexdef(oid, n, …)`
+/// answers.
+pub(super) fn index_column(
+    system: &SystemContext,
+    index: &ListedIndex<'_>,
+    number: i32,
+    pretty: bool,
+) -> Option<String> {
     let at = usize::try_from(number).ok()?.checked_sub(1)?;
     if let Some(expression) = index.columns.get(at).and_then(|column| column.expression.as_ref()) {
         return Some(computed(system, index.table, &expression.text, pretty));
@@ -203,27 +286,44 @@ pub(super) fn index_column(system: &SystemContext, index: &ListedIndex<'_>, numb
 }
 
 /// `PRIMARY KEY (…)` or `UNIQUE (…)`.
-pub(super) fn unique(table: &Table, is_primary: bool, columns: &[i16], index: Option<&Index>) -> String {
+pub(super) fn unique(
+    table: &Table,
+    is_primary: bool,
+    columns: &[i16],
+    index: Option<&Index>,
+) -> String {
     let kind = match (is_primary, index.is_some_and(|index| index.nulls_not_distinct)) {
         (true, _) => "PRIMARY KEY",
         (false, true) => "UNIQUE NULLS NOT DISTINCT",
         (false, false) => "UNIQUE",
     };
-    let include = index.filter(|index| !index.include.is_empty()).map(|index| format!(" INCLUDE ({})", names(table, &index.include)));
+    let include = index
+        .filter(|index| !index.include.is_empty())
+        .map(|index| format!(" INCLUDE ({})", names(table, &index.include)));
     format!("{kind} ({}){}", names(table, columns), include.unwrap_or_default())
 }
 
 /// `EXCLUDE USING gist (… WITH &&)`
-pub(super) fn exclusion(system: &SystemContext, table: &Table, index: &Index, operators: &[String], pretty: bool) -> String {
+pub(super) fn exclusion(
+    system: &SystemContext,
+    table: &Table,
+    index: &Index,
+    operators: &[String],
+    pretty: bool,
+) -> String {
     let method = index.method.as_deref().unwrap_or("btree");
-    let elements =
-        index.columns.iter().zip(operators).map(|(c, operator)| format!("{} WITH {operator}", column(system, table, c, method, pretty)));
+    let elements = index.columns.iter().zip(operators).map(|(c, operator)| {
+        format!("{} WITH {operator}", column(system, table, c, method, pretty))
+    });
     let mut text = format!("EXCLUDE USING {method} ({})", elements.collect::<Vec<_>>().join(", "));
     if !index.include.is_empty() {
         text.push_str(&format!(" INCLUDE ({})", names(table, &index.include)));
     }
     if let Some(predicate) = &index.predicate {
-        text.push_str(&format!(" WHERE ({})", of_table(system, table, &predicate.text, None, pretty).text));
+        text.push_str(&format!(
+            " WHERE ({})",
+            of_table(system, table, &predicate.text, None, pretty).text
+        ));
     }
     text
 }
@@ -234,12 +334,22 @@ fn check(system: &SystemContext, rows: Rows<'_>, condition: &str, pretty: bool) 
 }
 
 /// That of a domain.
-pub(super) fn domain_check(system: &SystemContext, ty: SqlType, condition: &str, pretty: bool) -> String {
+pub(super) fn domain_check(
+    system: &SystemContext,
+    ty: SqlType,
+    condition: &str,
+    pretty: bool,
+) -> String {
     check(system, &[(DOMAIN, &[(VALUE.to_owned(), ty)])], condition, pretty)
 }
 
 /// That of a table.
-pub(super) fn table_check(system: &SystemContext, table: &Table, condition: &str, pretty: bool) -> String {
+pub(super) fn table_check(
+    system: &SystemContext,
+    table: &Table,
+    condition: &str,
+    pretty: bool,
+) -> String {
     check(system, &[("", &columns(table))], condition, pretty)
 }
 
@@ -247,15 +357,29 @@ pub(super) fn table_check(system: &SystemContext, table: &Table, condition: &str
 pub(super) fn partition_key(system: &SystemContext, table: &Table) -> Option<String> {
     let key = table.partition_key.as_ref().filter(|key| key.is_divided)?;
     let parts = key.parts(table).into_iter();
-    let parts = parts.map(|part| if part.is_expression { computed(system, table, part.name, false) } else { quote_ident(part.name) });
+    let parts = parts.map(|part| {
+        if part.is_expression {
+            computed(system, table, part.name, false)
+        } else {
+            quote_ident(part.name)
+        }
+    });
     Some(format!("{} ({})", key.strategy.keyword(), parts.collect::<Vec<_>>().join(", ")))
 }
 
 /// `FOREIGN KEY (…) REFERENCES … (…)`, with what differs from the defaults.
-pub(super) fn foreign_key(system: &SystemContext, table: &Table, key: &ForeignKey) -> Option<String> {
+pub(super) fn foreign_key(
+    system: &SystemContext,
+    table: &Table,
+    key: &ForeignKey,
+) -> Option<String> {
     let parent = system.catalog.table(key.referenced)?;
-    let (columns, referenced) = (names(table, &key.columns), names(&parent, &key.referenced_columns));
-    let mut text = format!("FOREIGN KEY ({columns}) REFERENCES {}({referenced})", system.relation_name(parent.oid)?);
+    let (columns, referenced) =
+        (names(table, &key.columns), names(&parent, &key.referenced_columns));
+    let mut text = format!(
+        "FOREIGN KEY ({columns}) REFERENCES {}({referenced})",
+        system.relation_name(parent.oid)?
+    );
     if key.is_full {
         text.push_str(" MATCH FULL");
     }
@@ -275,9 +399,11 @@ pub(super) fn foreign_key(system: &SystemContext, table: &Table, key: &ForeignKe
     if !key.set_columns.is_empty() {
         text.push_str(&format!(" ({})", names(table, &key.set_columns)));
     }
-    for (is_said, words) in
-        [(key.is_deferrable, " DEFERRABLE"), (key.initially_deferred, " INITIALLY DEFERRED"), (!key.is_validated, " NOT VALID")]
-    {
+    for (is_said, words) in [
+        (key.is_deferrable, " DEFERRABLE"),
+        (key.initially_deferred, " INITIALLY DEFERRED"),
+        (!key.is_validated, " NOT VALID"),
+    ] {
         if is_said {
             text.push_str(words);
         }
@@ -286,24 +412,46 @@ pub(super) fn foreign_key(system: &SystemContext, table: &Table, key: &ForeignKe
 }
 
 fn names(table: &Table, attnums: &[i16]) -> String {
-    let names: Vec<String> = attnums.iter().filter_map(|a| table.column(*a)).map(|c| quote_ident(&c.name)).collect();
+    let names: Vec<String> =
+        attnums.iter().filter_map(|a| table.column(*a)).map(|c| quote_ident(&c.name)).collect();
     names.join(", ")
 }
 
-fn column(system: &SystemContext, table: &Table, column: &IndexColumn, method: &str, pretty: bool) -> String {
+fn column(
+    system: &SystemContext,
+    table: &Table,
+    column: &IndexColumn,
+    method: &str,
+    pretty: bool,
+) -> String {
     let mut text = match &column.expression {
         Some(expression) => computed(system, table, &expression.text, pretty),
         None => table.column(column.attnum).map(|c| quote_ident(&c.name)).unwrap_or_default(),
     };
     let own = table.column(column.attnum).and_then(|c| c.collation);
-    if let Some(collation) = column.collation.filter(|collation| Some(*collation) != own && collation.definition().name != "default") {
-        text.push_str(&format!(" COLLATE {}", system.object_name(Scalar::Regcollation, collation.definition().oid.0).unwrap_or_default()));
+    if let Some(collation) = column
+        .collation
+        .filter(|collation| Some(*collation) != own && collation.definition().name != "default")
+    {
+        text.push_str(&format!(
+            " COLLATE {}",
+            system
+                .object_name(Scalar::Regcollation, collation.definition().oid.0)
+                .unwrap_or_default()
+        ));
     }
     // The usual class of a type is not named.
-    let is_usual = |class: &&str| !class.contains("pattern") && operator_classes::named(method, class).is_none_or(|class| class.is_default);
+    let is_usual = |class: &&str| {
+        !class.contains("pattern")
+            && operator_classes::named(method, class).is_none_or(|class| class.is_default)
+    };
     if let Some(class) = column.operator_class.as_deref().filter(|class| !is_usual(class)) {
-        let schema = operator_classes::named(method, class).and_then(|class| system.settings.types.schema_of(class.extension?));
-        text.push_str(&format!(" {}", schema.map_or_else(|| class.to_owned(), |schema| system.shown_in(schema, class))));
+        let schema = operator_classes::named(method, class)
+            .and_then(|class| system.settings.types.schema_of(class.extension?));
+        text.push_str(&format!(
+            " {}",
+            schema.map_or_else(|| class.to_owned(), |schema| system.shown_in(schema, class))
+        ));
     }
     if column.descending {
         text.push_str(" DESC");

@@ -1,4 +1,5 @@
-//! What is wrong with the cluster, judged from a [`Survey`]: the rows of `partita.health`, and what `partita.wait_healthy` waits for.
+//! What is wrong with the cluster, judged from a [`Survey`]: the rows of `partita.health`, and what
+//! `partita.wait_healthy` waits for.
 
 use std::time::Duration;
 
@@ -50,23 +51,67 @@ impl Kind {
     /// Its name, and what to do.
     pub(crate) fn described(self) -> (&'static str, &'static str) {
         match self {
-            Self::WorkerDown => ("worker_down", "Start it or repair the network. If it is gone for good, call partita.remove_worker."),
-            Self::RemovedWorker => ("removed_worker", "Wait until its copies are rebuilt elsewhere. If it still runs, keep it running."),
-            Self::NoLeader => ("no_leader", "Wait for the election. If it lasts, check that the nodes reach each other, and their logs."),
-            Self::NoMajority => ("no_majority", "Start the missing nodes or repair the network. If they are lost, run partita recover."),
-            Self::WaitingForTransactions => ("waiting_for_transactions", "End long transactions; pg_stat_activity shows them."),
-            Self::MissingCopy => ("missing_copy", "Wait while the copy is built. It needs a node that is up and has no copy of the group."),
-            Self::LaggingCopy => ("lagging_copy", "Wait while it catches up. If it lasts, check the node's disk and network."),
-            Self::UnreachableCopy => {
-                ("unreachable_copy", "Check the network between this node and the group's leader, and the node's log.")
+            Self::WorkerDown => (
+                "worker_down",
+                "Start it or repair the network. If it is gone for good, call \
+                 partita.remove_worker.",
+            ),
+            Self::RemovedWorker => (
+                "removed_worker",
+                "Wait until its copies are rebuilt elsewhere. If it still runs, keep it running.",
+            ),
+            Self::NoLeader => (
+                "no_leader",
+                "Wait for the election. If it lasts, check that the nodes reach each other, and \
+                 their logs.",
+            ),
+            Self::NoMajority => (
+                "no_majority",
+                "Start the missing nodes or repair the network. If they are lost, run partita \
+                 recover.",
+            ),
+            Self::WaitingForTransactions => {
+                ("waiting_for_transactions", "End long transactions; pg_stat_activity shows them.")
             }
-            Self::RetiringCopy => ("retiring_copy", "Wait until the group's leader has removed it."),
+            Self::MissingCopy => (
+                "missing_copy",
+                "Wait while the copy is built. It needs a node that is up and has no copy of the \
+                 group.",
+            ),
+            Self::LaggingCopy => (
+                "lagging_copy",
+                "Wait while it catches up. If it lasts, check the node's disk and network.",
+            ),
+            Self::UnreachableCopy => (
+                "unreachable_copy",
+                "Check the network between this node and the group's leader, and the node's log.",
+            ),
+            Self::RetiringCopy => {
+                ("retiring_copy", "Wait until the group's leader has removed it.")
+            }
             Self::Disk => ("disk", "Free space on the node's disk, or replace the node."),
-            Self::TooFewNodes => ("too_few_nodes", "Add nodes, or lower partita.replicas with ALTER SYSTEM."),
-            Self::NoAddress => ("no_address", "Restart its node with --advertise, or with an --rpc address that other nodes can reach."),
-            Self::SlowWorker => ("slow_worker", "Check its network and its load. It gives its leaderships away, and keeps its data."),
-            Self::DamagedIndex => ("damaged_index", "See partita.verify_index, and repair it with REINDEX INDEX CONCURRENTLY."),
-            Self::Uneven => ("uneven", "Read the plan in partita.rebalance_steps, then call partita.approve_plan or partita.cancel_plan."),
+            Self::TooFewNodes => {
+                ("too_few_nodes", "Add nodes, or lower partita.replicas with ALTER SYSTEM.")
+            }
+            Self::NoAddress => (
+                "no_address",
+                "Restart its node with --advertise, or with an --rpc address that other nodes can \
+                 reach.",
+            ),
+            Self::SlowWorker => (
+                "slow_worker",
+                "Check its network and its load. It gives its leaderships away, and keeps its \
+                 data.",
+            ),
+            Self::DamagedIndex => (
+                "damaged_index",
+                "See partita.verify_index, and repair it with REINDEX INDEX CONCURRENTLY.",
+            ),
+            Self::Uneven => (
+                "uneven",
+                "Read the plan in partita.rebalance_steps, then call partita.approve_plan or \
+                 partita.cancel_plan.",
+            ),
         }
     }
 }
@@ -120,7 +165,8 @@ pub(crate) fn member(survey: &Survey, group: &Group, replica: Replica) -> Option
     survey.leader(group)?.1.members.iter().find(|member| member.replica == replica).copied()
 }
 
-/// Waits until every group has a leader and all the copies that the setting and the nodes allow; `false` if that takes longer than `limit`.
+/// Waits until every group has a leader and all the copies that the setting and the nodes allow;
+/// `false` if that takes longer than `limit`.
 pub(crate) async fn wait(coordinator: &Coordinator, limit: Duration) -> bool {
     let began = Instant::now();
     let left = || limit.saturating_sub(began.elapsed());
@@ -145,22 +191,34 @@ fn is_healthy(survey: &Survey) -> bool {
 
 /// All that is wrong.
 pub(crate) fn problems(survey: &Survey) -> Vec<Problem> {
-    let mut problems: Vec<Problem> = survey.state.hosts().filter_map(|worker| of_worker(survey, worker)).collect();
+    let mut problems: Vec<Problem> =
+        survey.state.hosts().filter_map(|worker| of_worker(survey, worker)).collect();
     let explained: Vec<WorkerId> = problems.iter().filter_map(|problem| problem.worker).collect();
-    let is_news = |problem: &Problem| problem.kind == Kind::Disk || problem.worker.is_none_or(|worker| !explained.contains(&worker));
-    problems.extend(survey.state.all_groups().flat_map(|group| of_group(survey, group)).filter(is_news));
+    let is_news = |problem: &Problem| {
+        problem.kind == Kind::Disk
+            || problem.worker.is_none_or(|worker| !explained.contains(&worker))
+    };
+    problems.extend(
+        survey.state.all_groups().flat_map(|group| of_group(survey, group)).filter(is_news),
+    );
     problems.extend(of_nodes(&survey.state));
-    problems.extend(survey.state.plans().filter(|plan| plan.state == PlanState::Proposed).map(|plan| {
-        let text = format!("the cluster is uneven: plan {} waits for approval", plan.id);
-        Problem { kind: Kind::Uneven, group: None, worker: None, text }
-    }));
+    problems.extend(survey.state.plans().filter(|plan| plan.state == PlanState::Proposed).map(
+        |plan| {
+            let text = format!("the cluster is uneven: plan {} waits for approval", plan.id);
+            Problem { kind: Kind::Uneven, group: None, worker: None, text }
+        },
+    ));
     problems
 }
 
 /// The rows of `partita.health`, judged now.
 pub(crate) async fn all_problems(coordinator: &Coordinator) -> Vec<Problem> {
     let (survey, rumours) = tokio::join!(coordinator.survey(), coordinator.rumours());
-    problems(&survey).into_iter().chain(slow_workers(&rumours.unwrap_or_default())).chain(damaged_indexes(&survey.state)).collect()
+    problems(&survey)
+        .into_iter()
+        .chain(slow_workers(&rumours.unwrap_or_default()))
+        .chain(damaged_indexes(&survey.state))
+        .collect()
 }
 
 /// The kind of each row of `partita.health`.
@@ -182,7 +240,11 @@ fn damaged_indexes(state: &CatalogState) -> impl Iterator<Item = Problem> {
         let Damage { missing, surplus, .. } = index.known_damage()?;
         let schema = state.schema(index.schema)?;
         let (name, database) = (&index.name, &state.database(schema.database)?.name);
-        let text = format!("index {}.{name} of database {database} lacks {missing} entries and has {surplus} too many", schema.name);
+        let text = format!(
+            "index {}.{name} of database {database} lacks {missing} entries and has {surplus} too \
+             many",
+            schema.name
+        );
         Some(Problem { kind: Kind::DamagedIndex, group: None, worker: None, text })
     })
 }
@@ -197,23 +259,47 @@ fn of_worker(survey: &Survey, worker: &Worker) -> Option<Problem> {
     } else {
         (Kind::WorkerDown, "does not answer this node")
     };
-    Some(Problem { kind, group: None, worker: Some(worker.id), text: format!("worker {} {what}", worker.id) })
+    Some(Problem {
+        kind,
+        group: None,
+        worker: Some(worker.id),
+        text: format!("worker {} {what}", worker.id),
+    })
 }
 
 /// What keeps a group from being as the setting and the nodes allow.
 fn of_group(survey: &Survey, group: &Group) -> Vec<Problem> {
-    let whole = |kind, what: &str| Problem { kind, group: Some(group.id), worker: None, text: format!("{} {what}", Named(group.id)) };
-    let mut problems: Vec<Problem> = group.replicas().filter_map(|replica| of_replica(survey, group, *replica)).collect();
+    let whole = |kind, what: &str| Problem {
+        kind,
+        group: Some(group.id),
+        worker: None,
+        text: format!("{} {what}", Named(group.id)),
+    };
+    let mut problems: Vec<Problem> =
+        group.replicas().filter_map(|replica| of_replica(survey, group, *replica)).collect();
     let Some((_, leader)) = survey.leader(group) else {
         let voters = &group.members.voters;
-        let reached = voters.iter().filter(|voter| survey.status(group.id, **voter).is_some()).count();
+        let reached =
+            voters.iter().filter(|voter| survey.status(group.id, **voter).is_some()).count();
         let kind = if 2 * reached > voters.len() { Kind::NoLeader } else { Kind::NoMajority };
-        problems.insert(0, whole(kind, &format!("has no leader: this node reaches {reached} of its {} voters", voters.len())));
+        problems.insert(
+            0,
+            whole(
+                kind,
+                &format!(
+                    "has no leader: this node reaches {reached} of its {} voters",
+                    voters.len()
+                ),
+            ),
+        );
         return problems;
     };
     if is_written_directly(group, leader) {
         problems.retain(|problem| problem.kind == Kind::Disk);
-        problems.push(whole(Kind::WaitingForTransactions, "is replicated as soon as its open transactions have ended"));
+        problems.push(whole(
+            Kind::WaitingForTransactions,
+            "is replicated as soon as its open transactions have ended",
+        ));
         return problems;
     }
     let (wanted, allowed) = (group.wanted.len(), allowed_copies(&survey.state, group));
@@ -221,8 +307,11 @@ fn of_group(survey: &Survey, group: &Group) -> Vec<Problem> {
     if wanted != allowed {
         let kind = if wanted < allowed { Kind::MissingCopy } else { Kind::RetiringCopy };
         problems.push(whole(kind, &format!("should have {allowed} copies, and has {wanted}")));
-    } else if problems.is_empty() && (voters.len() != wanted || !group.wanted.iter().all(|replica| voters.contains(replica))) {
-        problems.push(whole(Kind::MissingCopy, "has not reported its new members to the catalog yet"));
+    } else if problems.is_empty()
+        && (voters.len() != wanted || !group.wanted.iter().all(|replica| voters.contains(replica)))
+    {
+        problems
+            .push(whole(Kind::MissingCopy, "has not reported its new members to the catalog yet"));
     }
     problems
 }
@@ -240,13 +329,18 @@ fn of_replica(survey: &Survey, group: &Group, replica: Replica) -> Option<Proble
     let member = member(survey, group, replica);
     let is_removed = survey.state.worker(replica.worker).is_none_or(|worker| worker.is_removed);
     let (kind, what) = match Condition::of(survey, group, replica) {
-        Condition::Failing => (Kind::Disk, format!("cannot be written: {}", survey.status(group.id, replica)?.problem.as_ref()?)),
+        Condition::Failing => (
+            Kind::Disk,
+            format!("cannot be written: {}", survey.status(group.id, replica)?.problem.as_ref()?),
+        ),
         Condition::Unreachable => (Kind::UnreachableCopy, "cannot be reached".to_owned()),
         Condition::Retiring => (Kind::RetiringCopy, "is not wanted any more".to_owned()),
         _ if is_removed => (Kind::RetiringCopy, "has not been replaced yet".to_owned()),
         Condition::Copying => (Kind::MissingCopy, "is being built".to_owned()),
         Condition::Lagging => (Kind::LaggingCopy, format!("is {} ms behind", member?.lag_ms?)),
-        Condition::Healthy if !member?.is_voter && !group.readers.contains(&replica) => (Kind::MissingCopy, "does not vote yet".to_owned()),
+        Condition::Healthy if !member?.is_voter && !group.readers.contains(&replica) => {
+            (Kind::MissingCopy, "does not vote yet".to_owned())
+        }
         Condition::Healthy | Condition::Leaderless => return None,
     };
     let text = format!("the copy of {} on worker {} {what}", Named(group.id), replica.worker);
@@ -254,7 +348,11 @@ fn of_replica(survey: &Survey, group: &Group, replica: Replica) -> Option<Proble
 }
 
 fn allowed_copies(state: &CatalogState, group: &Group) -> usize {
-    if lacks_address(state, group) { 1 } else { copies(state.cluster_settings().replicas as usize, nodes_for(state, group.id)) }
+    if lacks_address(state, group) {
+        1
+    } else {
+        copies(state.cluster_settings().replicas as usize, nodes_for(state, group.id))
+    }
 }
 
 fn nodes_for(state: &CatalogState, group: GroupId) -> usize {
@@ -263,10 +361,16 @@ fn nodes_for(state: &CatalogState, group: GroupId) -> usize {
 
 /// Whether the group's only copy is where other nodes cannot reach it.
 fn lacks_address(state: &CatalogState, group: &Group) -> bool {
-    !group.is_replicated && group.wanted.iter().filter_map(|replica| state.worker(replica.worker)).any(|worker| worker.address.is_empty())
+    !group.is_replicated
+        && group
+            .wanted
+            .iter()
+            .filter_map(|replica| state.worker(replica.worker))
+            .any(|worker| worker.address.is_empty())
 }
 
-/// Why the nodes allow fewer copies than the setting asks for. The workers of one process keep one copy, and that is no problem.
+/// Why the nodes allow fewer copies than the setting asks for. The workers of one process keep one
+/// copy, and that is no problem.
 fn of_nodes(state: &CatalogState) -> Vec<Problem> {
     let setting = state.cluster_settings().replicas as usize;
     let needed = copies(setting, setting);
@@ -274,13 +378,19 @@ fn of_nodes(state: &CatalogState) -> Vec<Problem> {
         return Vec::new();
     }
     let too_few = |group, nodes: usize, role: &str| {
-        let text = format!("partita.replicas = {setting} needs {needed} nodes that {role}, and the cluster has {nodes}");
+        let text = format!(
+            "partita.replicas = {setting} needs {needed} nodes that {role}, and the cluster has \
+             {nodes}"
+        );
         (nodes < needed).then_some(Problem { kind: Kind::TooFewNodes, group, worker: None, text })
     };
-    let storing = state.workers().filter(|worker| !worker.is_removed && !worker.address.is_empty()).count();
+    let storing =
+        state.workers().filter(|worker| !worker.is_removed && !worker.address.is_empty()).count();
     let of_catalog = state.group(GroupId::CATALOG).and_then(|catalog| {
         if lacks_address(state, catalog) {
-            let text = "the catalog has no address at which replicas could reach it, so it keeps one copy".to_owned();
+            let text = "the catalog has no address at which replicas could reach it, so it keeps \
+                        one copy"
+                .to_owned();
             return Some(Problem {
                 kind: Kind::NoAddress,
                 group: Some(catalog.id),

@@ -66,7 +66,11 @@ impl SystemCatalog for PgCatalog {
             schema: schema.to_owned(),
             name: sequence.name.clone(),
             kind: RelationKind::Sequence,
-            columns: vec![column("last_value", Scalar::Int8, 1), column("log_cnt", Scalar::Int8, 2), column("is_called", Scalar::Bool, 3)],
+            columns: vec![
+                column("last_value", Scalar::Int8, 1),
+                column("log_cnt", Scalar::Int8, 2),
+                column("is_called", Scalar::Bool, 3),
+            ],
             unique_keys: Vec::new(),
             checks: Vec::new(),
             view: None,
@@ -82,7 +86,11 @@ impl CatalogFunctions for PgCatalog {
         Arc::new(SystemContext::new(session, view, &Self))
     }
 
-    fn prefetch<'a>(&self, plan: &'a LogicalPlan, statement: &'a StatementContext) -> BoxFuture<'a, ()> {
+    fn prefetch<'a>(
+        &self,
+        plan: &'a LogicalPlan,
+        statement: &'a StatementContext,
+    ) -> BoxFuture<'a, ()> {
         Box::pin(SystemContext::prepare(plan, statement))
     }
 

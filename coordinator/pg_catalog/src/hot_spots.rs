@@ -1,4 +1,5 @@
-//! The functions of the schema `partita` for salts, read replicas, routing and the check of an index.
+//! The functions of the schema `partita` for salts, read replicas, routing and the check of an
+//! index.
 
 use std::sync::Arc;
 
@@ -23,13 +24,26 @@ use crate::context::SystemContext;
 use crate::rebalancing::number;
 
 /// Calls one of them by its name without the schema; `None` for another name.
-pub(crate) async fn call(system: &SystemContext, coordinator: &Coordinator, name: &str, args: &[Datum]) -> Option<Result<Datum, Report>> {
+pub(crate) async fn call(
+    system: &SystemContext,
+    coordinator: &Coordinator,
+    name: &str,
+    args: &[Datum],
+) -> Option<Result<Datum, Report>> {
     let void = |done: Result<(), Report>| done.map(|()| Datum::Null);
     Some(match (name, args) {
-        ("salt_key", [Datum::Oid(table), Datum::Text(key), Datum::Int4(count)]) => void(salt(system, Oid(*table), key, Some(*count)).await),
-        ("unsalt_key", [Datum::Oid(table), Datum::Text(key)]) => void(salt(system, Oid(*table), key, None).await),
-        ("add_read_replica" | "drop_read_replica", _) => void(read_replica(system, coordinator, args, name == "add_read_replica").await),
-        ("route", [Datum::Oid(table), Datum::Text(key)]) => route(system, coordinator, Oid(*table), key).await,
+        ("salt_key", [Datum::Oid(table), Datum::Text(key), Datum::Int4(count)]) => {
+            void(salt(system, Oid(*table), key, Some(*count)).await)
+        }
+        ("unsalt_key", [Datum::Oid(table), Datum::Text(key)]) => {
+            void(salt(system, Oid(*table), key, None).await)
+        }
+        ("add_read_replica" | "drop_read_replica", _) => {
+            void(read_replica(system, coordinator, args, name == "add_read_replica").await)
+        }
+        ("route", [Datum::Oid(table), Datum::Text(key)]) => {
+            route(system, coordinator, Oid(*table), key).await
+        }
         ("routing_map", [Datum::Oid(table)]) => routing_map(system, coordinator, Oid(*table)).await,
         _ => return None,
     })
@@ -43,15 +57,23 @@ pub(crate) fn may_see_keys(state: &CatalogState, role: Oid, table: Oid) -> bool 
 
 fn wrong_kind(state: &CatalogState, oid: Oid, kind: &str) -> Report {
     match objects::by_oid(state, oid) {
-        Some((name, _)) => Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not {kind}")),
-        None => Report::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist")),
+        Some((name, _)) => {
+            Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not {kind}"))
+        }
+        None => Report::new(
+            SqlState::UNDEFINED_TABLE,
+            format!("relation with OID {oid} does not exist"),
+        ),
     }
 }
 
 fn stored_table(state: &CatalogState, oid: Oid) -> Result<(Arc<Table>, Arc<PartitionMap>), Report> {
     let table = state.table(oid).ok_or_else(|| wrong_kind(state, oid, "a table"))?;
     let map = state.partition_map(table.storage).filter(|_| !table.is_divided());
-    let divided = || wrong_kind(state, oid, "a table with rows of its own").with_hint("Name one of its partitions.");
+    let divided = || {
+        wrong_kind(state, oid, "a table with rows of its own")
+            .with_hint("Name one of its partitions.")
+    };
     Ok((table, map.ok_or_else(divided)?))
 }
 
@@ -59,26 +81,43 @@ fn must_own(system: &SystemContext, table: &Table) -> Result<(), Report> {
     if system.catalog.has_rights_of(system.settings.role, system.catalog.owner(table.oid)) {
         return Ok(());
     }
-    Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", table.name)))
+    Err(Report::new(
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        format!("must be owner of table {}", table.name),
+    ))
 }
 
-async fn salt(system: &SystemContext, oid: Oid, key: &str, partitions: Option<i32>) -> Result<(), Report> {
+async fn salt(
+    system: &SystemContext,
+    oid: Oid,
+    key: &str,
+    partitions: Option<i32>,
+) -> Result<(), Report> {
     let (table, _) = stored_table(&system.catalog, oid)?;
     must_own(system, &table)?;
     if system.read_only {
         return Err(executor::read_only::refused("a change of a salt"));
     }
     if system.has_locked || system.has_schema_changes {
-        let message = "a key cannot be salted or unsalted in a transaction that has written or locked something";
+        let message = "a key cannot be salted or unsalted in a transaction that has written or \
+                       locked something";
         return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
     let cut = &table.partitioning;
     let encoded = partition_value::parse(cut, key, &system.settings.format)?;
     if cut.key.decode(&encoded).0.len() > cut.columns.len() {
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "a salted key has a value for each partition column, and no more"));
+        return Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "a salted key has a value for each partition column, and no more",
+        ));
     }
-    let value = Bytes::from(encoded).slice(if cut.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }..);
-    let (session, runner) = system.connected.as_ref().zip(system.statements.clone()).ok_or_else(|| Report::unsupported("salting here"))?;
+    let value =
+        Bytes::from(encoded).slice(if cut.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }..);
+    let (session, runner) = system
+        .connected
+        .as_ref()
+        .zip(system.statements.clone())
+        .ok_or_else(|| Report::unsupported("salting here"))?;
     session.effects.note();
     let change = SaltChange {
         database: session.database.clone(),
@@ -91,57 +130,109 @@ async fn salt(system: &SystemContext, oid: Oid, key: &str, partitions: Option<i3
     runner.salt(change).await.map_err(|error| Report { retryable: false, ..error })
 }
 
-async fn read_replica(system: &SystemContext, coordinator: &Coordinator, args: &[Datum], is_wanted: bool) -> Result<(), Report> {
+async fn read_replica(
+    system: &SystemContext,
+    coordinator: &Coordinator,
+    args: &[Datum],
+    is_wanted: bool,
+) -> Result<(), Report> {
     if !system.catalog.is_superuser(system.settings.role) {
-        return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, "must be superuser to add or drop a read replica"));
+        return Err(Report::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            "must be superuser to add or drop a read replica",
+        ));
     }
     system.connected.iter().for_each(|session| session.effects.note());
-    coordinator.set_read_replica(PartitionId(number(args, 0, "partition")?), WorkerId(number(args, 1, "worker")?), is_wanted).await
+    coordinator
+        .set_read_replica(
+            PartitionId(number(args, 0, "partition")?),
+            WorkerId(number(args, 1, "worker")?),
+            is_wanted,
+        )
+        .await
 }
 
 /// For each partition, where its leader serves clients.
 async fn addresses(coordinator: &Coordinator, map: &PartitionMap) -> Vec<Option<String>> {
     let survey = coordinator.survey().await;
-    let address = |group| Some(survey.state.worker(survey.worker_of(group)?)?.sql_address.clone()).filter(|address| !address.is_empty());
+    let address = |group| {
+        Some(survey.state.worker(survey.worker_of(group)?)?.sql_address.clone())
+            .filter(|address| !address.is_empty())
+    };
     map.partitions.iter().map(|partition| address(partition.group)).collect()
 }
 
 /// Where no node is better than another, the answer is the one that was asked.
-async fn route(system: &SystemContext, coordinator: &Coordinator, oid: Oid, key: &str) -> Result<Datum, Report> {
+async fn route(
+    system: &SystemContext,
+    coordinator: &Coordinator,
+    oid: Oid,
+    key: &str,
+) -> Result<Datum, Report> {
     let (table, map) = stored_table(&system.catalog, oid)?;
     let key = partition_value::parse(&table.partitioning, key, &system.settings.format)?;
     let place = system.catalog.bounds(table.storage).map_or(0, |bounds| bounds.route(&key));
     let own = || system.connected.as_ref().map(|session| session.server_address.clone());
-    Ok(addresses(coordinator, &map).await.swap_remove(place).or_else(own).map_or(Datum::Null, Datum::Text))
+    Ok(addresses(coordinator, &map)
+        .await
+        .swap_remove(place)
+        .or_else(own)
+        .map_or(Datum::Null, Datum::Text))
 }
 
-async fn routing_map(system: &SystemContext, coordinator: &Coordinator, oid: Oid) -> Result<Datum, Report> {
+async fn routing_map(
+    system: &SystemContext,
+    coordinator: &Coordinator,
+    oid: Oid,
+) -> Result<Datum, Report> {
     let (table, map) = stored_table(&system.catalog, oid)?;
     let (mut key, columns) = (table.partitioning.key.clone(), table.partitioning.columns.len());
     key.salts.retain(|_| may_see_keys(&system.catalog, system.settings.role, oid));
     let lowers = map.partitions.iter().map(|partition| partition.lower.clone()).collect();
-    let routing = RoutingMap { key, columns, lowers, addresses: addresses(coordinator, &map).await };
-    rmp_serde::to_vec_named(&routing).map(|bytes| Datum::Bytea(bytes.into())).map_err(|error| Report::internal(error.to_string()))
+    let routing =
+        RoutingMap { key, columns, lowers, addresses: addresses(coordinator, &map).await };
+    rmp_serde::to_vec_named(&routing)
+        .map(|bytes| Datum::Bytea(bytes.into()))
+        .map_err(|error| Report::internal(error.to_string()))
 }
 
 /// The rows of `partita.verify_index`, one value behind the other.
 pub(crate) fn verify_index(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
     let state = &system.catalog;
-    let Some((index, table)) = state.index(oid).and_then(|index| Some((Arc::clone(&index), state.table(index.table)?))) else {
+    let Some((index, table)) =
+        state.index(oid).and_then(|index| Some((Arc::clone(&index), state.table(index.table)?)))
+    else {
         // The key by which the rows are stored has no entries.
         let keyed = state.tables().find(|table| table.uniques.iter().any(|key| key.oid == oid));
-        return must_own(system, keyed.ok_or_else(|| wrong_kind(state, oid, "an index"))?).map(|()| Datum::Array(Default::default()));
+        return must_own(system, keyed.ok_or_else(|| wrong_kind(state, oid, "an index"))?)
+            .map(|()| Datum::Array(Default::default()));
     };
     must_own(system, &table)?;
-    let coordinator = system.coordinator.as_ref().ok_or_else(|| Report::unsupported("checking an index here"))?;
-    let ended = system.connected.as_ref().map(|session| session.statement.lock().clone()).unwrap_or_default();
-    let checked = async { ended.run_until_cancelled(coordinator.check_index(oid, Pace::AtOnce)).await.transpose() };
-    let cancelled = || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
+    let coordinator =
+        system.coordinator.as_ref().ok_or_else(|| Report::unsupported("checking an index here"))?;
+    let ended = system
+        .connected
+        .as_ref()
+        .map(|session| session.statement.lock().clone())
+        .unwrap_or_default();
+    let checked = async {
+        ended.run_until_cancelled(coordinator.check_index(oid, Pace::AtOnce)).await.transpose()
+    };
+    let cancelled =
+        || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
     let findings = txn::sequences::wait(checked)?.ok_or_else(cancelled)?;
-    let entry_key = if let IndexScope::Global { partitioning, .. } = &index.scope { &partitioning.key } else { &index.key };
+    let entry_key = if let IndexScope::Global { partitioning, .. } = &index.scope {
+        &partitioning.key
+    } else {
+        &index.key
+    };
     let is_shown = may_see_keys(state, system.settings.role, table.oid);
     let shown = |schema, key: &[u8]| {
-        if is_shown { Datum::Text(partition_value::show_key(schema, key, &system.settings.format)) } else { Datum::Null }
+        if is_shown {
+            Datum::Text(partition_value::show_key(schema, key, &system.settings.format))
+        } else {
+            Datum::Null
+        }
     };
     let rows = findings.faults.iter().flat_map(|fault| {
         let problem = Datum::Text(if fault.is_surplus { "surplus" } else { "missing" }.to_owned());

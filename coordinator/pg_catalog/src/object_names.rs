@@ -1,4 +1,5 @@
-//! Objects by name and names by oid: the input and output of `regclass`, `regtype` and the other object identifier types.
+//! Objects by name and names by oid: the input and output of `regclass`, `regtype` and the other
+//! object identifier types.
 
 use ::functions::resolve::{search_object_named, search_objects};
 use common::collations::{built_in, built_in_named};
@@ -34,7 +35,9 @@ impl ObjectNames for SystemContext {
             Scalar::Regoperator => signatures::operator_of_types(self, name)?,
             Scalar::Regtype => self.type_by_name(name)?,
             Scalar::Regcollation => self.collation_by_name(name)?,
-            Scalar::Regconfig | Scalar::Regdictionary => search_object_named(&self.settings, kind, name).ok(),
+            Scalar::Regconfig | Scalar::Regdictionary => {
+                search_object_named(&self.settings, kind, name).ok()
+            }
             _ => None,
         };
         Ok(found.map(|oid| oid.0))
@@ -47,8 +50,12 @@ impl ObjectNames for SystemContext {
             Scalar::Regnamespace => objects::schema_name(&self.catalog, oid).map(quote_ident),
             Scalar::Regrole => roles::role_name(&self.catalog, oid).map(|name| quote_ident(&name)),
             Scalar::Regtype => self.user_type_name(oid).or_else(|| {
-                let element = pg_type::by_oid(oid).filter(|ty| ty.category == "A").and_then(|ty| pg_type::pseudo_type_name(ty.element));
-                element.map(|name| format!("{name}[]")).or_else(|| pg_type::pseudo_type_name(oid).map(quote_ident))
+                let element = pg_type::by_oid(oid)
+                    .filter(|ty| ty.category == "A")
+                    .and_then(|ty| pg_type::pseudo_type_name(ty.element));
+                element
+                    .map(|name| format!("{name}[]"))
+                    .or_else(|| pg_type::pseudo_type_name(oid).map(quote_ident))
             }),
             Scalar::Regproc => match self.catalog.routine(oid) {
                 Some(routine) => self.routine_name(routine),
@@ -59,7 +66,8 @@ impl ObjectNames for SystemContext {
             Scalar::Regoperator => signatures::operator_text(self, oid, true),
             Scalar::Regcollation => self.collation_name(oid),
             Scalar::Regconfig | Scalar::Regdictionary => {
-                let (schema, object) = search_objects(&self.settings).find(|(_, object)| object.oid == oid)?;
+                let (schema, object) =
+                    search_objects(&self.settings).find(|(_, object)| object.oid == oid)?;
                 Some(self.shown_in(schema, &object.name))
             }
             _ => None,
@@ -71,8 +79,12 @@ impl SystemContext {
     fn collation_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
         let types = self.catalog.user_types();
         let found = match names::split(text)?.as_slice() {
-            [name] => built_in_named(name)
-                .or_else(|| self.settings.search_path.iter().find_map(|schema| types.collation(self.settings.schema_meant(schema), name))),
+            [name] => built_in_named(name).or_else(|| {
+                self.settings
+                    .search_path
+                    .iter()
+                    .find_map(|schema| types.collation(self.settings.schema_meant(schema), name))
+            }),
             [schema, name] if schema == "pg_catalog" => built_in_named(name),
             [schema, name] => types.collation(self.settings.schema_meant(schema), name),
             _ => None,
@@ -82,7 +94,8 @@ impl SystemContext {
 
     fn collation_name(&self, oid: Oid) -> Option<String> {
         let all = built_in().iter().copied().chain(self.catalog.user_types().collations());
-        let found = all.map(|collation| collation.definition()).find(|collation| collation.oid == oid)?;
+        let found =
+            all.map(|collation| collation.definition()).find(|collation| collation.oid == oid)?;
         if found.schema == PG_CATALOG || self.is_in_search_path(found.schema) {
             return Some(quote_ident(&found.name));
         }
@@ -94,7 +107,10 @@ impl SystemContext {
         match self.routines_named(text)?.as_slice() {
             [] => Ok(None),
             [only] => Ok(Some(only.oid)),
-            _ => Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("more than one function named \"{text}\""))),
+            _ => Err(Report::new(
+                SqlState::AMBIGUOUS_FUNCTION,
+                format!("more than one function named \"{text}\""),
+            )),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! What the bounds of a partition say of its rows, as SQL: `pg_get_partition_constraintdef`.
 //!
-//! The conditions are PostgreSQL's, in its order: of the outermost table first. Each is written plainly here, and shown as any expression of a table is.
+//! The conditions are PostgreSQL's, in its order: of the outermost table first. Each is written
+//! plainly here, and shown as any expression of a table is.
 
 use catalog::objects::declarative_partitions::KeyPart;
 use schema::partition_routing::{key_parts, part_sql};
@@ -23,20 +24,31 @@ pub(super) fn definition(system: &SystemContext, table: &Arc<Table>) -> Option<S
     let mut levels = Vec::new();
     let mut partition = Arc::clone(table);
     while let Some(bound) = partition.partition_bound.clone() {
-        let Some(whole) = partition.parents.first().and_then(|whole| system.catalog.table(*whole)) else { break };
+        let Some(whole) = partition.parents.first().and_then(|whole| system.catalog.table(*whole))
+        else {
+            break;
+        };
         levels.push(Level { bound, others: Vec::new(), whole: Arc::clone(&whole) });
         partition = whole;
     }
     let mut conditions = Vec::new();
     for mut level in levels.into_iter().rev() {
         if level.bound == PartitionBound::Default {
-            let others = system.catalog.children(level.whole.oid).filter_map(|other| other.partition_bound.clone());
+            let others = system
+                .catalog
+                .children(level.whole.oid)
+                .filter_map(|other| other.partition_bound.clone());
             level.others = others.filter(|bound| *bound != PartitionBound::Default).collect();
             level.others.sort_by(compare);
         }
         // The function that tells a hash is shown as it is.
         conditions.extend(level.hash());
-        conditions.extend(level.conditions().iter().map(|text| of_table(system, &level.whole, text, None, false).text));
+        conditions.extend(
+            level
+                .conditions()
+                .iter()
+                .map(|text| of_table(system, &level.whole, text, None, false).text),
+        );
     }
     match conditions.len() {
         0 => None,
@@ -47,9 +59,12 @@ pub(super) fn definition(system: &SystemContext, table: &Arc<Table>) -> Option<S
 
 fn compare(a: &PartitionBound, b: &PartitionBound) -> Ordering {
     match (a, b) {
-        (PartitionBound::Range { from: a, .. }, PartitionBound::Range { from: b, .. }) => {
-            a.iter().zip(b).map(|(a, b)| a.compare_end(b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
-        }
+        (PartitionBound::Range { from: a, .. }, PartitionBound::Range { from: b, .. }) => a
+            .iter()
+            .zip(b)
+            .map(|(a, b)| a.compare_end(b))
+            .find(|order| order.is_ne())
+            .unwrap_or(Ordering::Equal),
         _ => Ordering::Equal,
     }
 }
@@ -70,7 +85,11 @@ impl Level {
     fn hash(&self) -> Option<String> {
         let PartitionBound::Hash { modulus, remainder } = self.bound else { return None };
         let names: Vec<String> = self.columns().iter().map(|column| part_sql(column)).collect();
-        Some(format!("satisfies_hash_partition('{}'::oid, {modulus}, {remainder}, {})", self.whole.oid, names.join(", ")))
+        Some(format!(
+            "satisfies_hash_partition('{}'::oid, {modulus}, {remainder}, {})",
+            self.whole.oid,
+            names.join(", ")
+        ))
     }
 
     /// All of them hold.
@@ -80,13 +99,24 @@ impl Level {
         match &self.bound {
             PartitionBound::Hash { .. } => Vec::new(),
             PartitionBound::List(values) => listed(first, values.clone()),
-            PartitionBound::Range { from, to } => whole_keys(&columns).chain(within(&columns, from, to)).collect(),
+            PartitionBound::Range { from, to } => {
+                whole_keys(&columns).chain(within(&columns, from, to)).collect()
+            }
             PartitionBound::Default if self.others.is_empty() => Vec::new(),
             PartitionBound::Default => {
-                let is_list = self.whole.partition_key.as_ref().is_some_and(|key| key.strategy == PartitionStrategy::List);
+                let is_list = self
+                    .whole
+                    .partition_key
+                    .as_ref()
+                    .is_some_and(|key| key.strategy == PartitionStrategy::List);
                 let taken = if is_list {
-                    let values =
-                        self.others.iter().flat_map(|other| if let PartitionBound::List(values) = other { values.as_slice() } else { &[] });
+                    let values = self.others.iter().flat_map(|other| {
+                        if let PartitionBound::List(values) = other {
+                            values.as_slice()
+                        } else {
+                            &[]
+                        }
+                    });
                     let mut values: Vec<Datum> = values.cloned().collect();
                     values.sort_by(Datum::sql_cmp);
                     listed(first, values)
@@ -123,7 +153,11 @@ fn literal(value: &Datum, column: &KeyPart<'_>) -> String {
     let text = types::value::text_output::to_text(value, column.ty, &FormatSettings::default());
     match value {
         Datum::Int4(value) if column.ty.scalar == Scalar::Int4 && *value >= 0 => text,
-        Datum::Numeric(_) if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('.') => text,
+        Datum::Numeric(_)
+            if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('.') =>
+        {
+            text
+        }
         Datum::Bool(value) => value.to_string(),
         _ => format!("CAST({} AS {})", quote_literal(&text), type_name(column.ty)),
     }
@@ -145,28 +179,42 @@ fn listed(column: &KeyPart<'_>, values: Vec<Datum>) -> Vec<String> {
     }
 }
 
-/// The conditions of both ends: equal columns at the beginning, and then one alternative for each further column that counts.
+/// The conditions of both ends: equal columns at the beginning, and then one alternative for each
+/// further column that counts.
 fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<String> {
-    let same = |(from, to): &(&RangeEnd, &RangeEnd)| matches!(from, RangeEnd::Value(_)) && from.compare_end(to).is_eq();
+    let same = |(from, to): &(&RangeEnd, &RangeEnd)| {
+        matches!(from, RangeEnd::Value(_)) && from.compare_end(to).is_eq()
+    };
     let equal = from.iter().zip(to).take_while(same).count();
     let is = |place: usize, operator: &str, end: &RangeEnd| match end {
-        RangeEnd::Value(value) => Some(format!("{} {operator} {}", part_sql(&columns[place]), literal(value, &columns[place]))),
+        RangeEnd::Value(value) => Some(format!(
+            "{} {operator} {}",
+            part_sql(&columns[place]),
+            literal(value, &columns[place])
+        )),
         RangeEnd::Min | RangeEnd::Max => None,
     };
-    let side = |ends: &[RangeEnd], (inside, at_end, unbounded): (&str, &str, &RangeEnd)| -> Option<String> {
+    let side = |ends: &[RangeEnd],
+                (inside, at_end, unbounded): (&str, &str, &RangeEnd)|
+     -> Option<String> {
         let mut arms = Vec::new();
         for last in equal..ends.len() {
             let is_end = if *unbounded == RangeEnd::Min { last + 1 == ends.len() } else { false };
-            let operator = if is_end || ends.get(last + 1) == Some(unbounded) { at_end } else { inside };
+            let operator =
+                if is_end || ends.get(last + 1) == Some(unbounded) { at_end } else { inside };
             let Some(condition) = is(last, operator, &ends[last]) else { break };
-            arms.push(all((equal..last).filter_map(|place| is(place, "=", &ends[place])).chain([condition]).collect()));
+            arms.push(all((equal..last)
+                .filter_map(|place| is(place, "=", &ends[place]))
+                .chain([condition])
+                .collect()));
             if !matches!(ends.get(last + 1), Some(RangeEnd::Value(_))) {
                 break;
             }
         }
         (!arms.is_empty()).then(|| joined(arms, " OR "))
     };
-    let mut conditions: Vec<String> = (0..equal).filter_map(|place| is(place, "=", &from[place])).collect();
+    let mut conditions: Vec<String> =
+        (0..equal).filter_map(|place| is(place, "=", &from[place])).collect();
     conditions.extend(side(from, (">", ">=", &RangeEnd::Min)));
     conditions.extend(side(to, ("<", "<=", &RangeEnd::Max)));
     conditions

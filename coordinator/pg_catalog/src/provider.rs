@@ -1,4 +1,5 @@
-//! A system relation in a plan: its rows are computed when they are read, from the statement's own catalog state.
+//! A system relation in a plan: its rows are computed when they are read, from the statement's own
+//! catalog state.
 
 pub(super) mod kept;
 pub(super) mod narrowing;
@@ -23,7 +24,8 @@ use schema::built_in::definitions::SystemRelation;
 use crate::context::SystemContext;
 use crate::rows::{Reading, Row, RowSource, information_schema, partita, pg_catalog};
 
-/// Guesses that order a statement's joins: the rows of a relation that has some for each table, and of any other.
+/// Guesses that order a statement's joins: the rows of a relation that has some for each table, and
+/// of any other.
 const MANY_ROWS: f64 = 3_000.0;
 const FEW_ROWS: f64 = 20.0;
 /// The rows that refer to one object, or have one name.
@@ -31,10 +33,15 @@ const RELATED_ROWS: f64 = 4.0;
 
 /// The table that plans read for a relation.
 pub(super) fn table(relation: &'static SystemRelation) -> SystemTable {
-    let mut fields: Vec<Field> = relation.columns.iter().map(|c| Field::new(c.name, c.ty.arrow(), true)).collect();
+    let mut fields: Vec<Field> =
+        relation.columns.iter().map(|c| Field::new(c.name, c.ty.arrow(), true)).collect();
     fields.push(Field::new(TABLE_OID, SqlType::from(Scalar::Oid).arrow(), false));
     let schema = Arc::new(Schema::new(fields));
-    let view = SystemView { relation, schema: Arc::clone(&schema), source: source(relation.schema.name, relation.name) };
+    let view = SystemView {
+        relation,
+        schema: Arc::clone(&schema),
+        source: source(relation.schema.name, relation.name),
+    };
     SystemTable { name: relation.name, schema, source: Arc::new(view) }
 }
 
@@ -63,7 +70,9 @@ impl SystemSource for SystemView {
             _ => FEW_ROWS,
         };
         let Some(column) = column.and_then(|at| self.relation.columns.get(at)) else { return all };
-        let is_broad = ["namespace", "schema", "schemaname", "catalog", "owner", "classid"].iter().any(|end| column.name.ends_with(end));
+        let is_broad = ["namespace", "schema", "schemaname", "catalog", "owner", "classid"]
+            .iter()
+            .any(|end| column.name.ends_with(end));
         match column.ty.scalar {
             _ if column.name == "oid" => 1.0,
             Scalar::Oid | Scalar::Name if !is_broad => RELATED_ROWS,
@@ -71,18 +80,31 @@ impl SystemSource for SystemView {
         }
     }
 
-    async fn rows(&self, statement: &StatementContext, sought: &[Sought<'_>]) -> Result<Arc<SystemRows>> {
+    async fn rows(
+        &self,
+        statement: &StatementContext,
+        sought: &[Sought<'_>],
+    ) -> Result<Arc<SystemRows>> {
         let system = SystemContext::of(statement);
-        let system = system.ok_or_else(|| DataFusionError::Internal("a system view is read outside of a coordinator".into()))?;
+        let system = system.ok_or_else(|| {
+            DataFusionError::Internal("a system view is read outside of a coordinator".into())
+        })?;
         let (reading, oid) = (Reading::new(&statement.catalog, system), self.relation.oid);
-        let of = |rows: Vec<Row>| batch(self.relation, &self.schema, &rows).map(|batch| Arc::new(SystemRows::new(batch)));
+        let of = |rows: Vec<Row>| {
+            batch(self.relation, &self.schema, &rows).map(|batch| Arc::new(SystemRows::new(batch)))
+        };
         let compute = match self.source {
             RowSource::Empty => return of(Vec::new()),
             RowSource::Asked(rows) => return of(rows(reading).await),
             RowSource::Computed(compute) => compute,
         };
         let is_kept = kept::is_kept(self.relation);
-        let own = system.computed.lock().iter().find(|(relation, _)| *relation == oid).map(|(_, rows)| Arc::clone(rows));
+        let own = system
+            .computed
+            .lock()
+            .iter()
+            .find(|(relation, _)| *relation == oid)
+            .map(|(_, rows)| Arc::clone(rows));
         if let Some(rows) = own.or_else(|| is_kept.then(|| kept::find(oid, &reading)).flatten()) {
             return Ok(rows);
         }
@@ -116,7 +138,11 @@ fn vector(list: &Datum) -> Datum {
 }
 
 /// Rows as columns.
-pub(super) fn batch(relation: &SystemRelation, schema: &SchemaRef, rows: &[Row]) -> Result<RecordBatch> {
+pub(super) fn batch(
+    relation: &SystemRelation,
+    schema: &SchemaRef,
+    rows: &[Row],
+) -> Result<RecordBatch> {
     let column = |at: usize| -> Result<ArrayRef> {
         let Some(column) = relation.columns.get(at) else {
             return Ok(Arc::new(UInt32Array::from(vec![relation.oid.0; rows.len()])));
@@ -129,7 +155,17 @@ pub(super) fn batch(relation: &SystemRelation, schema: &SchemaRef, rows: &[Row])
         } else {
             array_from(column.ty, values)
         };
-        made.map_err(|e| DataFusionError::Internal(format!("column {} of {}: {}", column.name, relation.name, e.report().message)))
+        made.map_err(|e| {
+            DataFusionError::Internal(format!(
+                "column {} of {}: {}",
+                column.name,
+                relation.name,
+                e.report().message
+            ))
+        })
     };
-    Ok(RecordBatch::try_new(Arc::clone(schema), (0..schema.fields().len()).map(column).collect::<Result<_>>()?)?)
+    Ok(RecordBatch::try_new(
+        Arc::clone(schema),
+        (0..schema.fields().len()).map(column).collect::<Result<_>>()?,
+    )?)
 }

@@ -28,7 +28,11 @@ pub(super) fn owner_name(state: &CatalogState, object: Oid) -> String {
 /// A role's name as access lists have it.
 fn name_in_list(state: &CatalogState, oid: Oid) -> String {
     let name = role_name(state, oid).unwrap_or_else(|| oid.to_string());
-    if name.chars().all(|c| c.is_alphanumeric() || c == '_') { name } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+    if name.chars().all(|c| c.is_alphanumeric() || c == '_') {
+        name
+    } else {
+        format!("\"{}\"", name.replace('"', "\"\""))
+    }
 }
 
 /// An access list as the catalog shows it.

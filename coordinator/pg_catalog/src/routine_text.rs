@@ -1,8 +1,11 @@
-//! User-defined functions and procedures as SQL text: what `pg_get_functiondef`, `pg_get_function_arguments` and `pg_get_function_result` return.
+//! User-defined functions and procedures as SQL text: what `pg_get_functiondef`,
+//! `pg_get_function_arguments` and `pg_get_function_result` return.
 
 use std::fmt::Write as _;
 
-use catalog::objects::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::objects::routines::{
+    AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility,
+};
 use schema::built_in::objects;
 use schema::names;
 use types::text::quoting::quote_ident;
@@ -10,20 +13,30 @@ use types::text::quoting::quote_ident;
 use crate::context::SystemContext;
 use crate::definition_text;
 
-/// As `pg_get_function_arguments` answers; without `defaults`, as `pg_get_function_identity_arguments` does.
+/// As `pg_get_function_arguments` answers; without `defaults`, as
+/// `pg_get_function_identity_arguments` does.
 pub(crate) fn arguments(system: &SystemContext, routine: &Routine, defaults: bool) -> String {
     let shown = routine.arguments.iter().filter(|argument| argument.mode != ArgumentMode::Table);
     // A procedure's are never without their mode.
     let mode = |argument: &RoutineArgument| {
-        if routine.kind == RoutineKind::Procedure && argument.mode == ArgumentMode::In { "IN " } else { "" }
+        if routine.kind == RoutineKind::Procedure && argument.mode == ArgumentMode::In {
+            "IN "
+        } else {
+            ""
+        }
     };
-    let all: Vec<String> = shown.map(|argument| format!("{}{}", mode(argument), shown_argument(system, argument, defaults))).collect();
-    let Some(aggregate) = routine.aggregate.as_ref().filter(|aggregate| aggregate.kind != AggregateKind::Normal) else {
+    let all: Vec<String> = shown
+        .map(|argument| format!("{}{}", mode(argument), shown_argument(system, argument, defaults)))
+        .collect();
+    let Some(aggregate) =
+        routine.aggregate.as_ref().filter(|aggregate| aggregate.kind != AggregateKind::Normal)
+    else {
         return all.join(", ");
     };
     // Where the last direct argument is variadic, it is the aggregated one too.
     let (direct, aggregated) = all.split_at(aggregate.kind.direct_arguments().min(all.len()));
-    let aggregated = if aggregated.is_empty() { &direct[direct.len().saturating_sub(1)..] } else { aggregated };
+    let aggregated =
+        if aggregated.is_empty() { &direct[direct.len().saturating_sub(1)..] } else { aggregated };
     format!("{} ORDER BY {}", direct.join(", "), aggregated.join(", ")).trim_start().to_owned()
 }
 
@@ -40,45 +53,72 @@ fn shown_argument(system: &SystemContext, argument: &RoutineArgument, defaults: 
         ArgumentMode::InOut => "INOUT ",
         ArgumentMode::Variadic => "VARIADIC ",
     };
-    let name = argument.name.as_ref().map(|name| format!("{} ", quote_ident(name))).unwrap_or_default();
+    let name =
+        argument.name.as_ref().map(|name| format!("{} ", quote_ident(name))).unwrap_or_default();
     let mut shown = format!("{mode}{name}{}", type_name(system, &argument.ty));
     if let Some(default) = argument.default.as_ref().filter(|_| defaults) {
         let ty = if let RoutineType::Value(ty) = &argument.ty { Some(*ty) } else { None };
-        let _ = write!(shown, " DEFAULT {}", definition_text::expression(system, &[], default, ty, false).text);
+        let _ = write!(
+            shown,
+            " DEFAULT {}",
+            definition_text::expression(system, &[], default, ty, false).text
+        );
     }
     shown
 }
 
 /// As `pg_get_function_result` answers; nothing for a procedure.
 pub(crate) fn result(system: &SystemContext, routine: &Routine) -> Option<String> {
-    let columns: Vec<String> =
-        routine.arguments.iter().filter(|a| a.mode == ArgumentMode::Table).map(|column| shown_argument(system, column, false)).collect();
+    let columns: Vec<String> = routine
+        .arguments
+        .iter()
+        .filter(|a| a.mode == ArgumentMode::Table)
+        .map(|column| shown_argument(system, column, false))
+        .collect();
     if routine.kind == RoutineKind::Procedure {
         return None;
     }
     if !columns.is_empty() {
         return Some(format!("TABLE({})", columns.join(", ")));
     }
-    Some(format!("{}{}", if routine.returns_set { "SETOF " } else { "" }, type_name(system, &routine.result)))
+    Some(format!(
+        "{}{}",
+        if routine.returns_set { "SETOF " } else { "" },
+        type_name(system, &routine.result)
+    ))
 }
 
 /// As `pg_get_functiondef` answers.
 pub(crate) fn definition(system: &SystemContext, routine: &Routine) -> String {
     let word = if routine.kind == RoutineKind::Procedure { "PROCEDURE" } else { "FUNCTION" };
-    let name = names::qualified(objects::schema_name(&system.catalog, routine.schema).unwrap_or_default(), &routine.name);
-    let mut out = format!("CREATE OR REPLACE {word} {name}({})\n", arguments(system, routine, true));
+    let name = names::qualified(
+        objects::schema_name(&system.catalog, routine.schema).unwrap_or_default(),
+        &routine.name,
+    );
+    let mut out =
+        format!("CREATE OR REPLACE {word} {name}({})\n", arguments(system, routine, true));
     if let Some(result) = result(system, routine) {
         let _ = writeln!(out, " RETURNS {result}");
     }
     let _ = writeln!(out, " LANGUAGE {}", routine.language);
-    let option = |word: &str| routine.options.iter().find(|option| option.starts_with(word)).map(String::as_str);
+    let option = |word: &str| {
+        routine.options.iter().find(|option| option.starts_with(word)).map(String::as_str)
+    };
     let volatility = match routine.volatility {
         Volatility::Immutable => Some("IMMUTABLE"),
         Volatility::Stable => Some("STABLE"),
         Volatility::Volatile => None,
     };
     let strict = routine.is_strict.then_some("STRICT");
-    let attributes = [volatility, option("PARALLEL"), strict, option("SECURITY"), option("LEAKPROOF"), option("COST"), option("ROWS")];
+    let attributes = [
+        volatility,
+        option("PARALLEL"),
+        strict,
+        option("SECURITY"),
+        option("LEAKPROOF"),
+        option("COST"),
+        option("ROWS"),
+    ];
     let attributes: Vec<&str> = attributes.into_iter().flatten().collect();
     if !attributes.is_empty() {
         let _ = writeln!(out, " {}", attributes.join(" "));

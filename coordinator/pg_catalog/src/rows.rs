@@ -1,6 +1,8 @@
-//! The rows of the system relations: one folder for each schema, and here the types and value constructors that they share.
+//! The rows of the system relations: one folder for each schema, and here the types and value
+//! constructors that they share.
 //!
-//! A row has its values in the order of the relation's columns; those that are missing at the end are NULL.
+//! A row has its values in the order of the relation's columns; those that are missing at the end
+//! are NULL.
 
 pub(crate) mod information_schema;
 pub(crate) mod partita;
@@ -45,7 +47,10 @@ impl<'a> Reading<'a> {
     /// The relations that are wanted.
     fn relations(&self) -> Vec<Listed<'a>> {
         let catalog: &'a CatalogState = self.catalog;
-        self.only.map_or_else(|| objects::all(catalog), |only| only.iter().filter_map(|oid| objects::listed(catalog, *oid)).collect())
+        self.only.map_or_else(
+            || objects::all(catalog),
+            |only| only.iter().filter_map(|oid| objects::listed(catalog, *oid)).collect(),
+        )
     }
 
     /// The tables among them.
@@ -70,7 +75,11 @@ impl<'a> Reading<'a> {
 
     /// A relation's name as SQL that any session reads alike.
     fn qualified(&self, schema: Oid, name: &str) -> String {
-        format!("{}.{}", quote_ident(objects::schema_name(self.catalog, schema).unwrap_or_default()), quote_ident(name))
+        format!(
+            "{}.{}",
+            quote_ident(objects::schema_name(self.catalog, schema).unwrap_or_default()),
+            quote_ident(name)
+        )
     }
 
     /// What gossip says of the nodes.
@@ -110,9 +119,14 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// As [`Self::survey`], as far as [`Survey::worker_of`] needs it: nobody is asked while each group has one copy.
+    /// As [`Self::survey`], as far as [`Survey::worker_of`] needs it: nobody is asked while each
+    /// group has one copy.
     async fn leaders(self) -> Survey {
-        if self.catalog.groups().any(|group| group.is_replicated) { self.survey().await } else { self.without_survey() }
+        if self.catalog.groups().any(|group| group.is_replicated) {
+            self.survey().await
+        } else {
+            self.without_survey()
+        }
     }
 
     fn without_survey(self) -> Survey {

@@ -26,7 +26,11 @@ pub(super) struct SequenceRow {
 impl SequenceRow {
     pub(super) fn new(sequence: Oid) -> Self {
         let field = |name: &str, ty: DataType| Field::new(name, ty, true);
-        let fields = vec![field("last_value", DataType::Int64), field("log_cnt", DataType::Int64), field("is_called", DataType::Boolean)];
+        let fields = vec![
+            field("last_value", DataType::Int64),
+            field("log_cnt", DataType::Int64),
+            field("is_called", DataType::Boolean),
+        ];
         Self { sequence, schema: Arc::new(Schema::new(fields)) }
     }
 }
@@ -49,19 +53,27 @@ impl TableProvider for SequenceRow {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let internal = |message: &str| DataFusionError::Internal(message.to_owned());
-        let statement = state.config().get_extension::<StatementContext>().ok_or_else(|| internal("no statement reads the sequence"))?;
+        let statement = state
+            .config()
+            .get_extension::<StatementContext>()
+            .ok_or_else(|| internal("no statement reads the sequence"))?;
         let system = SystemContext::of(&statement);
-        let system = system.ok_or_else(|| internal("a sequence is read outside of a coordinator"))?;
+        let system =
+            system.ok_or_else(|| internal("a sequence is read outside of a coordinator"))?;
         let raise = |report| DataFusionError::External(Box::new(report));
         let reader = system.sequence_reader().map_err(raise)?;
-        let sequence = statement.catalog.sequence(self.sequence).ok_or_else(|| raise(catalog::sequences::missing(self.sequence)))?;
+        let sequence = statement
+            .catalog
+            .sequence(self.sequence)
+            .ok_or_else(|| raise(catalog::sequences::missing(self.sequence)))?;
         let standing = reader.standing(&sequence).await.map_err(raise)?;
         let columns: [ArrayRef; 3] = [
             Arc::new(Int64Array::from(vec![standing.last])),
             Arc::new(Int64Array::from(vec![i64::from(standing.ahead)])),
             Arc::new(BooleanArray::from(vec![standing.is_called])),
         ];
-        let wanted: Vec<usize> = projection.cloned().unwrap_or_else(|| (0..columns.len()).collect());
+        let wanted: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..columns.len()).collect());
         let schema = Arc::new(self.schema.project(&wanted)?);
         let options = RecordBatchOptions::new().with_row_count(Some(1));
         let arrays = wanted.iter().map(|at| Arc::clone(&columns[*at])).collect();

@@ -1,4 +1,5 @@
-//! Functions and operators with the types of what they take: the texts of `regprocedure`, `regoper` and `regoperator`.
+//! Functions and operators with the types of what they take: the texts of `regprocedure`, `regoper`
+//! and `regoperator`.
 
 use std::sync::Arc;
 
@@ -19,7 +20,9 @@ const NO_OPERAND: &str = "none";
 
 /// `name(type, …)`: the name and the types' oids, 0 for `NONE`.
 fn parts<'t>(system: &SystemContext, text: &'t str) -> Result<(&'t str, Vec<u32>), Report> {
-    let malformed = |what: &str| Report::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("expected a {what} parenthesis"));
+    let malformed = |what: &str| {
+        Report::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("expected a {what} parenthesis"))
+    };
     let (name, list) = text.split_once('(').ok_or_else(|| malformed("left"))?;
     let list = list.trim_end().strip_suffix(')').ok_or_else(|| malformed("right"))?;
     let mut types = Vec::new();
@@ -32,7 +35,11 @@ fn parts<'t>(system: &SystemContext, text: &'t str) -> Result<(&'t str, Vec<u32>
                 let word = list[start..at].trim();
                 start = at + 1;
                 if !word.is_empty() {
-                    types.push(if word.eq_ignore_ascii_case(NO_OPERAND) { 0 } else { system.type_by_words(word)?.0 });
+                    types.push(if word.eq_ignore_ascii_case(NO_OPERAND) {
+                        0
+                    } else {
+                        system.type_by_words(word)?.0
+                    });
                 }
             }
             _ => {}
@@ -46,7 +53,11 @@ pub(super) fn function(system: &SystemContext, text: &str) -> Result<Option<Oid>
     let (name, types) = parts(system, text)?;
     match functions::by_signature(&names::split(name)?, &types) {
         Some(oid) => Ok(Some(oid)),
-        None => Ok(system.routines_named(name)?.into_iter().find(|routine| routine.input_oids() == types).map(|routine| routine.oid)),
+        None => Ok(system
+            .routines_named(name)?
+            .into_iter()
+            .find(|routine| routine.input_oids() == types)
+            .map(|routine| routine.oid)),
     }
 }
 
@@ -60,7 +71,10 @@ pub(super) fn function_text(system: &SystemContext, oid: Oid) -> Option<String> 
         }
         None => {
             let (name, types) = functions::signature(oid)?;
-            Some(shown(quote_ident(name), types.iter().map(|ty| functions::type_name(Oid(*ty))).collect()))
+            Some(shown(
+                quote_ident(name),
+                types.iter().map(|ty| functions::type_name(Oid(*ty))).collect(),
+            ))
         }
     }
 }
@@ -79,7 +93,10 @@ pub(super) fn operator(text: &str) -> Result<Option<Oid>, Report> {
     let Some(symbol) = symbol(text) else { return Ok(None) };
     let mut found = functions::operators().filter(|operator| operator.symbol == symbol);
     match (found.next(), found.next()) {
-        (Some(_), Some(_)) => Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("more than one operator named {text}"))),
+        (Some(_), Some(_)) => Err(Report::new(
+            SqlState::AMBIGUOUS_FUNCTION,
+            format!("more than one operator named {text}"),
+        )),
         (first, _) => Ok(first.map(|operator| operator.oid)),
     }
 }
@@ -91,7 +108,9 @@ pub(super) fn operator_of_types(system: &SystemContext, text: &str) -> Result<Op
         [left, right] => (*left, *right),
         [_] => {
             let report = Report::new(SqlState::UNDEFINED_PARAMETER, "missing argument");
-            return Err(report.with_hint("Use NONE to denote the missing argument of a unary operator."));
+            return Err(
+                report.with_hint("Use NONE to denote the missing argument of a unary operator.")
+            );
         }
         _ => {
             let report = Report::new(SqlState::TOO_MANY_ARGUMENTS, "too many arguments");
@@ -99,10 +118,14 @@ pub(super) fn operator_of_types(system: &SystemContext, text: &str) -> Result<Op
         }
     };
     let Some(symbol) = symbol(name) else { return Ok(None) };
-    let is_it = |operator: &Operator| operator.symbol == symbol && (operator.left, operator.right) == operands;
+    let is_it = |operator: &Operator| {
+        operator.symbol == symbol && (operator.left, operator.right) == operands
+    };
     let is_made = |made: &&Arc<catalog::objects::operators::Operator>| {
         let left = made.left.as_ref().map_or(0, |ty| type_oid(ty).0);
-        made.name == symbol && (left, type_oid(&made.right).0) == operands && system.is_in_search_path(made.schema)
+        made.name == symbol
+            && (left, type_oid(&made.right).0) == operands
+            && system.is_in_search_path(made.schema)
     };
     let own = functions::operators().find(is_it).map(|operator| operator.oid);
     Ok(own.or_else(|| system.catalog.operators().find(is_made).map(|made| made.oid)))
@@ -115,38 +138,73 @@ pub(super) fn operator_text(system: &SystemContext, oid: Oid, with_types: bool) 
     }
     let operator = functions::operators().find(|operator| operator.oid == oid)?;
     if with_types {
-        let name = |ty: u32| if ty == 0 { NO_OPERAND.to_uppercase() } else { functions::type_name(Oid(ty)) };
-        return Some(format!("{}({},{})", operator.symbol, name(operator.left), name(operator.right)));
+        let name = |ty: u32| {
+            if ty == 0 { NO_OPERAND.to_uppercase() } else { functions::type_name(Oid(ty)) }
+        };
+        return Some(format!(
+            "{}({},{})",
+            operator.symbol,
+            name(operator.left),
+            name(operator.right)
+        ));
     }
-    let is_only = functions::operators().filter(|other| other.symbol == operator.symbol).count() == 1;
-    Some(if is_only { operator.symbol.to_owned() } else { format!("pg_catalog.{}", operator.symbol) })
+    let is_only =
+        functions::operators().filter(|other| other.symbol == operator.symbol).count() == 1;
+    Some(if is_only {
+        operator.symbol.to_owned()
+    } else {
+        format!("pg_catalog.{}", operator.symbol)
+    })
 }
 
-fn made_operator_text(system: &SystemContext, operator: &catalog::objects::operators::Operator, with_types: bool) -> Option<String> {
+fn made_operator_text(
+    system: &SystemContext,
+    operator: &catalog::objects::operators::Operator,
+    with_types: bool,
+) -> Option<String> {
     let left = operator.left.as_ref().map(type_oid);
-    let is_hidden = functions::is_built_in_operator(&operator.name, left, type_oid(&operator.right));
+    let is_hidden =
+        functions::is_built_in_operator(&operator.name, left, type_oid(&operator.right));
     let name = match system.is_in_search_path(operator.schema) && !is_hidden {
         true => operator.name.clone(),
-        false => format!("{}.{}", quote_ident(objects::schema_name(&system.catalog, operator.schema)?), operator.name),
+        false => format!(
+            "{}.{}",
+            quote_ident(objects::schema_name(&system.catalog, operator.schema)?),
+            operator.name
+        ),
     };
     let left = operator.left.as_ref().map_or_else(|| NO_OPERAND.to_uppercase(), RoutineType::name);
     Some(if with_types { format!("{name}({left},{})", operator.right.name()) } else { name })
 }
 
 impl SystemContext {
-    /// The functions that users made under a name, in the schema that it says or those of the search path.
-    pub(super) fn routines_named(&self, text: &str) -> Result<Vec<&catalog::objects::routines::Routine>, Report> {
+    /// The functions that users made under a name, in the schema that it says or those of the
+    /// search path.
+    pub(super) fn routines_named(
+        &self,
+        text: &str,
+    ) -> Result<Vec<&catalog::objects::routines::Routine>, Report> {
         let parts = names::split(text)?;
         let Some((name, schema)) = parts.split_last() else { return Ok(Vec::new()) };
         let is_there = |in_schema: Oid| match schema.last() {
-            Some(schema) => self.catalog.schema_named(schema).is_some_and(|found| found.oid == in_schema),
+            Some(schema) => {
+                self.catalog.schema_named(schema).is_some_and(|found| found.oid == in_schema)
+            }
             None => self.is_in_search_path(in_schema),
         };
-        Ok(self.catalog.routines().filter(|routine| routine.name == *name && is_there(routine.schema)).map(|routine| &**routine).collect())
+        Ok(self
+            .catalog
+            .routines()
+            .filter(|routine| routine.name == *name && is_there(routine.schema))
+            .map(|routine| &**routine)
+            .collect())
     }
 
     /// A function's name, with its schema unless a bare name finds it.
-    pub(super) fn routine_name(&self, routine: &catalog::objects::routines::Routine) -> Option<String> {
+    pub(super) fn routine_name(
+        &self,
+        routine: &catalog::objects::routines::Routine,
+    ) -> Option<String> {
         if self.is_in_search_path(routine.schema) {
             return Some(quote_ident(&routine.name));
         }
@@ -155,6 +213,8 @@ impl SystemContext {
 
     /// The type that words of SQL mean, as `double precision`.
     fn type_by_words(&self, text: &str) -> Result<Oid, Report> {
-        self.type_by_name(text)?.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist")))
+        self.type_by_name(text)?.ok_or_else(|| {
+            Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist"))
+        })
     }
 }

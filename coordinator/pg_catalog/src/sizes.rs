@@ -12,11 +12,13 @@ use futures::future::join_all;
 use rpc::directory::WorkerDirectory;
 use rpc::worker_api::{IndexLag, PartitionSize};
 
-/// How long a worker may take to answer; the answer of a slower one, as of one that is down, is unknown.
+/// How long a worker may take to answer; the answer of a slower one, as of one that is down, is
+/// unknown.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// The functions that tell sizes of relations.
-const SIZE_FUNCTIONS: &[&str] = &["pg_relation_size", "pg_table_size", "pg_indexes_size", "pg_total_relation_size"];
+const SIZE_FUNCTIONS: &[&str] =
+    &["pg_relation_size", "pg_table_size", "pg_indexes_size", "pg_total_relation_size"];
 
 /// What a plan asks the sizes of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,7 +42,11 @@ pub(super) fn are_asked_for(plan: &LogicalPlan) -> Option<Asked> {
                         found = found.or(Some(Asked::Relations));
                     }
                 }
-                Ok(if found == Some(Asked::Databases) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+                Ok(if found == Some(Asked::Databases) {
+                    TreeNodeRecursion::Stop
+                } else {
+                    TreeNodeRecursion::Continue
+                })
             })
         })
     });
@@ -62,7 +68,10 @@ impl Sizes {
         }
         let answers = asked.into_iter().map(|(group, partitions)| async move {
             let leader = directory.leader(group).ok()?;
-            let sizes = tokio::time::timeout(ANSWER_WAIT, leader.sizes(partitions.clone())).await.ok()?.ok()?;
+            let sizes = tokio::time::timeout(ANSWER_WAIT, leader.sizes(partitions.clone()))
+                .await
+                .ok()?
+                .ok()?;
             Some(partitions.into_iter().map(|(_, id)| id).zip(sizes).collect::<Vec<_>>())
         });
         Self(join_all(answers).await.into_iter().flatten().flatten().collect())
@@ -73,18 +82,27 @@ impl Sizes {
         self.0.get(&id).copied()
     }
 
-    /// The size of a key space with a partition map; `None` when a part of it is unknown, or it has no map.
-    pub(super) fn relation(&self, state: &CatalogState, relation: RelationId) -> Option<PartitionSize> {
+    /// The size of a key space with a partition map; `None` when a part of it is unknown, or it has
+    /// no map.
+    pub(super) fn relation(
+        &self,
+        state: &CatalogState,
+        relation: RelationId,
+    ) -> Option<PartitionSize> {
         self.sum(state.partition_map(relation)?.partitions.iter().map(|p| p.id))
     }
 
     /// The bytes of all that a state has; `None` when something is unknown.
     pub(super) fn whole(&self, state: &CatalogState) -> Option<u64> {
-        self.sum(state.partition_maps().flat_map(|map| &map.partitions).map(|p| p.id)).map(|size| size.bytes)
+        self.sum(state.partition_maps().flat_map(|map| &map.partitions).map(|p| p.id))
+            .map(|size| size.bytes)
     }
 
     /// The size of several partitions; `None` when one is unknown.
-    pub(super) fn sum(&self, partitions: impl Iterator<Item = PartitionId>) -> Option<PartitionSize> {
+    pub(super) fn sum(
+        &self,
+        partitions: impl Iterator<Item = PartitionId>,
+    ) -> Option<PartitionSize> {
         let mut total = PartitionSize::default();
         for id in partitions {
             let size = self.partition(id)?;
@@ -96,7 +114,10 @@ impl Sizes {
 }
 
 /// How far the asynchronous indexes are, from all leaders that answer.
-pub(super) async fn index_lags(state: &CatalogState, directory: &Arc<dyn WorkerDirectory>) -> Vec<IndexLag> {
+pub(super) async fn index_lags(
+    state: &CatalogState,
+    directory: &Arc<dyn WorkerDirectory>,
+) -> Vec<IndexLag> {
     let answers = state.groups().map(|group| async move {
         let leader = directory.leader(group.id).ok()?;
         tokio::time::timeout(ANSWER_WAIT, leader.index_lag()).await.ok()?.ok()

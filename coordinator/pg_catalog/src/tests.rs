@@ -1,4 +1,5 @@
-//! Every system relation is read over a catalog with a little of everything, and the functions that name objects are asked.
+//! Every system relation is read over a catalog with a little of everything, and the functions that
+//! name objects are asked.
 
 use std::sync::Arc;
 
@@ -6,8 +7,9 @@ use arrow::datatypes::{Field, Schema};
 use bytes::Bytes;
 use catalog::objects::databases::POSTGRES;
 use catalog::objects::{
-    Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, Partition, PartitionMap,
-    PartitionMethod, PartitionPolicy, Partitioning, Table, UniqueConstraint, Worker, WorkerState,
+    Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance,
+    Maintenance, Partition, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning, Table,
+    UniqueConstraint, Worker, WorkerState,
 };
 use catalog::state::changes::Change;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
@@ -49,8 +51,19 @@ fn column(attnum: i16, name: &str, ty: SqlType) -> Column {
 
 fn partitioning(method: PartitionMethod, attnum: i16, ty: SqlType) -> Partitioning {
     let hash_columns = usize::from(method == PartitionMethod::Hash);
-    let key = KeySchema { columns: vec![KeyColumn::ascending(ty)], hash_columns, hash_buckets: 16, salts: Vec::new() };
-    Partitioning { method, policy: PartitionPolicy::Fixed, columns: vec![attnum], key_columns: vec![attnum], key }
+    let key = KeySchema {
+        columns: vec![KeyColumn::ascending(ty)],
+        hash_columns,
+        hash_buckets: 16,
+        salts: Vec::new(),
+    };
+    Partitioning {
+        method,
+        policy: PartitionPolicy::Fixed,
+        columns: vec![attnum],
+        key_columns: vec![attnum],
+        key,
+    }
 }
 
 fn map(relation: u32, first: u64, bound: Bytes) -> PartitionMap {
@@ -131,7 +144,8 @@ fn state() -> Arc<CatalogState> {
         is_ordered: false,
         method: None,
     };
-    let worker = Worker { state: WorkerState::Down, ..Worker::new(WorkerId(1), "w1:7400".into(), 1) };
+    let worker =
+        Worker { state: WorkerState::Down, ..Worker::new(WorkerId(1), "w1:7400".into(), 1) };
     let changes = [
         Change::PutWorker(worker),
         Change::CreateTable(table),
@@ -143,7 +157,12 @@ fn state() -> Arc<CatalogState> {
 }
 
 fn system() -> SystemContext {
-    SystemContext::alone(state(), SessionSettings::default(), Settings::new("postgres", "postgres"), &PgCatalog)
+    SystemContext::alone(
+        state(),
+        SessionSettings::default(),
+        Settings::new("postgres", "postgres"),
+        &PgCatalog,
+    )
 }
 
 async fn rows(system: &SystemContext, schema: &str, name: &str) -> Vec<Row> {
@@ -160,11 +179,18 @@ fn a_later_transaction_gets_the_rows_that_were_kept() {
     let (state, mut settings, mut computed) = (state(), SessionSettings::default(), 0);
     for micros in [1, 2] {
         settings.format.transaction_micros = micros;
-        let system = SystemContext::alone(Arc::clone(&state), settings.clone(), Settings::new("postgres", "postgres"), &PgCatalog);
+        let system = SystemContext::alone(
+            Arc::clone(&state),
+            settings.clone(),
+            Settings::new("postgres", "postgres"),
+            &PgCatalog,
+        );
         let reading = Reading::new(&system.catalog, &system);
         if provider::kept::find(TABLE, &reading).is_none() {
             computed += 1;
-            let rows = query::system::SystemRows::new(arrow::array::RecordBatch::new_empty(Arc::new(Schema::empty())));
+            let rows = query::system::SystemRows::new(arrow::array::RecordBatch::new_empty(
+                Arc::new(Schema::empty()),
+            ));
             provider::kept::keep(TABLE, &reading, &Arc::new(rows));
         }
     }
@@ -175,11 +201,20 @@ fn a_later_transaction_gets_the_rows_that_were_kept() {
 async fn every_row_has_the_form_of_its_relation() {
     let system = system();
     for relation in definitions::all() {
-        let fields: Vec<Field> = relation.columns.iter().map(|c| Field::new(c.name, c.ty.arrow(), true)).collect();
+        let fields: Vec<Field> =
+            relation.columns.iter().map(|c| Field::new(c.name, c.ty.arrow(), true)).collect();
         let rows = rows(&system, relation.schema.name, relation.name).await;
         for row in &rows {
-            assert!(row.len() <= fields.len(), "{} has {} columns, a row {}", relation.name, fields.len(), row.len());
-            for (at, column) in relation.columns.iter().enumerate().filter(|(_, column)| column.not_null) {
+            assert!(
+                row.len() <= fields.len(),
+                "{} has {} columns, a row {}",
+                relation.name,
+                fields.len(),
+                row.len()
+            );
+            for (at, column) in
+                relation.columns.iter().enumerate().filter(|(_, column)| column.not_null)
+            {
                 let value = row.get(at).unwrap_or(&Datum::Null);
                 assert!(!value.is_null(), "{}.{} is NULL in {row:?}", relation.name, column.name);
             }
@@ -194,7 +229,9 @@ async fn narrowing_loses_no_row() {
     for (name, column) in provider::narrowing::COLUMNS {
         let relation = definitions::all().iter().find(|relation| relation.name == *name).unwrap();
         let column = relation.columns.iter().position(|own| own.name == *column).unwrap();
-        let RowSource::Computed(compute) = provider::source(relation.schema.name, name) else { panic!("{name} is not computed") };
+        let RowSource::Computed(compute) = provider::source(relation.schema.name, name) else {
+            panic!("{name} is not computed")
+        };
         let all = rows(&system, relation.schema.name, name).await;
         let mut values: Vec<&Datum> = all.iter().map(|row| &row[column]).collect();
         values.dedup();
@@ -202,7 +239,8 @@ async fn narrowing_loses_no_row() {
         for value in values {
             let sought = [query::system::Sought { column, values: vec![value] }];
             let only = provider::narrowing::relations(relation, &system.catalog, &sought).unwrap();
-            let some = compute(&Reading { only: Some(&only), ..Reading::new(&system.catalog, &system) });
+            let some =
+                compute(&Reading { only: Some(&only), ..Reading::new(&system.catalog, &system) });
             let count = |rows: &[Row]| rows.iter().filter(|row| row[column] == *value).count();
             assert_eq!(count(&some), count(&all), "{name} of {value:?}");
             assert!(some.iter().all(|row| all.contains(row)), "{name} of {value:?}");
@@ -213,23 +251,38 @@ async fn narrowing_loses_no_row() {
 #[test]
 fn the_lists_name_each_object_once() {
     let relations = definitions::all();
-    let names: std::collections::HashSet<_> = relations.iter().map(|r| (r.schema.name, r.name)).collect();
+    let names: std::collections::HashSet<_> =
+        relations.iter().map(|r| (r.schema.name, r.name)).collect();
     let oids: std::collections::HashSet<_> = relations.iter().map(|r| r.oid).collect();
     assert_eq!((names.len(), oids.len()), (relations.len(), relations.len()));
     // Ranges of users' types have names of their own.
     for row in common::types::SCALARS {
         let facts = pg_type::by_oid(Oid(row.1)).unwrap();
-        assert_eq!((facts.name, facts.array.0, facts.len), (row.3, row.2, row.5), "pg_type and SCALARS differ");
+        assert_eq!(
+            (facts.name, facts.array.0, facts.len),
+            (row.3, row.2, row.5),
+            "pg_type and SCALARS differ"
+        );
     }
 }
 
 #[tokio::test]
 async fn partitions_have_their_bounds_as_sql() {
     let system = system();
-    let text = |value: &Datum| if let Datum::Text(text) = value { text.clone() } else { "-".into() };
+    let text =
+        |value: &Datum| if let Datum::Text(text) = value { text.clone() } else { "-".into() };
     let rows = rows(&system, "partita", "partitions").await;
-    let shown: Vec<String> = rows.iter().map(|row| format!("{} {}", text(&row[2]), text(&row[3]))).collect();
-    assert_eq!(shown, ["- ('2024-02-01 00:00:00+00')", "('2024-02-01 00:00:00+00') -", "- hash 32768", "hash 32768 -"]);
+    let shown: Vec<String> =
+        rows.iter().map(|row| format!("{} {}", text(&row[2]), text(&row[3]))).collect();
+    assert_eq!(
+        shown,
+        [
+            "- ('2024-02-01 00:00:00+00')",
+            "('2024-02-01 00:00:00+00') -",
+            "- hash 32768",
+            "hash 32768 -"
+        ]
+    );
     // Nobody answered how big they are.
     assert!(rows.iter().all(|row| row[6].is_null() && row[7].is_null()));
 }
@@ -243,27 +296,40 @@ fn definitions_are_sql() {
     };
     let (index, key) = (Datum::Oid(INDEX.0), Datum::Oid(KEY.0));
     let rest = "USING btree (n DESC) INCLUDE (\"B\") WITH (scope='global', maintenance='async')";
-    assert_eq!(call("pg_get_indexdef", std::slice::from_ref(&index)), format!("CREATE INDEX t_n ON public.t {rest}"));
+    assert_eq!(
+        call("pg_get_indexdef", std::slice::from_ref(&index)),
+        format!("CREATE INDEX t_n ON public.t {rest}")
+    );
     let pretty = [index.clone(), Datum::Int4(0), Datum::Bool(true)];
     assert_eq!(call("pg_get_indexdef", &pretty), format!("CREATE INDEX t_n ON t {rest}"));
     assert_eq!(call("pg_get_indexdef", &[index, Datum::Int4(2), Datum::Bool(false)]), "\"B\"");
-    assert_eq!(call("pg_get_indexdef", std::slice::from_ref(&key)), "CREATE UNIQUE INDEX t_pkey ON public.t USING btree (at)");
+    assert_eq!(
+        call("pg_get_indexdef", std::slice::from_ref(&key)),
+        "CREATE UNIQUE INDEX t_pkey ON public.t USING btree (at)"
+    );
     assert_eq!(call("pg_get_constraintdef", &[key]), "PRIMARY KEY (at)");
     assert_eq!(call("pg_get_constraintdef", &[Datum::Oid(CHECK.0)]), "CHECK ((n > (0)::numeric))");
     assert_eq!(call("pg_get_constraintdef", &[Datum::Oid(1)]), "Null");
-    assert_eq!(call("pg_describe_object", &[Datum::Oid(1259), Datum::Oid(TABLE.0), Datum::Int4(2)]), "column \"B\" of table t");
+    assert_eq!(
+        call("pg_describe_object", &[Datum::Oid(1259), Datum::Oid(TABLE.0), Datum::Int4(2)]),
+        "column \"B\" of table t"
+    );
 }
 
 #[test]
 fn names_are_found_through_the_search_path() {
     let mut system = system();
-    let named = |system: &SystemContext, name: &str| system.object_by_name(Scalar::Regclass, name).unwrap();
+    let named =
+        |system: &SystemContext, name: &str| system.object_by_name(Scalar::Regclass, name).unwrap();
     assert_eq!(named(&system, "T"), Some(TABLE.0));
     assert_eq!(named(&system, "public.t_pkey"), Some(KEY.0));
     assert_eq!(named(&system, "pg_class"), Some(1259));
     assert_eq!(named(&system, "\"T\""), None);
     assert_eq!(system.object_name(Scalar::Regclass, KEY.0).unwrap(), "t_pkey");
-    assert_eq!(system.object_by_name(Scalar::Regclass, "a.").unwrap_err().message, "invalid name syntax");
+    assert_eq!(
+        system.object_by_name(Scalar::Regclass, "a.").unwrap_err().message,
+        "invalid name syntax"
+    );
     system.settings.search_path = Arc::from([]);
     assert_eq!(system.object_name(Scalar::Regclass, TABLE.0).unwrap(), "public.t");
     assert_eq!(system.is_visible(Scalar::Regclass, TABLE.0), Some(false));
@@ -274,11 +340,17 @@ fn names_are_found_through_the_search_path() {
 #[test]
 fn privileges_are_of_what_exists() {
     let system = system();
-    let table = |name: &str| system.call("has_table_privilege", &[Datum::Text(name.into()), Datum::Text("select".into())]);
+    let table = |name: &str| {
+        system
+            .call("has_table_privilege", &[Datum::Text(name.into()), Datum::Text("select".into())])
+    };
     assert_eq!(table("t").unwrap(), Datum::Bool(true));
     assert_eq!(table("u").unwrap_err().message, "relation \"u\" does not exist");
     let by_oid = [Datum::Oid(1), Datum::Text("select".into())];
     assert_eq!(system.call("has_table_privilege", &by_oid).unwrap(), Datum::Null);
     let user = [Datum::Text("nobody".into()), Datum::Oid(TABLE.0), Datum::Text("select".into())];
-    assert_eq!(system.call("has_table_privilege", &user).unwrap_err().message, "role \"nobody\" does not exist");
+    assert_eq!(
+        system.call("has_table_privilege", &user).unwrap_err().message,
+        "role \"nobody\" does not exist"
+    );
 }

@@ -10,10 +10,18 @@ use crate::context::SystemContext;
 use crate::definition_text::with_names;
 
 /// ` SELECT t.a,\n    t.b\n   FROM t;`
-pub(super) fn definition(system: &SystemContext, query: &ViewQuery, columns: &[String], pretty: bool) -> String {
+pub(super) fn definition(
+    system: &SystemContext,
+    query: &ViewQuery,
+    columns: &[String],
+    pretty: bool,
+) -> String {
     let deparser = Deparser { view: system.schema_view(), settings: &system.settings, pretty };
     let view = Arc::new(schema_view::query_info(query));
-    with_names(system, &deparser.query(&view, columns).unwrap_or_else(|_| format!(" {};", query.text)))
+    with_names(
+        system,
+        &deparser.query(&view, columns).unwrap_or_else(|_| format!(" {};", query.text)),
+    )
 }
 
 /// That of a view.

@@ -1,4 +1,5 @@
-//! Blocks: first values of their variables, and handlers of errors. A block with handlers is a savepoint.
+//! Blocks: first values of their variables, and handlers of errors. A block with handlers is a
+//! savepoint.
 
 use common::datum::Datum;
 use common::error::Report;
@@ -18,7 +19,10 @@ impl Interpreter<'_> {
         for variable in &block.declares {
             if let Err(mut error) = self.initialise(*variable).await {
                 let line = self.instance.program.variables[variable.0].line;
-                self.locate(&mut error, &format!("line {line} during statement block local variable initialization"));
+                self.locate(
+                    &mut error,
+                    &format!("line {line} during statement block local variable initialization"),
+                );
                 return Err(error);
             }
         }
@@ -43,7 +47,12 @@ impl Interpreter<'_> {
             Shape::Value(ty) => (self.value(default, ty).await?, ty),
             Shape::Row(_) => self.evaluate(default, None).await?,
         };
-        self.assign(&Target { variable: id, name: variable.name.clone(), path: Vec::new() }, value, ty).await
+        self.assign(
+            &Target { variable: id, name: variable.name.clone(), path: Vec::new() },
+            value,
+            ty,
+        )
+        .await
     }
 
     async fn guarded(&mut self, block: &Block) -> Result<Flow, Report> {
@@ -60,7 +69,10 @@ impl Interpreter<'_> {
         };
         // No handler runs in a statement that was interrupted, or whose session has ended.
         interrupt::check_now();
-        let handler = block.handlers.iter().find(|handler| handler.conditions.iter().any(|condition| takes(*condition, &error)));
+        let handler = block
+            .handlers
+            .iter()
+            .find(|handler| handler.conditions.iter().any(|condition| takes(*condition, &error)));
         let Some(handler) = handler else {
             self.session.release_savepoint(savepoint);
             self.session.transaction.statement_failed();
@@ -80,21 +92,32 @@ impl Interpreter<'_> {
         flow
     }
 
-    pub(super) async fn diagnostics(&mut self, is_stacked: bool, items: &[(Target, Diagnostic)]) -> Result<(), Report> {
+    pub(super) async fn diagnostics(
+        &mut self,
+        is_stacked: bool,
+        items: &[(Target, Diagnostic)],
+    ) -> Result<(), Report> {
         let error = self.handled.last().cloned();
         if is_stacked && error.is_none() {
             let message = "GET STACKED DIAGNOSTICS cannot be used outside an exception handler";
-            return Err(Report::new(SqlState::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER, message));
+            return Err(Report::new(
+                SqlState::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
+                message,
+            ));
         }
         for (target, item) in items {
-            let of_error = |field: fn(&Report) -> Option<String>| error.as_ref().and_then(field).unwrap_or_default();
+            let of_error = |field: fn(&Report) -> Option<String>| {
+                error.as_ref().and_then(field).unwrap_or_default()
+            };
             let text = match item {
                 Diagnostic::RowCount => {
                     let count = i64::try_from(self.row_count).unwrap_or(i64::MAX);
                     self.assign(target, Datum::Int8(count), Scalar::Int8.into()).await?;
                     continue;
                 }
-                Diagnostic::Context => self.place(&format!("line {} at GET DIAGNOSTICS", self.line)),
+                Diagnostic::Context => {
+                    self.place(&format!("line {} at GET DIAGNOSTICS", self.line))
+                }
                 Diagnostic::ReturnedSqlstate => of_error(|error| Some(error.sqlstate.to_string())),
                 Diagnostic::MessageText => of_error(|error| Some(error.message.clone())),
                 Diagnostic::Detail => of_error(|error| error.detail.clone()),
@@ -112,11 +135,16 @@ impl Interpreter<'_> {
     }
 }
 
-/// Whether a handler's condition takes an error. OTHERS takes neither a cancel request nor a failed assertion.
+/// Whether a handler's condition takes an error. OTHERS takes neither a cancel request nor a failed
+/// assertion.
 fn takes(condition: Condition, error: &Report) -> bool {
     match condition {
-        Condition::Others => !matches!(error.sqlstate, SqlState::QUERY_CANCELED | SqlState::ASSERT_FAILURE),
-        Condition::State(state) if state.as_str().ends_with("000") => state.as_str()[..2] == error.sqlstate.as_str()[..2],
+        Condition::Others => {
+            !matches!(error.sqlstate, SqlState::QUERY_CANCELED | SqlState::ASSERT_FAILURE)
+        }
+        Condition::State(state) if state.as_str().ends_with("000") => {
+            state.as_str()[..2] == error.sqlstate.as_str()[..2]
+        }
         Condition::State(state) => state == error.sqlstate,
     }
 }

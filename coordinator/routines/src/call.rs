@@ -58,15 +58,17 @@ impl Ready {
     fn checked(&self, answer: Datum, settings: &SessionSettings) -> Result<Datum, Report> {
         match answer {
             answer if self.result_domains.is_empty() => Ok(answer),
-            Datum::Array(rows) if self.routine.returns_set => {
-                Ok(set(rows.iter().map(|row| self.checked_value(row.clone(), settings)).collect::<Result<_, _>>()?))
-            }
+            Datum::Array(rows) if self.routine.returns_set => Ok(set(rows
+                .iter()
+                .map(|row| self.checked_value(row.clone(), settings))
+                .collect::<Result<_, _>>()?)),
             answer => self.checked_value(answer, settings),
         }
     }
 
     fn checked_value(&self, value: Datum, settings: &SessionSettings) -> Result<Datum, Report> {
-        let is_row = self.routine.kind == RoutineKind::Procedure || self.routine.outputs().nth(1).is_some();
+        let is_row =
+            self.routine.kind == RoutineKind::Procedure || self.routine.outputs().nth(1).is_some();
         let checked = if is_row {
             Slot::row(self.invocation.result, &value).and_then(|mut row| {
                 if let Slot::Row(_, Some(columns)) = &mut row {
@@ -76,12 +78,18 @@ impl Ready {
             })
         } else {
             let mut values = [value];
-            take_all(&mut values, &self.result_domains, settings).map(|()| values.into_iter().next().unwrap_or(Datum::Null))
+            take_all(&mut values, &self.result_domains, settings)
+                .map(|()| values.into_iter().next().unwrap_or(Datum::Null))
         };
         checked.map_err(|mut error| {
             let context = match &self.statements {
-                None => format!("PL/pgSQL function {} while casting return value to function's return type", self.instance.name),
-                Some(statements) => format!("SQL function \"{}\" statement {}", self.routine.name, statements.len()),
+                None => format!(
+                    "PL/pgSQL function {} while casting return value to function's return type",
+                    self.instance.name
+                ),
+                Some(statements) => {
+                    format!("SQL function \"{}\" statement {}", self.routine.name, statements.len())
+                }
             };
             add_context(&mut error, &context);
             error
@@ -90,9 +98,13 @@ impl Ready {
 }
 
 /// Runs a step of a call where there is stack enough.
-pub(super) fn on_stack<'a, T: 'a>(running: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
+pub(super) fn on_stack<'a, T: 'a>(
+    running: impl Future<Output = T> + Send + 'a,
+) -> BoxFuture<'a, T> {
     let mut running: BoxFuture<'a, T> = Box::pin(running);
-    Box::pin(std::future::poll_fn(move |context| stacker::maybe_grow(STACK_LEAST, STACK_BYTES, || Future::poll(running.as_mut(), context))))
+    Box::pin(std::future::poll_fn(move |context| {
+        stacker::maybe_grow(STACK_LEAST, STACK_BYTES, || Future::poll(running.as_mut(), context))
+    }))
 }
 
 /// Runs a function: its value, or the rows of its set as an array.
@@ -128,18 +140,24 @@ async fn run_ready(
     is_outermost: bool,
 ) -> Result<Datum, Report> {
     let (state, oid) = (session.state(), invocation.oid);
-    // Binding has looked at the functions that a statement names, and not at those of casts, domains, defaults and the like.
+    // Binding has looked at the functions that a statement names, and not at those of casts,
+    // domains, defaults and the like.
     if !session.calls.steps.contains(&oid) {
         check_routine(&state, session.role(), oid)?;
     }
     let routine = state.routine(oid).cloned();
     let aggregate = routine.as_ref().and_then(|routine| routine.aggregate.as_ref());
-    let steps: Vec<Oid> = aggregate.iter().flat_map(|a| std::iter::once(&a.transition).chain(&a.last)).map(|step| step.oid).collect();
+    let steps: Vec<Oid> = aggregate
+        .iter()
+        .flat_map(|a| std::iter::once(&a.transition).chain(&a.last))
+        .map(|step| step.oid)
+        .collect();
     steps.iter().try_for_each(|step| check_routine(&state, state.owner(oid), *step))?;
     let has_entered = routine.map_or(Ok(false), |routine| definer::enter(session, &routine))?;
     // What it has taken on would not outlast the transaction.
     let outer = std::mem::replace(&mut session.calls.steps, steps);
-    let answer = run_entered(programs, session, invocation, arguments, is_outermost && !has_entered).await;
+    let answer =
+        run_entered(programs, session, invocation, arguments, is_outermost && !has_entered).await;
     session.calls.steps = outer;
     if has_entered {
         definer::leave(session);
@@ -161,7 +179,8 @@ async fn run_entered(
         take_all(&mut arguments, &ready.argument_domains, settings)?;
     }
     let given = given(&ready, arguments)?;
-    let mut interpreter = Interpreter::new(session, Arc::clone(&ready.instance), given, is_outermost);
+    let mut interpreter =
+        Interpreter::new(session, Arc::clone(&ready.instance), given, is_outermost);
     interpreter.result = invocation.result;
     interpreter.outputs = outputs(&ready.routine);
     let answer = match &ready.statements {
@@ -180,14 +199,19 @@ async fn run_entered(
 /// The variables of a routine's output arguments.
 fn outputs(routine: &Routine) -> Vec<VariableId> {
     let all = routine.arguments.iter().enumerate();
-    all.filter(|(_, argument)| argument.mode.is_output()).map(|(at, _)| VariableId(at + 1)).collect()
+    all.filter(|(_, argument)| argument.mode.is_output())
+        .map(|(at, _)| VariableId(at + 1))
+        .collect()
 }
 
 /// The values of all arguments, those that the caller does not give being NULL.
 fn given(ready: &Ready, arguments: Vec<Datum>) -> Result<Vec<Slot>, Report> {
-    let shapes = ready.instance.declared[1..=ready.routine.arguments.len()].iter().map(|declared| declared.shape);
+    let shapes = ready.instance.declared[1..=ready.routine.arguments.len()]
+        .iter()
+        .map(|declared| declared.shape);
     let mut slots: Vec<Slot> = shapes.map(Slot::empty).collect();
-    for (((at, _), value), ty) in inputs(&ready.routine).zip(arguments).zip(&ready.invocation.types) {
+    for (((at, _), value), ty) in inputs(&ready.routine).zip(arguments).zip(&ready.invocation.types)
+    {
         slots[at] = match Shape::of(*ty) {
             Shape::Row(_) => Slot::row(*ty, &value)?,
             Shape::Value(ty) => Slot::Value(ty, value),
@@ -196,20 +220,28 @@ fn given(ready: &Ready, arguments: Vec<Datum>) -> Result<Vec<Slot>, Report> {
     Ok(slots)
 }
 
-fn ready(programs: &Programs, session: &mut SessionState, invocation: &Invocation) -> Result<Arc<Ready>, Report> {
+fn ready(
+    programs: &Programs,
+    session: &mut SessionState,
+    invocation: &Invocation,
+) -> Result<Arc<Ready>, Report> {
     let (view, oid) = (session.view(), invocation.oid);
     let version = (view.state().version(), view.number());
     let known = programs.functions.lock().get(&oid).and_then(|all| {
         all.iter()
             .find(|ready| {
-                ready.version == version && ready.invocation == *invocation && are_alike(&ready.invocation.types, &invocation.types)
+                ready.version == version
+                    && ready.invocation == *invocation
+                    && are_alike(&ready.invocation.types, &invocation.types)
             })
             .map(Arc::clone)
     });
     if let Some(known) = known {
         return Ok(known);
     }
-    let missing = || Report::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"));
+    let missing = || {
+        Report::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"))
+    };
     let routine = Arc::clone(view.state().routine(oid).ok_or_else(missing)?);
     let ready = Arc::new(prepare(session, routine, version, invocation)?);
     let mut functions = programs.functions.lock();
@@ -222,10 +254,14 @@ fn ready(programs: &Programs, session: &mut SessionState, invocation: &Invocatio
     Ok(ready)
 }
 
-/// Whether equal types are of the same domains, and the rows among them have the same columns: those without a name need not.
+/// Whether equal types are of the same domains, and the rows among them have the same columns:
+/// those without a name need not.
 fn are_alike(these: &[SqlType], those: &[SqlType]) -> bool {
     let columns = |ty: &SqlType| ty.element().row_definition().map(|row| &row.attributes);
-    these.iter().zip(those).all(|(this, that)| this.alias == that.alias && columns(this) == columns(that))
+    these
+        .iter()
+        .zip(those)
+        .all(|(this, that)| this.alias == that.alias && columns(this) == columns(that))
 }
 
 fn prepare(
@@ -239,7 +275,8 @@ fn prepare(
         Some(aggregate) => Arc::new(aggregates::program(&routine, aggregate, types)?),
         None => routine,
     };
-    let names: Vec<Option<String>> = routine.arguments.iter().map(|argument| argument.name.clone()).collect();
+    let names: Vec<Option<String>> =
+        routine.arguments.iter().map(|argument| argument.name.clone()).collect();
     let returns = if routine.kind == RoutineKind::Procedure {
         Returns::Procedure
     } else if routine.outputs().next().is_some() {
@@ -249,21 +286,32 @@ fn prepare(
     } else {
         Returns::Value
     };
-    let signature = Signature { name: &routine.name, arguments: &names, others: &[], returns, returns_set: routine.returns_set };
+    let signature = Signature {
+        name: &routine.name,
+        arguments: &names,
+        others: &[],
+        returns,
+        returns_set: routine.returns_set,
+    };
     let (program, statements) = match routine.language.as_str() {
         "sql" => {
-            let texts = parse_statements(&routine.body)?.iter().map(|statement| statement.text().to_owned()).collect::<Vec<_>>();
+            let texts = parse_statements(&routine.body)?
+                .iter()
+                .map(|statement| statement.text().to_owned())
+                .collect::<Vec<_>>();
             let (program, statements) = plpgsql::sql_body(texts, &signature)?;
             (program, Some(statements))
         }
         _ => (plpgsql::parse(&routine.body, &signature)?, None),
     };
-    let mut given_types = inputs(&routine).map(|(at, _)| at).zip(types).collect::<HashMap<usize, &SqlType>>();
-    let mut output_types = match result.row_definition().filter(|_| routine.outputs().nth(1).is_some()) {
-        Some(row) => row.attributes.iter().map(|column| column.ty).collect(),
-        None => vec![result],
-    }
-    .into_iter();
+    let mut given_types =
+        inputs(&routine).map(|(at, _)| at).zip(types).collect::<HashMap<usize, &SqlType>>();
+    let mut output_types =
+        match result.row_definition().filter(|_| routine.outputs().nth(1).is_some()) {
+            Some(row) => row.attributes.iter().map(|column| column.ty).collect(),
+            None => vec![result],
+        }
+        .into_iter();
     let shape = |(at, argument): (usize, &RoutineArgument)| {
         let of_output = argument.mode.is_output().then(|| output_types.next()).flatten();
         match (given_types.remove(&at), &argument.ty) {
@@ -274,13 +322,23 @@ fn prepare(
     let shapes: Vec<Shape> = routine.arguments.iter().enumerate().map(shape).collect();
     let shown: Vec<String> = types.iter().map(|ty| ty.plain_name()).collect();
     let name = format!("{}({})", routine.name, shown.join(","));
-    let instance = Arc::new(Instance::new(session, name, program, &shapes)?.collated(invocation.collation));
+    let instance =
+        Arc::new(Instance::new(session, name, program, &shapes)?.collated(invocation.collation));
     let settings = session.expression_settings();
-    let argument_domains = DomainValue::among(inputs(&routine).map(|(_, argument)| &argument.ty), &settings)?;
+    let argument_domains =
+        DomainValue::among(inputs(&routine).map(|(_, argument)| &argument.ty), &settings)?;
     let of_outputs: Vec<&RoutineType> = routine.outputs().map(|argument| &argument.ty).collect();
     let of_result = if of_outputs.is_empty() { vec![&routine.result] } else { of_outputs };
     let result_domains = DomainValue::among(of_result.into_iter(), &settings)?;
-    Ok(Ready { routine, version, invocation: invocation.clone(), instance, statements, argument_domains, result_domains })
+    Ok(Ready {
+        routine,
+        version,
+        invocation: invocation.clone(),
+        instance,
+        statements,
+        argument_domains,
+        result_domains,
+    })
 }
 
 /// Whether a routine can be run at all: its syntax, and for SQL its statements too.
@@ -290,12 +348,16 @@ pub(crate) fn check(session: &mut SessionState, routine: Routine) -> Result<(), 
         RoutineType::Pseudo(_) => None,
     });
     let Some(types) = types.collect::<Option<Vec<SqlType>>>() else { return Ok(()) };
-    let (RoutineType::Value(result), _) = routine_signatures::result(&routine) else { return Ok(()) };
+    let (RoutineType::Value(result), _) = routine_signatures::result(&routine) else {
+        return Ok(());
+    };
     // What its names mean is a matter of its own settings.
     let has_entered = definer::enter(session, &routine)?;
     let invocation = Invocation { oid: routine.oid, types, result, collation: None };
     let ready = prepare(session, Arc::new(routine), (CatalogVersion(0), 0), &invocation);
-    let checked = ready.and_then(|ready| if ready.statements.is_some() { check_sql(session, &ready) } else { Ok(()) });
+    let checked = ready.and_then(|ready| {
+        if ready.statements.is_some() { check_sql(session, &ready) } else { Ok(()) }
+    });
     if has_entered {
         definer::leave(session);
     }
@@ -304,26 +366,42 @@ pub(crate) fn check(session: &mut SessionState, routine: Routine) -> Result<(), 
 
 /// Binds the statements of a function in SQL; the last one gives the result.
 fn check_sql(session: &SessionState, ready: &Ready) -> Result<(), Report> {
-    let slots: Vec<Slot> = ready.instance.declared.iter().map(|declared| Slot::empty(declared.shape)).collect();
+    let slots: Vec<Slot> =
+        ready.instance.declared.iter().map(|declared| Slot::empty(declared.shape)).collect();
     let mut columns: Arc<[OutputColumn]> = Arc::from([]);
-    for (statement, fragment) in parse_statements(&ready.routine.body)?.iter().zip(ready.statements.iter().flatten()) {
+    for (statement, fragment) in
+        parse_statements(&ready.routine.body)?.iter().zip(ready.statements.iter().flatten())
+    {
         let names = VariableNames::new(&fragment.scope, &ready.instance, &slots);
         match session.prepare(&statement.with_names(Arc::new(names)), Vec::new()) {
             Ok(prepared) => columns = Arc::clone(prepared.columns()),
             // It may call itself, and is not there yet.
-            Err(error) if error.sqlstate == SqlState::UNDEFINED_FUNCTION && error.message.contains(&ready.routine.name) => return Ok(()),
+            Err(error)
+                if error.sqlstate == SqlState::UNDEFINED_FUNCTION
+                    && error.message.contains(&ready.routine.name) =>
+            {
+                return Ok(());
+            }
             Err(error) => return Err(error),
         }
     }
     let detail = match &*columns {
         _ if ready.invocation.result.scalar == Scalar::Void => return Ok(()),
-        [] => "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.".to_owned(),
+        [] => "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING."
+            .to_owned(),
         _ if ready.invocation.result.scalar.is_row() => return Ok(()),
-        [only] if is_assignable(only.ty, ready.invocation.result, &session.expression_settings()) => return Ok(()),
+        [only]
+            if is_assignable(only.ty, ready.invocation.result, &session.expression_settings()) =>
+        {
+            return Ok(());
+        }
         [only] => format!("Actual return type is {}.", only.ty.plain_name()),
         _ => "Final statement must return exactly one column.".to_owned(),
     };
-    let message = format!("return type mismatch in function declared to return {}", ready.invocation.result.plain_name());
+    let message = format!(
+        "return type mismatch in function declared to return {}",
+        ready.invocation.result.plain_name()
+    );
     let mut error = Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail);
     add_context(&mut error, &format!("SQL function \"{}\"", ready.routine.name));
     Err(error)
@@ -343,7 +421,8 @@ impl Interpreter<'_> {
             None if self.result.scalar == Scalar::Void => Ok(Datum::VOID),
             None => {
                 let message = "control reached end of function without RETURN";
-                let mut error = Report::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message);
+                let mut error =
+                    Report::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message);
                 add_context(&mut error, &format!("PL/pgSQL function {}", self.instance.name));
                 Err(error)
             }
@@ -351,13 +430,20 @@ impl Interpreter<'_> {
     }
 
     /// Runs the statements of a function in SQL: the last one's rows are its result.
-    async fn sql_function(&mut self, routine: &Routine, statements: &[Fragment]) -> Result<Datum, Report> {
+    async fn sql_function(
+        &mut self,
+        routine: &Routine,
+        statements: &[Fragment],
+    ) -> Result<Datum, Report> {
         let mut last: Option<Outcome> = None;
         for (number, statement) in statements.iter().enumerate() {
             drain(last.take()).await?;
             let outcome = self.sql(statement, &statement.text).await.map_err(|mut error| {
                 error.context = None;
-                add_context(&mut error, &format!("SQL function \"{}\" statement {}", routine.name, number + 1));
+                add_context(
+                    &mut error,
+                    &format!("SQL function \"{}\" statement {}", routine.name, number + 1),
+                );
                 error
             })?;
             last = Some(outcome);
@@ -366,12 +452,21 @@ impl Interpreter<'_> {
             drain(last).await?;
             return Ok(Datum::Null);
         }
-        let Some((columns, mut rows)) = last.and_then(|outcome| Some((outcome.columns, outcome.rows?))) else {
-            let message = format!("return type mismatch in function declared to return {}", self.result.plain_name());
-            let detail = "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.";
-            return Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail));
+        let Some((columns, mut rows)) =
+            last.and_then(|outcome| Some((outcome.columns, outcome.rows?)))
+        else {
+            let message = format!(
+                "return type mismatch in function declared to return {}",
+                self.result.plain_name()
+            );
+            let detail =
+                "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.";
+            return Err(
+                Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail)
+            );
         };
-        let columns: Vec<(String, SqlType)> = columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+        let columns: Vec<(String, SqlType)> =
+            columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         let settings = self.session.expression_settings();
         if routine.result == RoutineType::Value(Scalar::Record.into()) {
             check_record(&routine.name, &columns, self.result, &settings)?;
@@ -389,7 +484,12 @@ impl Interpreter<'_> {
 }
 
 /// The columns of a record that a function returns are those of the column definition list.
-fn check_record(name: &str, columns: &[(String, SqlType)], wanted: SqlType, settings: &SessionSettings) -> Result<(), Report> {
+fn check_record(
+    name: &str,
+    columns: &[(String, SqlType)],
+    wanted: SqlType,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
     let Some(wanted) = wanted.row_definition() else { return Ok(()) };
     if let [(_, only)] = columns
         && only.scalar.is_row()
@@ -397,13 +497,18 @@ fn check_record(name: &str, columns: &[(String, SqlType)], wanted: SqlType, sett
         return Ok(());
     }
     let wanted: Vec<SqlType> = wanted.visible().map(|(_, attribute)| attribute.ty).collect();
-    let other = columns.iter().zip(&wanted).position(|((_, from), to)| !is_assignable(*from, *to, settings));
+    let other = columns
+        .iter()
+        .zip(&wanted)
+        .position(|((_, from), to)| !is_assignable(*from, *to, settings));
     let detail = match (columns.len().cmp(&wanted.len()), other) {
         (_, Some(at)) => {
             let (found, wanted) = (columns[at].1.plain_name(), wanted[at].plain_name());
             format!("Final statement returns {found} instead of {wanted} at column {}.", at + 1)
         }
-        (std::cmp::Ordering::Greater, None) => "Final statement returns too many columns.".to_owned(),
+        (std::cmp::Ordering::Greater, None) => {
+            "Final statement returns too many columns.".to_owned()
+        }
         (std::cmp::Ordering::Less, None) => "Final statement returns too few columns.".to_owned(),
         (std::cmp::Ordering::Equal, None) => return Ok(()),
     };
@@ -431,7 +536,8 @@ pub(crate) async fn procedure(
     let called = as_call(&call.call).ok_or_else(|| Report::internal("CALL of something else"))?;
     let is_alone = session.open_block(true);
     let result = called_procedure(programs, session, prepared, &called, parameters, is_alone).await;
-    let ended = if is_alone { Box::pin(end_implicit(session, result.is_ok())).await } else { Ok(()) };
+    let ended =
+        if is_alone { Box::pin(end_implicit(session, result.is_ok())).await } else { Ok(()) };
     let row = result?;
     ended?;
     if call.columns.is_empty() {
@@ -460,7 +566,8 @@ async fn called_procedure(
     for (expr, ty) in call.args.iter().zip(&call.invocation.types) {
         let settings = session.expression_settings();
         let argument = Expression::new(expr, *ty, types, &settings)?;
-        let argument = argument.ok_or_else(|| Report::unsupported("an argument of this kind in CALL"))?;
+        let argument =
+            argument.ok_or_else(|| Report::unsupported("an argument of this kind in CALL"))?;
         arguments.push(argument.compute(session, &prepared.view, types, parameters).await?);
     }
     let _depth = session.calls.deeper()?;

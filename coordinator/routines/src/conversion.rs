@@ -1,4 +1,5 @@
-//! From one type to another as assignments in PL/pgSQL do it: by an assignment cast, or else through text.
+//! From one type to another as assignments in PL/pgSQL do it: by an assignment cast, or else
+//! through text.
 
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -12,7 +13,11 @@ use functions::typed_expr::TypedExpr;
 use query::row_expression::RowExpression;
 
 /// The expression as a value of another type.
-pub(super) fn converted(value: TypedExpr, to: SqlType, settings: &SessionSettings) -> Result<TypedExpr, Report> {
+pub(super) fn converted(
+    value: TypedExpr,
+    to: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr, Report> {
     if value.ty == to && !value.ty.scalar.is_row() {
         return Ok(value);
     }
@@ -22,10 +27,13 @@ pub(super) fn converted(value: TypedExpr, to: SqlType, settings: &SessionSetting
         let text = resolve::cast(&cx, value.clone(), Scalar::Text.into(), CastContext::Explicit)?;
         resolve::cast(&cx, text, to, CastContext::Explicit)
     };
-    let cast = resolve::cast(&cx, value.clone(), to, CastContext::Assignment).or_else(|error| match error.sqlstate() {
-        SqlState::CANNOT_COERCE | SqlState::DATATYPE_MISMATCH => through_text(),
-        _ => Err(error),
-    });
+    let cast =
+        resolve::cast(&cx, value.clone(), to, CastContext::Assignment).or_else(|error| match error
+            .sqlstate()
+        {
+            SqlState::CANNOT_COERCE | SqlState::DATATYPE_MISMATCH => through_text(),
+            _ => Err(error),
+        });
     cast.map_err(|error| error.report())
 }
 
@@ -38,13 +46,19 @@ pub(super) fn is_assignable(from: SqlType, to: SqlType, settings: &SessionSettin
 }
 
 /// A value as one of another type.
-pub(crate) fn convert(value: Datum, from: SqlType, to: SqlType, settings: &SessionSettings) -> Result<Datum, Report> {
+pub(crate) fn convert(
+    value: Datum,
+    from: SqlType,
+    to: SqlType,
+    settings: &SessionSettings,
+) -> Result<Datum, Report> {
     if from == to && !from.scalar.is_row() || value.is_null() {
         return Ok(value);
     }
     let column = Expr::Column(Column::new(Some(TableReference::bare("t")), "0"));
     let cast = converted(TypedExpr::new(column, from), to, settings)?;
-    RowExpression::compile(&cast.expr, &[("t", &[from])], &[], to, settings)?.evaluate(&[&[value]], &[])
+    RowExpression::compile(&cast.expr, &[("t", &[from])], &[], to, settings)?
+        .evaluate(&[&[value]], &[])
 }
 
 /// An array, or a document, with one element or a slice changed.
@@ -56,7 +70,15 @@ pub(super) fn with_element(
 ) -> Result<Datum, Report> {
     let parameters = ParameterTypes::default();
     let cx = ExprContext { settings, parameters: &parameters };
-    let column = |at: usize, ty: SqlType| TypedExpr::new(Expr::Column(Column::new(Some(TableReference::bare("t")), at.to_string())), ty);
-    let changed = resolve::assign_subscript(&cx, column(0, ty), subscripts, column(1, of_element), "array").map_err(|e| e.report())?;
-    RowExpression::compile(&changed.expr, &[("t", &[ty, of_element])], &[], ty, settings)?.evaluate(&[&[whole, element]], &[])
+    let column = |at: usize, ty: SqlType| {
+        TypedExpr::new(
+            Expr::Column(Column::new(Some(TableReference::bare("t")), at.to_string())),
+            ty,
+        )
+    };
+    let changed =
+        resolve::assign_subscript(&cx, column(0, ty), subscripts, column(1, of_element), "array")
+            .map_err(|e| e.report())?;
+    RowExpression::compile(&changed.expr, &[("t", &[ty, of_element])], &[], ty, settings)?
+        .evaluate(&[&[whole, element]], &[])
 }

@@ -15,17 +15,30 @@ use crate::interpreter::Interpreter;
 use crate::slots::Slot;
 
 impl Interpreter<'_> {
-    pub(super) async fn open(&mut self, cursor: VariableId, query: &CursorQuery, scroll: Option<bool>) -> Result<(), Report> {
+    pub(super) async fn open(
+        &mut self,
+        cursor: VariableId,
+        query: &CursorQuery,
+        scroll: Option<bool>,
+    ) -> Result<(), Report> {
         match query {
             CursorQuery::Bound(arguments) => self.open_bound(cursor, arguments).await,
             CursorQuery::Given(Query::Static(query)) => {
                 let declare = self.declaration(cursor, scroll)?;
-                self.sql(&Fragment { id: usize::MAX, ..query.clone() }, &format!("{declare} {}", query.text)).await.map(|_| ())
+                self.sql(
+                    &Fragment { id: usize::MAX, ..query.clone() },
+                    &format!("{declare} {}", query.text),
+                )
+                .await
+                .map(|_| ())
             }
             CursorQuery::Given(Query::Dynamic { text, using }) => {
                 let declare = self.declaration(cursor, scroll)?;
                 let Datum::Text(query) = self.value(text, Scalar::Text.into()).await? else {
-                    return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null"));
+                    return Err(Report::new(
+                        SqlState::NULL_VALUE_NOT_ALLOWED,
+                        "query string argument of EXECUTE is null",
+                    ));
                 };
                 self.dynamic_text(&format!("{declare} {query}"), using).await.map(|_| ())
             }
@@ -33,13 +46,22 @@ impl Interpreter<'_> {
     }
 
     /// Opens the query that a cursor variable is bound to.
-    pub(super) async fn open_bound(&mut self, cursor: VariableId, arguments: &[Fragment]) -> Result<(), Report> {
+    pub(super) async fn open_bound(
+        &mut self,
+        cursor: VariableId,
+        arguments: &[Fragment],
+    ) -> Result<(), Report> {
         let instance = Arc::clone(&self.instance);
         let bound = instance.program.variables[cursor.0].cursor.as_ref();
         let bound = bound.ok_or_else(|| Report::internal("a cursor without a query"))?;
         for (variable, value) in bound.arguments.iter().zip(arguments) {
             let (value, ty) = self.evaluate(value, None).await?;
-            self.assign(&Target { variable: *variable, name: String::new(), path: Vec::new() }, value, ty).await?;
+            self.assign(
+                &Target { variable: *variable, name: String::new(), path: Vec::new() },
+                value,
+                ty,
+            )
+            .await?;
         }
         let declare = self.declaration(cursor, bound.scroll)?;
         let query = Fragment { id: usize::MAX, ..bound.query.clone() };
@@ -50,14 +72,19 @@ impl Interpreter<'_> {
     fn declaration(&mut self, cursor: VariableId, scroll: Option<bool>) -> Result<String, Report> {
         let name = match &self.slots[cursor.0] {
             Slot::Value(_, Datum::Text(name)) => name.clone(),
-            _ if self.instance.program.variables[cursor.0].cursor.is_some() => self.instance.program.variables[cursor.0].name.clone(),
+            _ if self.instance.program.variables[cursor.0].cursor.is_some() => {
+                self.instance.program.variables[cursor.0].name.clone()
+            }
             _ => (1..)
                 .map(|number| format!("<unnamed portal {number}>"))
                 .find(|name| self.session.cursors.get(name).is_none())
                 .unwrap_or_default(),
         };
         if self.session.cursors.get(&name).is_some() {
-            return Err(Report::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
+            return Err(Report::new(
+                SqlState::DUPLICATE_CURSOR,
+                format!("cursor \"{name}\" already in use"),
+            ));
         }
         let scroll = match scroll {
             None => "",
@@ -73,24 +100,39 @@ impl Interpreter<'_> {
         let name = match &self.slots[cursor.0] {
             Slot::Value(_, Datum::Text(name)) => name.clone(),
             _ => {
-                let message = format!("cursor variable \"{}\" is null", self.instance.program.variables[cursor.0].name);
+                let message = format!(
+                    "cursor variable \"{}\" is null",
+                    self.instance.program.variables[cursor.0].name
+                );
                 return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
             }
         };
         if self.session.cursors.get(&name).is_some() { Ok(name) } else { Err(missing(&name)) }
     }
 
-    pub(super) async fn fetch(&mut self, cursor: VariableId, movement: &Movement, into: Option<&IntoClause>) -> Result<(), Report> {
+    pub(super) async fn fetch(
+        &mut self,
+        cursor: VariableId,
+        movement: &Movement,
+        into: Option<&IntoClause>,
+    ) -> Result<(), Report> {
         let name = self.cursor_name(cursor)?;
         let count = match &movement.count {
             None => String::new(),
             Some(count) => match self.value(count, Scalar::Int4.into()).await? {
                 Datum::Int4(count) => count.to_string(),
-                _ => return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "relative or absolute cursor position is null")),
+                _ => {
+                    return Err(Report::new(
+                        SqlState::NULL_VALUE_NOT_ALLOWED,
+                        "relative or absolute cursor position is null",
+                    ));
+                }
             },
         };
         let verb = if movement.is_move { "MOVE" } else { "FETCH" };
-        let outcome = self.dynamic_text(&format!("{verb} {} {count} FROM {}", movement.words, quoted(&name)), &[]).await?;
+        let outcome = self
+            .dynamic_text(&format!("{verb} {} {count} FROM {}", movement.words, quoted(&name)), &[])
+            .await?;
         let Some(into) = into else {
             self.row_count = outcome.count;
             self.set_found(outcome.count > 0);
@@ -103,7 +145,10 @@ impl Interpreter<'_> {
         self.assign_row(&into.targets, &outcome.columns, row).await
     }
 
-    pub(super) async fn next_of_cursor(&mut self, cursor: VariableId) -> Result<Option<(Arc<[OutputColumn]>, Vec<Datum>)>, Report> {
+    pub(super) async fn next_of_cursor(
+        &mut self,
+        cursor: VariableId,
+    ) -> Result<Option<(Arc<[OutputColumn]>, Vec<Datum>)>, Report> {
         let name = self.cursor_name(cursor)?;
         let outcome = self.dynamic_text(&format!("FETCH NEXT FROM {}", quoted(&name)), &[]).await?;
         let mut rows = outcome.rows.ok_or_else(|| Report::internal("FETCH gave no rows"))?;

@@ -21,12 +21,16 @@ pub(super) struct DomainValue {
 
 impl DomainValue {
     /// Those of a list that have one.
-    pub(super) fn among<'a>(values: impl Iterator<Item = &'a RoutineType>, settings: &SessionSettings) -> Result<Vec<Self>, Report> {
+    pub(super) fn among<'a>(
+        values: impl Iterator<Item = &'a RoutineType>,
+        settings: &SessionSettings,
+    ) -> Result<Vec<Self>, Report> {
         let mut out = Vec::new();
         for (place, ty) in values.enumerate() {
             let RoutineType::Value(ty) = ty else { continue };
             // What is known of a domain is newer than what the function knows.
-            let base = ty.alias_oid().and_then(|domain| settings.types.value_type(domain)).unwrap_or(*ty);
+            let base =
+                ty.alias_oid().and_then(|domain| settings.types.value_type(domain)).unwrap_or(*ty);
             let guard = guard(base, base.alias_oid(), settings)?;
             if base.alias.is_some() || guard.is_some() {
                 out.push(Self { place, base, guard });
@@ -44,7 +48,11 @@ impl DomainValue {
 }
 
 /// The same for all values of a list.
-pub(super) fn take_all(values: &mut [Datum], domains: &[DomainValue], settings: &SessionSettings) -> Result<(), Report> {
+pub(super) fn take_all(
+    values: &mut [Datum],
+    domains: &[DomainValue],
+    settings: &SessionSettings,
+) -> Result<(), Report> {
     for domain in domains {
         if let Some(value) = values.get_mut(domain.place) {
             *value = domain.taken(std::mem::replace(value, Datum::Null), settings)?;

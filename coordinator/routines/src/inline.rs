@@ -19,18 +19,35 @@ use crate::interpreter::Interpreter;
 const NAME: &str = "inline_code_block";
 
 /// Runs an anonymous block.
-pub async fn execute(session: &mut SessionState, prepared: &Prepared, language: &str, body: &str) -> Result<StatementResult, Report> {
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    language: &str,
+    body: &str,
+) -> Result<StatementResult, Report> {
     match language {
         "plpgsql" => {}
         "sql" | "c" | "internal" => {
             let message = format!("language \"{language}\" does not support inline code execution");
             return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        other => return Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{other}\" does not exist"))),
+        other => {
+            return Err(Report::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("language \"{other}\" does not exist"),
+            ));
+        }
     }
     privileges::check_language(&session.state(), session.role(), language)?;
-    let signature = Signature { name: NAME, arguments: &[], others: &[], returns: Returns::Void, returns_set: false };
-    let program = plpgsql::parse(body, &signature).map_err(|error| in_statement(error, body, prepared.statement.source()))?;
+    let signature = Signature {
+        name: NAME,
+        arguments: &[],
+        others: &[],
+        returns: Returns::Void,
+        returns_set: false,
+    };
+    let program = plpgsql::parse(body, &signature)
+        .map_err(|error| in_statement(error, body, prepared.statement.source()))?;
     let instance = Arc::new(Instance::new(session, NAME.to_owned(), program, &[])?);
     let _depth = session.calls.deeper()?;
     let is_alone = session.open_block(true);

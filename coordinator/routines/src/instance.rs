@@ -53,8 +53,14 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    /// Finds the types of the variables. `given` are those of the arguments and of what else the caller brings along.
-    pub(crate) fn new(session: &SessionState, name: String, program: Program, given: &[Shape]) -> Result<Self, Report> {
+    /// Finds the types of the variables. `given` are those of the arguments and of what else the
+    /// caller brings along.
+    pub(crate) fn new(
+        session: &SessionState,
+        name: String,
+        program: Program,
+        given: &[Shape],
+    ) -> Result<Self, Report> {
         let settings = session.expression_settings();
         let mut declared: Vec<Declared> = Vec::with_capacity(program.variables.len());
         for (at, variable) in program.variables.iter().enumerate() {
@@ -76,11 +82,23 @@ impl Instance {
             declared.push(found);
         }
         let fragments = program.fragments;
-        let named =
-            |parts: &Vec<String>| binder::expr::collation::named_collation(&object_name(parts), &settings).map_err(|error| error.report());
-        let collations =
-            program.variables.iter().map(|variable| variable.collation.as_ref().map(named).transpose()).collect::<Result<_, _>>()?;
-        Ok(Self { is_generated: false, name, program, declared, collations, bound: Mutex::new(vec![None; fragments]) })
+        let named = |parts: &Vec<String>| {
+            binder::expr::collation::named_collation(&object_name(parts), &settings)
+                .map_err(|error| error.report())
+        };
+        let collations = program
+            .variables
+            .iter()
+            .map(|variable| variable.collation.as_ref().map(named).transpose())
+            .collect::<Result<_, _>>()?;
+        Ok(Self {
+            is_generated: false,
+            name,
+            program,
+            declared,
+            collations,
+            bound: Mutex::new(vec![None; fragments]),
+        })
     }
 
     /// The same for a call in a collation, which the variables take that name none.
@@ -100,10 +118,19 @@ impl Instance {
     }
 }
 
-fn declared_type(session: &SessionState, variable: &Variable, before: &[Declared], settings: &SessionSettings) -> Result<Declared, Report> {
+fn declared_type(
+    session: &SessionState,
+    variable: &Variable,
+    before: &[Declared],
+    settings: &SessionSettings,
+) -> Result<Declared, Report> {
     let plain = |ty: SqlType| {
         let domain = guard(ty, ty.alias_oid(), settings)?;
-        Ok::<_, Report>(Declared { shape: Shape::of(ty), is_record: ty.scalar == Scalar::Record, domain })
+        Ok::<_, Report>(Declared {
+            shape: Shape::of(ty),
+            is_record: ty.scalar == Scalar::Record,
+            domain,
+        })
     };
     Ok(match &variable.ty {
         DeclaredType::Record => plain(Scalar::Record.into())?,
@@ -125,32 +152,46 @@ fn declared_type(session: &SessionState, variable: &Variable, before: &[Declared
             }
         }
         DeclaredType::OfColumn(parts) => {
-            let (column, table) = parts
-                .split_last()
-                .filter(|(_, table)| !table.is_empty())
-                .ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", parts.join("."))))?;
+            let (column, table) =
+                parts.split_last().filter(|(_, table)| !table.is_empty()).ok_or_else(|| {
+                    Report::new(
+                        SqlState::SYNTAX_ERROR,
+                        format!("syntax error at or near \"{}\"", parts.join(".")),
+                    )
+                })?;
             let relation = relation(session, table, settings)?;
             let found = relation.columns.iter().find(|known| known.name == *column);
             plain(found.ok_or_else(|| missing_column(column, &relation.name))?.ty)?
         }
         DeclaredType::RowOf(parts) => {
             let relation = relation(session, parts, settings)?;
-            let ty = session.state().user_types().of_relation(relation.oid).map(|ty| ty.value_type());
-            plain(ty.ok_or_else(|| Report::unsupported(format!("the row type of \"{}\"", relation.name)))?)?
+            let ty =
+                session.state().user_types().of_relation(relation.oid).map(|ty| ty.value_type());
+            plain(ty.ok_or_else(|| {
+                Report::unsupported(format!("the row type of \"{}\"", relation.name))
+            })?)?
         }
     })
 }
 
 fn missing_column(column: &str, relation: &str) -> Report {
-    Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{relation}\" does not exist"))
+    Report::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("column \"{column}\" of relation \"{relation}\" does not exist"),
+    )
 }
 
 fn object_name(parts: &[String]) -> ObjectName {
     ObjectName::from(parts.iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>())
 }
 
-fn relation(session: &SessionState, parts: &[String], settings: &SessionSettings) -> Result<Arc<binder::schema::RelationInfo>, Report> {
-    binder::find_relation(&object_name(parts), session.view().as_ref(), settings).map_err(|error| error.report())
+fn relation(
+    session: &SessionState,
+    parts: &[String],
+    settings: &SessionSettings,
+) -> Result<Arc<binder::schema::RelationInfo>, Report> {
+    binder::find_relation(&object_name(parts), session.view().as_ref(), settings)
+        .map_err(|error| error.report())
 }
 
 impl Declared {

@@ -13,7 +13,9 @@ use executor::transaction_control;
 use functions::resolve::{self, Subscript};
 use functions::typed_expr::TypedExpr;
 use futures::future::BoxFuture;
-use plpgsql::tree::{Fragment, IntoClause, Part, Query, Statement, StatementKind, Target, VariableId};
+use plpgsql::tree::{
+    Fragment, IntoClause, Part, Query, Statement, StatementKind, Target, VariableId,
+};
 use txn::commit_phase;
 use types::value::record_text;
 
@@ -61,8 +63,14 @@ pub(crate) struct Interpreter<'s> {
 
 impl<'s> Interpreter<'s> {
     /// Ready to run with values for what the caller gives.
-    pub(crate) fn new(session: &'s mut SessionState, instance: Arc<Instance>, given: Vec<Slot>, is_outermost: bool) -> Self {
-        let mut slots: Vec<Slot> = instance.declared.iter().map(|declared| Slot::empty(declared.shape)).collect();
+    pub(crate) fn new(
+        session: &'s mut SessionState,
+        instance: Arc<Instance>,
+        given: Vec<Slot>,
+        is_outermost: bool,
+    ) -> Self {
+        let mut slots: Vec<Slot> =
+            instance.declared.iter().map(|declared| Slot::empty(declared.shape)).collect();
         slots[0] = Slot::Value(Scalar::Bool.into(), Datum::Bool(false));
         for (place, value) in slots[1..].iter_mut().zip(given) {
             *place = value;
@@ -90,9 +98,13 @@ impl<'s> Interpreter<'s> {
         Box::pin(self.block(&instance.program.body)).await.map(|_| ())
     }
 
-    pub(super) fn statements<'a>(&'a mut self, statements: &'a [Statement]) -> BoxFuture<'a, Result<Flow, Report>> {
+    pub(super) fn statements<'a>(
+        &'a mut self,
+        statements: &'a [Statement],
+    ) -> BoxFuture<'a, Result<Flow, Report>> {
         Box::pin(async move {
-            // A program that only computes lets others run, and can be cancelled: also one whose loop is empty.
+            // A program that only computes lets others run, and can be cancelled: also one whose
+            // loop is empty.
             tokio::task::consume_budget().await;
             for statement in statements {
                 interrupt::check();
@@ -190,15 +202,28 @@ impl<'s> Interpreter<'s> {
                 self.finish(outcome, into.as_ref(), false).await?;
             }
             StatementKind::Raise(raise) => self.raise(raise).await?,
-            StatementKind::Assert { condition, message } => self.assert(condition, message.as_ref()).await?,
-            StatementKind::Diagnostics { is_stacked, items } => self.diagnostics(*is_stacked, items).await?,
-            StatementKind::Open { cursor, query, scroll } => self.open(*cursor, query, *scroll).await?,
-            StatementKind::Fetch { cursor, movement, into } => self.fetch(*cursor, movement, into.as_ref()).await?,
+            StatementKind::Assert { condition, message } => {
+                self.assert(condition, message.as_ref()).await?
+            }
+            StatementKind::Diagnostics { is_stacked, items } => {
+                self.diagnostics(*is_stacked, items).await?
+            }
+            StatementKind::Open { cursor, query, scroll } => {
+                self.open(*cursor, query, *scroll).await?
+            }
+            StatementKind::Fetch { cursor, movement, into } => {
+                self.fetch(*cursor, movement, into.as_ref()).await?
+            }
             StatementKind::Close(cursor) => self.close(*cursor)?,
             StatementKind::Commit { is_chain } => self.end_transaction(true, *is_chain).await?,
             StatementKind::Rollback { is_chain } => self.end_transaction(false, *is_chain).await?,
             StatementKind::Null => {}
-            _ => return Err(Report::internal(format!("{} is no simple statement", statement.name()))),
+            _ => {
+                return Err(Report::internal(format!(
+                    "{} is no simple statement",
+                    statement.name()
+                )));
+            }
         }
         Ok(())
     }
@@ -220,16 +245,27 @@ impl<'s> Interpreter<'s> {
         }
         match otherwise {
             Some(statements) => self.statements(statements).await,
-            None => Err(Report::new(SqlState::CASE_NOT_FOUND, "case not found").with_hint("CASE statement is missing ELSE part.")),
+            None => Err(Report::new(SqlState::CASE_NOT_FOUND, "case not found")
+                .with_hint("CASE statement is missing ELSE part.")),
         }
     }
 
     /// What becomes of the outcome of a statement that is no query of a loop.
-    async fn finish(&mut self, outcome: Outcome, into: Option<&IntoClause>, sets_found: bool) -> Result<(), Report> {
+    async fn finish(
+        &mut self,
+        outcome: Outcome,
+        into: Option<&IntoClause>,
+        sets_found: bool,
+    ) -> Result<(), Report> {
         let Some(into) = into else {
             if outcome.rows.is_some() && !outcome.is_change && sets_found {
-                return Err(Report::new(SqlState::SYNTAX_ERROR, "query has no destination for result data")
-                    .with_hint("If you want to discard the results of a SELECT, use PERFORM instead."));
+                return Err(Report::new(
+                    SqlState::SYNTAX_ERROR,
+                    "query has no destination for result data",
+                )
+                .with_hint(
+                    "If you want to discard the results of a SELECT, use PERFORM instead.",
+                ));
             }
             let is_change = outcome.is_change;
             self.row_count = if is_change { outcome.count } else { count(outcome).await? };
@@ -240,7 +276,10 @@ impl<'s> Interpreter<'s> {
         };
         let is_change = outcome.is_change;
         let Some(mut rows) = outcome.rows else {
-            return Err(Report::new(SqlState::SYNTAX_ERROR, "INTO used with a command that cannot return data"));
+            return Err(Report::new(
+                SqlState::SYNTAX_ERROR,
+                "INTO used with a command that cannot return data",
+            ));
         };
         let first = rows.next().await?;
         if first.is_none() && into.is_strict {
@@ -262,7 +301,12 @@ impl<'s> Interpreter<'s> {
     }
 
     /// Puts a row (`None`: NULLs) into a record, or into one variable for each column.
-    pub(super) async fn assign_row(&mut self, targets: &[Target], columns: &[OutputColumn], row: Option<Vec<Datum>>) -> Result<(), Report> {
+    pub(super) async fn assign_row(
+        &mut self,
+        targets: &[Target],
+        columns: &[OutputColumn],
+        row: Option<Vec<Datum>>,
+    ) -> Result<(), Report> {
         if let [Target { variable, path, .. }] = targets
             && path.is_empty()
             && matches!(self.slots[variable.0], Slot::Row(..))
@@ -280,15 +324,27 @@ impl<'s> Interpreter<'s> {
         Ok(())
     }
 
-    fn assign_columns(&mut self, variable: VariableId, columns: &[OutputColumn], row: Option<Vec<Datum>>) -> Result<(), Report> {
+    fn assign_columns(
+        &mut self,
+        variable: VariableId,
+        columns: &[OutputColumn],
+        row: Option<Vec<Datum>>,
+    ) -> Result<(), Report> {
         use common::composites::{RowDefinition, RowType};
         let declared = &self.instance.declared[variable.0];
         if declared.is_record {
-            let shape = RowType::intern(RowDefinition::anonymous(columns.iter().map(|column| (column.name.clone(), column.ty))));
-            self.slots[variable.0] = Slot::Row(Some(shape), Some(row.unwrap_or_else(|| vec![Datum::Null; columns.len()])));
+            let shape = RowType::intern(RowDefinition::anonymous(
+                columns.iter().map(|column| (column.name.clone(), column.ty)),
+            ));
+            self.slots[variable.0] = Slot::Row(
+                Some(shape),
+                Some(row.unwrap_or_else(|| vec![Datum::Null; columns.len()])),
+            );
             return Ok(());
         }
-        let Shape::Row(Some(shape)) = declared.shape else { return Err(Report::internal("a row of no type")) };
+        let Shape::Row(Some(shape)) = declared.shape else {
+            return Err(Report::internal("a row of no type"));
+        };
         let settings = self.session.expression_settings();
         let mut given = row.unwrap_or_default().into_iter().zip(columns);
         let value = |(_, attribute): (usize, &common::composites::Attribute)| match given.next() {
@@ -304,7 +360,12 @@ impl<'s> Interpreter<'s> {
         Ok(())
     }
 
-    async fn assign_expression(&mut self, target: &Target, value: &Fragment, text: &str) -> Result<(), Report> {
+    async fn assign_expression(
+        &mut self,
+        target: &Target,
+        value: &Fragment,
+        text: &str,
+    ) -> Result<(), Report> {
         let told = ("PL/pgSQL assignment", text);
         let (value, ty) = match (&self.slots[target.variable.0], target.path.as_slice()) {
             (Slot::Value(ty, _), []) => {
@@ -314,15 +375,31 @@ impl<'s> Interpreter<'s> {
             _ => self.evaluate_as(value, None, told).await?,
         };
         let assigned = self.assign(target, value, ty).await;
-        assigned.map_err(|error| if error.message.starts_with("record \"") { in_sql(error, told.0, told.1) } else { error })
+        assigned.map_err(|error| {
+            if error.message.starts_with("record \"") {
+                in_sql(error, told.0, told.1)
+            } else {
+                error
+            }
+        })
     }
 
     /// Puts a value into a variable or a part of one.
-    pub(super) async fn assign(&mut self, target: &Target, value: Datum, ty: SqlType) -> Result<(), Report> {
+    pub(super) async fn assign(
+        &mut self,
+        target: &Target,
+        value: Datum,
+        ty: SqlType,
+    ) -> Result<(), Report> {
         let settings = self.session.expression_settings();
-        let (id, name) = (target.variable.0, &self.instance.program.variables[target.variable.0].name);
-        if self.instance.program.variables[id].is_not_null && value.is_null() && target.path.is_empty() {
-            let message = format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
+        let (id, name) =
+            (target.variable.0, &self.instance.program.variables[target.variable.0].name);
+        if self.instance.program.variables[id].is_not_null
+            && value.is_null()
+            && target.path.is_empty()
+        {
+            let message =
+                format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
             return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         let new = match (&self.slots[id], target.path.as_slice()) {
@@ -350,13 +427,25 @@ impl<'s> Interpreter<'s> {
                 let Part::Field(field) = part else {
                     return Err(Report::new(
                         SqlState::DATATYPE_MISMATCH,
-                        format!("cannot subscript type {name} because it does not support subscripting"),
+                        format!(
+                            "cannot subscript type {name} because it does not support subscripting"
+                        ),
                     ));
                 };
-                let found = shape.definition().visible().enumerate().find(|(_, (_, attribute))| attribute.name == *field);
-                let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("record \"{name}\" has no field \"{field}\""));
+                let found = shape
+                    .definition()
+                    .visible()
+                    .enumerate()
+                    .find(|(_, (_, attribute))| attribute.name == *field);
+                let missing = || {
+                    Report::new(
+                        SqlState::UNDEFINED_COLUMN,
+                        format!("record \"{name}\" has no field \"{field}\""),
+                    )
+                };
                 let (at, (place, attribute)) = found.ok_or_else(missing)?;
-                let all = values.get_or_insert_with(|| vec![Datum::Null; shape.definition().visible().count()]);
+                let all = values
+                    .get_or_insert_with(|| vec![Datum::Null; shape.definition().visible().count()]);
                 let old = all[at].clone();
                 all[at] = self.with_part((old, attribute.ty), rest, (value, ty)).await?;
                 self.instance.declared[id].check_column(place, &all[at])?;
@@ -367,7 +456,13 @@ impl<'s> Interpreter<'s> {
         Ok(())
     }
 
-    fn whole_row(&self, id: usize, shape: Option<common::composites::RowType>, value: Datum, ty: SqlType) -> Result<Slot, Report> {
+    fn whole_row(
+        &self,
+        id: usize,
+        shape: Option<common::composites::RowType>,
+        value: Datum,
+        ty: SqlType,
+    ) -> Result<Slot, Report> {
         if value.is_null() {
             return Ok(Slot::Row(shape, None));
         }
@@ -386,33 +481,58 @@ impl<'s> Interpreter<'s> {
     }
 
     /// A value with one part of it changed.
-    fn with_part<'a>(&'a mut self, old: (Datum, SqlType), path: &'a [Part], new: (Datum, SqlType)) -> BoxFuture<'a, Result<Datum, Report>> {
+    fn with_part<'a>(
+        &'a mut self,
+        old: (Datum, SqlType),
+        path: &'a [Part],
+        new: (Datum, SqlType),
+    ) -> BoxFuture<'a, Result<Datum, Report>> {
         Box::pin(self.changed_part(old, path, new))
     }
 
-    async fn changed_part(&mut self, (old, of): (Datum, SqlType), path: &[Part], new: (Datum, SqlType)) -> Result<Datum, Report> {
+    async fn changed_part(
+        &mut self,
+        (old, of): (Datum, SqlType),
+        path: &[Part],
+        new: (Datum, SqlType),
+    ) -> Result<Datum, Report> {
         let settings = self.session.expression_settings();
         match path {
             [] => convert(new.0, new.1, of, &settings),
             [Part::Field(field), rest @ ..] => {
                 let definition = of.row_definition();
-                let found = definition.and_then(|d| Some((d, d.visible().position(|(_, attribute)| attribute.name == *field)?)));
-                let missing =
-                    || Report::new(SqlState::UNDEFINED_COLUMN, format!("cannot assign to field \"{field}\" of a value of type {of}"));
+                let found = definition.and_then(|d| {
+                    Some((d, d.visible().position(|(_, attribute)| attribute.name == *field)?))
+                });
+                let missing = || {
+                    Report::new(
+                        SqlState::UNDEFINED_COLUMN,
+                        format!("cannot assign to field \"{field}\" of a value of type {of}"),
+                    )
+                };
                 let (definition, at) = found.ok_or_else(missing)?;
                 let mut values: Vec<(SqlType, Datum)> = match &old {
-                    Datum::Bytea(bytes) => record_text::visible_columns(bytes, of).map_err(|e| e.report())?,
-                    _ => definition.visible().map(|(_, attribute)| (attribute.ty, Datum::Null)).collect(),
+                    Datum::Bytea(bytes) => {
+                        record_text::visible_columns(bytes, of).map_err(|e| e.report())?
+                    }
+                    _ => definition
+                        .visible()
+                        .map(|(_, attribute)| (attribute.ty, Datum::Null))
+                        .collect(),
                 };
                 let (ty, value) = values[at].clone();
                 values[at].1 = self.with_part((value, ty), rest, new).await?;
-                record_text::of_values(definition, values.into_iter().map(|(_, value)| value)).map_err(|e| e.report())
+                record_text::of_values(definition, values.into_iter().map(|(_, value)| value))
+                    .map_err(|e| e.report())
             }
             [Part::Element(_), ..] if of == Scalar::Jsonb.into() => {
                 let mut keys = Vec::with_capacity(path.len());
                 for part in path {
                     let Part::Element(key) = part else {
-                        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "a value of type jsonb has no fields; use subscripts"));
+                        return Err(Report::new(
+                            SqlState::WRONG_OBJECT_TYPE,
+                            "a value of type jsonb has no fields; use subscripts",
+                        ));
                     };
                     let (key, ty) = self.evaluate(key, None).await?;
                     keys.push(Subscript::Index(resolve::literal(&key, ty)));
@@ -421,7 +541,10 @@ impl<'s> Interpreter<'s> {
                 with_element((old, of), keys, (value, of), &settings)
             }
             [Part::Slice(low, high)] => {
-                let slice = Subscript::Slice(self.slice_bound(low.as_ref()).await?, self.slice_bound(high.as_ref()).await?);
+                let slice = Subscript::Slice(
+                    self.slice_bound(low.as_ref()).await?,
+                    self.slice_bound(high.as_ref()).await?,
+                );
                 let value = convert(new.0, new.1, of, &settings)?;
                 with_element((old, of), vec![slice], (value, of), &settings)
             }
@@ -430,18 +553,26 @@ impl<'s> Interpreter<'s> {
                 let mut subscripts = Vec::new();
                 let mut rest = path;
                 while let [Part::Element(subscript), more @ ..] = rest {
-                    let Datum::Int4(subscript) = self.value(subscript, Scalar::Int4.into()).await? else {
-                        return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null"));
+                    let Datum::Int4(subscript) = self.value(subscript, Scalar::Int4.into()).await?
+                    else {
+                        return Err(Report::new(
+                            SqlState::NULL_VALUE_NOT_ALLOWED,
+                            "array subscript in assignment must not be null",
+                        ));
                     };
                     subscripts.push(subscript);
                     rest = more;
                 }
                 let element = match &old {
-                    Datum::Array(array) => array.place(&subscripts).map_or(Datum::Null, |at| array[at].clone()),
+                    Datum::Array(array) => {
+                        array.place(&subscripts).map_or(Datum::Null, |at| array[at].clone())
+                    }
                     _ => Datum::Null,
                 };
                 let element = self.with_part((element, of.element()), rest, new).await?;
-                let subscripts = subscripts.into_iter().map(|at| Subscript::Index(resolve::literal(&Datum::Int4(at), Scalar::Int4.into())));
+                let subscripts = subscripts.into_iter().map(|at| {
+                    Subscript::Index(resolve::literal(&Datum::Int4(at), Scalar::Int4.into()))
+                });
                 with_element((old, of), subscripts.collect(), (element, of.element()), &settings)
             }
         }
@@ -451,7 +582,10 @@ impl<'s> Interpreter<'s> {
     async fn slice_bound(&mut self, bound: Option<&Fragment>) -> Result<Option<TypedExpr>, Report> {
         let Some(bound) = bound else { return Ok(None) };
         match self.value(bound, Scalar::Int4.into()).await? {
-            Datum::Null => Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null")),
+            Datum::Null => Err(Report::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "array subscript in assignment must not be null",
+            )),
             value => Ok(Some(resolve::literal(&value, Scalar::Int4.into()))),
         }
     }
@@ -463,7 +597,10 @@ impl<'s> Interpreter<'s> {
             return Err(Report::new(SqlState::INVALID_TRANSACTION_TERMINATION, message));
         }
         if !self.is_outermost {
-            return Err(Report::new(SqlState::INVALID_TRANSACTION_TERMINATION, "invalid transaction termination"));
+            return Err(Report::new(
+                SqlState::INVALID_TRANSACTION_TERMINATION,
+                "invalid transaction termination",
+            ));
         }
         Box::pin(transaction_control::next_implicit(self.session, commit, chain)).await?;
         commit_phase::end();

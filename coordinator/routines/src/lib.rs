@@ -1,7 +1,9 @@
-//! User-defined code: functions, procedures, aggregates and trigger functions in SQL and PL/pgSQL, and DO.
+//! User-defined code: functions, procedures, aggregates and trigger functions in SQL and PL/pgSQL,
+//! and DO.
 //!
-//! The crate `plpgsql` parses a body once. It becomes an `Instance`, whose variables have types and whose SQL fragments are bound when they first run. An
-//! `Interpreter` runs it in the calling session, in the transaction that is open there.
+//! The crate `plpgsql` parses a body once. It becomes an `Instance`, whose variables have types and
+//! whose SQL fragments are bound when they first run. An `Interpreter` runs it in the calling
+//! session, in the transaction that is open there.
 //!
 //! | file | contents |
 //! | --- | --- |
@@ -17,7 +19,8 @@
 //! Invariants:
 //!
 //! - A compiled function is used only with the catalog version that it was compiled for.
-//! - The locks in `Programs` are never held while a function is compiled or run, because functions call each other.
+//! - The locks in `Programs` are never held while a function is compiled or run, because functions
+//!   call each other.
 //! - Call depth is limited (`executor::session::call_stack`), and the stack grows on demand.
 
 mod aggregates;

@@ -54,18 +54,31 @@ impl Interpreter<'_> {
                     let message = "BY value of FOR loop must be greater than zero";
                     return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
                 }
-                self.integers(*variable, (from, to, if *is_reverse { -by } else { by }), label, body).await
+                self.integers(
+                    *variable,
+                    (from, to, if *is_reverse { -by } else { by }),
+                    label,
+                    body,
+                )
+                .await
             }
             Over::Rows { into, query } => self.rows(into, query, label, body).await,
-            Over::Cursor { record, cursor, arguments } => self.cursor_rows(*record, *cursor, arguments, label, body).await,
-            Over::Elements { into, slice, array } => self.elements(into, *slice, array, label, body).await,
+            Over::Cursor { record, cursor, arguments } => {
+                self.cursor_rows(*record, *cursor, arguments, label, body).await
+            }
+            Over::Elements { into, slice, array } => {
+                self.elements(into, *slice, array, label, body).await
+            }
         }
     }
 
     async fn bound_of_loop(&mut self, value: &Fragment, what: &str) -> Result<i64, Report> {
         match self.value(value, Scalar::Int4.into()).await? {
             Datum::Int4(value) => Ok(i64::from(value)),
-            _ => Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{what} of FOR loop cannot be null"))),
+            _ => Err(Report::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                format!("{what} of FOR loop cannot be null"),
+            )),
         }
     }
 
@@ -93,9 +106,16 @@ impl Interpreter<'_> {
         Ok(flow)
     }
 
-    async fn rows(&mut self, into: &Targets, query: &Query, label: Option<&String>, body: &[Statement]) -> Result<Flow, Report> {
+    async fn rows(
+        &mut self,
+        into: &Targets,
+        query: &Query,
+        label: Option<&String>,
+        body: &[Statement],
+    ) -> Result<Flow, Report> {
         let outcome = self.query(query).await?;
-        let mut rows = outcome.rows.ok_or_else(|| Report::internal("a loop's query gave no rows"))?;
+        let mut rows =
+            outcome.rows.ok_or_else(|| Report::internal("a loop's query gave no rows"))?;
         let (mut found, mut flow) = (false, Flow::Next);
         while let Some(row) = rows.next().await? {
             found = true;
@@ -156,26 +176,41 @@ impl Interpreter<'_> {
         }
         let (value, ty) = self.evaluate(array, None).await?;
         if value.is_null() {
-            return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "FOREACH expression must not be null"));
+            return Err(Report::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "FOREACH expression must not be null",
+            ));
         }
         let Datum::Array(array) = value else {
-            let message = format!("FOREACH expression must yield an array, not type {}", ty.plain_name());
+            let message =
+                format!("FOREACH expression must yield an array, not type {}", ty.plain_name());
             return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
         };
         let dimensions = array.dimensions();
         let slice = slice as usize;
         if slice > dimensions.len() {
-            let message = format!("slice dimension ({slice}) is out of the valid range 0..{}", dimensions.len());
+            let message = format!(
+                "slice dimension ({slice}) is out of the valid range 0..{}",
+                dimensions.len()
+            );
             return Err(Report::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
         }
         let inner = &dimensions[dimensions.len() - slice..];
-        let size = inner.iter().map(|dimension| usize::try_from(dimension.length).unwrap_or(1)).product::<usize>().max(1);
+        let size = inner
+            .iter()
+            .map(|dimension| usize::try_from(dimension.length).unwrap_or(1))
+            .product::<usize>()
+            .max(1);
         let (mut found, mut flow) = (false, Flow::Next);
         for part in array.chunks(size) {
             found = true;
             let (value, ty): (Datum, SqlType) = match slice {
                 0 => (part[0].clone(), ty.element()),
-                _ => (common::array::Array::new(inner.to_vec(), part.to_vec()).map_or(Datum::Null, Datum::Array), ty),
+                _ => (
+                    common::array::Array::new(inner.to_vec(), part.to_vec())
+                        .map_or(Datum::Null, Datum::Array),
+                    ty,
+                ),
             };
             match into.as_slice() {
                 [target] => self.assign(target, value, ty).await?,
@@ -186,10 +221,12 @@ impl Interpreter<'_> {
                             "FOREACH loop variable must not be of more columns than the elements",
                         ));
                     };
-                    let columns: Vec<_> = row.definition().visible().map(|(_, attribute)| attribute.ty).collect();
+                    let columns: Vec<_> =
+                        row.definition().visible().map(|(_, attribute)| attribute.ty).collect();
                     let mut values = values.unwrap_or_default().into_iter().zip(columns);
                     for target in targets {
-                        let (value, ty) = values.next().unwrap_or((Datum::Null, Scalar::Text.into()));
+                        let (value, ty) =
+                            values.next().unwrap_or((Datum::Null, Scalar::Text.into()));
                         self.assign(target, value, ty).await?;
                     }
                 }

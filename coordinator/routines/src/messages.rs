@@ -20,17 +20,21 @@ impl Interpreter<'_> {
         if matches!(raise.what, Raised::Nothing) && raise.options.is_empty() {
             self.is_located = self.handled.last().is_some();
             return Err(self.handled.last().cloned().unwrap_or_else(|| {
-                let message = "RAISE without parameters cannot be used outside an exception handler";
+                let message =
+                    "RAISE without parameters cannot be used outside an exception handler";
                 Report::new(SqlState::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER, message)
             }));
         }
         // What the condition is called is the message if there is no other.
         let (mut code, mut message, mut name) = match &raise.what {
             Raised::Nothing => (None, None, None),
-            Raised::Message { format, arguments } => (None, Some(self.formatted(format, arguments).await?), None),
+            Raised::Message { format, arguments } => {
+                (None, Some(self.formatted(format, arguments).await?), None)
+            }
             Raised::Condition(code, name) => (Some(*code), None, Some(name.clone())),
         };
-        let mut report = Report { routine: Some(Routine::Raise), ..Report::new(SqlState::RAISE_EXCEPTION, "") };
+        let mut report =
+            Report { routine: Some(Routine::Raise), ..Report::new(SqlState::RAISE_EXCEPTION, "") };
         let mut seen = Vec::new();
         for (option, value) in &raise.options {
             let given_before = match option {
@@ -44,11 +48,19 @@ impl Interpreter<'_> {
             }
             seen.push(*option);
             let Datum::Text(text) = self.value(value, Scalar::Text.into()).await? else {
-                return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "RAISE statement option cannot be null"));
+                return Err(Report::new(
+                    SqlState::NULL_VALUE_NOT_ALLOWED,
+                    "RAISE statement option cannot be null",
+                ));
             };
             match option {
                 RaiseOption::Errcode => {
-                    let unknown = || Report::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{text}\""));
+                    let unknown = || {
+                        Report::new(
+                            SqlState::UNDEFINED_OBJECT,
+                            format!("unrecognized exception condition \"{text}\""),
+                        )
+                    };
                     code = Some(conditions::code(&text).ok_or_else(unknown)?);
                     name = Some(text);
                 }
@@ -81,9 +93,16 @@ impl Interpreter<'_> {
             return Err(report);
         }
         if self.session.notices.len() >= NOTICES_MAX {
-            return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many messages in one statement"));
+            return Err(Report::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "too many messages in one statement",
+            ));
         }
-        self.session.notices.push(Report { severity, context: Some(self.place(&format!("line {} at RAISE", self.line))), ..report });
+        self.session.notices.push(Report {
+            severity,
+            context: Some(self.place(&format!("line {} at RAISE", self.line))),
+            ..report
+        });
         Ok(())
     }
 
@@ -100,16 +119,21 @@ impl Interpreter<'_> {
             } else if let Some(argument) = arguments.next() {
                 match self.evaluate(argument, None).await? {
                     (Datum::Null, _) => out.push_str("<NULL>"),
-                    (value, ty) => out.push_str(&object_names::with(self.session.object_names(&[ty]), || {
-                        text_output::to_text(&value, ty, self.session.settings.format())
-                    })),
+                    (value, ty) => out
+                        .push_str(&object_names::with(self.session.object_names(&[ty]), || {
+                            text_output::to_text(&value, ty, self.session.settings.format())
+                        })),
                 }
             }
         }
         Ok(out)
     }
 
-    pub(super) async fn assert(&mut self, condition: &Fragment, message: Option<&Fragment>) -> Result<(), Report> {
+    pub(super) async fn assert(
+        &mut self,
+        condition: &Fragment,
+        message: Option<&Fragment>,
+    ) -> Result<(), Report> {
         let is_off = |value: String| settings::parse_bool(&value) == Some(false);
         if self.session.settings.show("plpgsql.check_asserts").is_ok_and(is_off) {
             return Ok(());

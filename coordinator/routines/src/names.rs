@@ -41,7 +41,14 @@ impl VariableNames {
     pub(super) fn new(scope: &Scope, instance: &Instance, slots: &[Slot]) -> Self {
         let (conflict, collations) = (instance.program.conflict, instance.collations.clone());
         let shapes = slots.iter().map(Slot::shape).collect();
-        Self { scope: scope.clone(), conflict, shapes, collations, uses: Mutex::default(), rows: HashMap::new() }
+        Self {
+            scope: scope.clone(),
+            conflict,
+            shapes,
+            collations,
+            uses: Mutex::default(),
+            rows: HashMap::new(),
+        }
     }
 
     /// With the tables that a trigger's function has.
@@ -71,16 +78,26 @@ impl Names for VariableNames {
         let Some(shape) = self.shapes.get(variable.0) else { return Ok(None) };
         match (&parts[used..], shape) {
             // A record that nothing was assigned to is NULL.
-            ([], _) => Ok(Some(self.number(variable, None, shape.ty().unwrap_or(Scalar::Record.into())))),
+            ([], _) => {
+                Ok(Some(self.number(variable, None, shape.ty().unwrap_or(Scalar::Record.into()))))
+            }
             (_, Shape::Row(None)) => Err(not_assigned(&parts[used - 1])),
             ([column], Shape::Row(Some(row))) => {
-                let found = row.definition().visible().enumerate().find(|(_, (_, attribute))| attribute.name == *column);
+                let found = row
+                    .definition()
+                    .visible()
+                    .enumerate()
+                    .find(|(_, (_, attribute))| attribute.name == *column);
                 let missing = || {
-                    let message = format!("record \"{}\" has no field \"{column}\"", parts[used - 1]);
+                    let message =
+                        format!("record \"{}\" has no field \"{column}\"", parts[used - 1]);
                     Report::new(SqlState::UNDEFINED_COLUMN, message)
                 };
                 let (at, (_, attribute)) = found.ok_or_else(missing)?;
-                Ok(Some(NamedValue { collation: attribute.collation, ..self.number(variable, Some(at), attribute.ty) }))
+                Ok(Some(NamedValue {
+                    collation: attribute.collation,
+                    ..self.number(variable, Some(at), attribute.ty)
+                }))
             }
             _ => Ok(None),
         }
@@ -119,6 +136,9 @@ impl Names for TableNames {
 
 /// 55000 for a record without a shape.
 pub(super) fn not_assigned(name: &str) -> Report {
-    Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("record \"{name}\" is not assigned yet"))
-        .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
+    Report::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("record \"{name}\" is not assigned yet"),
+    )
+    .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }

@@ -41,7 +41,12 @@ impl Programs {
 }
 
 impl RoutineHost for Programs {
-    fn call<'a>(&'a self, session: &'a mut SessionState, invocation: &'a Invocation, arguments: Vec<Datum>) -> Running<'a, Datum> {
+    fn call<'a>(
+        &'a self,
+        session: &'a mut SessionState,
+        invocation: &'a Invocation,
+        arguments: Vec<Datum>,
+    ) -> Running<'a, Datum> {
         call::run(self, session, invocation, arguments)
     }
 
@@ -55,7 +60,11 @@ impl RoutineHost for Programs {
         Box::pin(call::procedure(self, session, prepared, call, parameters))
     }
 
-    fn fire<'a>(&'a self, session: &'a mut SessionState, firing: &'a Firing<'a>) -> Running<'a, Option<Vec<Datum>>> {
+    fn fire<'a>(
+        &'a self,
+        session: &'a mut SessionState,
+        firing: &'a Firing<'a>,
+    ) -> Running<'a, Option<Vec<Datum>>> {
         trigger::run(self, session, firing)
     }
 

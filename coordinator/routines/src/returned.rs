@@ -16,15 +16,26 @@ use crate::interpreter::Interpreter;
 /// Rows that one call may return.
 const ROWS_MAX: usize = 10_000_000;
 
-/// A row with its columns' names and types as one value. What has one column is that column, unless a row is wanted.
-pub(super) fn row_value(columns: &[(String, SqlType)], row: Vec<Datum>, to: SqlType, settings: &SessionSettings) -> Result<Datum, Report> {
+/// A row with its columns' names and types as one value. What has one column is that column, unless
+/// a row is wanted.
+pub(super) fn row_value(
+    columns: &[(String, SqlType)],
+    row: Vec<Datum>,
+    to: SqlType,
+    settings: &SessionSettings,
+) -> Result<Datum, Report> {
     let is_row = to.scalar.is_row() && !to.is_array;
     match (columns, is_row) {
-        ([(_, ty)], false) => convert(row.into_iter().next().unwrap_or(Datum::Null), *ty, to, settings),
-        ([(_, ty)], true) if ty.scalar.is_row() => converted_row(row.first().unwrap_or(&Datum::Null), *ty, to, settings),
+        ([(_, ty)], false) => {
+            convert(row.into_iter().next().unwrap_or(Datum::Null), *ty, to, settings)
+        }
+        ([(_, ty)], true) if ty.scalar.is_row() => {
+            converted_row(row.first().unwrap_or(&Datum::Null), *ty, to, settings)
+        }
         (_, true) => shaped(columns, row, to, settings),
         (_, false) => {
-            let message = format!("return type mismatch in function declared to return {}", to.plain_name());
+            let message =
+                format!("return type mismatch in function declared to return {}", to.plain_name());
             let detail = "Final statement must return exactly one column.";
             Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail))
         }
@@ -32,30 +43,48 @@ pub(super) fn row_value(columns: &[(String, SqlType)], row: Vec<Datum>, to: SqlT
 }
 
 /// Columns as a row of a type.
-fn shaped(columns: &[(String, SqlType)], row: Vec<Datum>, to: SqlType, settings: &SessionSettings) -> Result<Datum, Report> {
+fn shaped(
+    columns: &[(String, SqlType)],
+    row: Vec<Datum>,
+    to: SqlType,
+    settings: &SessionSettings,
+) -> Result<Datum, Report> {
     let Scalar::Row(wanted) = to.scalar else {
         let shape = RowType::intern(RowDefinition::anonymous(columns.iter().cloned()));
         return record_text::of_values(shape.definition(), row).map_err(|error| error.report());
     };
     let expected = wanted.definition().visible().count();
     if expected != row.len() {
-        let detail = format!("Number of returned columns ({}) does not match expected column count ({expected}).", row.len());
-        return Err(
-            Report::new(SqlState::DATATYPE_MISMATCH, "returned record type does not match expected record type").with_detail(detail)
+        let detail = format!(
+            "Number of returned columns ({}) does not match expected column count ({expected}).",
+            row.len()
         );
+        return Err(Report::new(
+            SqlState::DATATYPE_MISMATCH,
+            "returned record type does not match expected record type",
+        )
+        .with_detail(detail));
     }
     let mut values = Vec::with_capacity(expected);
-    for ((value, (_, from)), (_, attribute)) in row.into_iter().zip(columns).zip(wanted.definition().visible()) {
+    for ((value, (_, from)), (_, attribute)) in
+        row.into_iter().zip(columns).zip(wanted.definition().visible())
+    {
         values.push(convert(value, *from, attribute.ty, settings)?);
     }
     record_text::of_values(wanted.definition(), values).map_err(|error| error.report())
 }
 
 /// A row of one type as one of another.
-fn converted_row(value: &Datum, from: SqlType, to: SqlType, settings: &SessionSettings) -> Result<Datum, Report> {
+fn converted_row(
+    value: &Datum,
+    from: SqlType,
+    to: SqlType,
+    settings: &SessionSettings,
+) -> Result<Datum, Report> {
     let Datum::Bytea(bytes) = value else { return Ok(Datum::Null) };
     let columns = record_text::visible_columns(bytes, from).map_err(|error| error.report())?;
-    let types: Vec<(String, SqlType)> = columns.iter().map(|(ty, _)| (String::new(), *ty)).collect();
+    let types: Vec<(String, SqlType)> =
+        columns.iter().map(|(ty, _)| (String::new(), *ty)).collect();
     shaped(&types, columns.into_iter().map(|(_, value)| value).collect(), to, settings)
 }
 
@@ -71,7 +100,8 @@ impl Interpreter<'_> {
             return Ok(Datum::Null);
         }
         if !ty.scalar.is_row() || ty.is_array {
-            let message = "cannot return non-composite value from function returning composite type";
+            let message =
+                "cannot return non-composite value from function returning composite type";
             return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
         }
         converted_row(&value, ty, to, &self.session.expression_settings())
@@ -83,7 +113,10 @@ impl Interpreter<'_> {
         let (mut columns, mut values) = (Vec::new(), Vec::new());
         for variable in &self.outputs {
             let slot = &self.slots[variable.0];
-            columns.push((self.instance.program.variables[variable.0].name.clone(), slot.shape().ty().unwrap_or(Scalar::Text.into())));
+            columns.push((
+                self.instance.program.variables[variable.0].name.clone(),
+                slot.shape().ty().unwrap_or(Scalar::Text.into()),
+            ));
             values.push(slot.whole()?);
         }
         row_value(&columns, values, self.result, &settings)
@@ -102,7 +135,8 @@ impl Interpreter<'_> {
 
     pub(super) async fn return_query(&mut self, query: &Query) -> Result<(), Report> {
         let outcome = self.query(query).await?;
-        let columns: Vec<(String, SqlType)> = outcome.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+        let columns: Vec<(String, SqlType)> =
+            outcome.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         self.check_structure(&columns).map_err(|error| match query {
             Query::Static(fragment) => in_sql(error, "SQL statement", &fragment.text),
             Query::Dynamic { .. } => error,
@@ -127,7 +161,11 @@ impl Interpreter<'_> {
             None => vec![self.result],
         };
         let wrong = |detail: String| {
-            Err(Report::new(SqlState::DATATYPE_MISMATCH, "structure of query does not match function result type").with_detail(detail))
+            Err(Report::new(
+                SqlState::DATATYPE_MISMATCH,
+                "structure of query does not match function result type",
+            )
+            .with_detail(detail))
         };
         if wanted.len() != columns.len() {
             return wrong(format!(
@@ -139,7 +177,10 @@ impl Interpreter<'_> {
         for (at, ((_, from), to)) in columns.iter().zip(&wanted).enumerate() {
             if from.without_typmod() != to.without_typmod() {
                 let (from, to) = (from.plain_name(), to.plain_name());
-                return wrong(format!("Returned type {from} does not match expected type {to} in column {}.", at + 1));
+                return wrong(format!(
+                    "Returned type {from} does not match expected type {to} in column {}.",
+                    at + 1
+                ));
             }
         }
         Ok(())

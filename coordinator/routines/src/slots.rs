@@ -33,11 +33,14 @@ impl Shape {
         }
     }
 
-    /// Whether SQL that was bound for one serves the other. Anonymous rows are one type whatever they hold.
+    /// Whether SQL that was bound for one serves the other. Anonymous rows are one type whatever
+    /// they hold.
     pub(super) fn is(self, other: Self) -> bool {
         match (self, other) {
             (Self::Value(a), Self::Value(b)) => a == b,
-            (Self::Row(a), Self::Row(b)) => a.map(RowType::fingerprint) == b.map(RowType::fingerprint),
+            (Self::Row(a), Self::Row(b)) => {
+                a.map(RowType::fingerprint) == b.map(RowType::fingerprint)
+            }
             _ => false,
         }
     }
@@ -72,7 +75,8 @@ impl Slot {
         match self {
             Self::Value(_, value) => Ok(copied(value)),
             Self::Row(Some(row), Some(values)) => {
-                record_text::of_values(row.definition(), values.iter().cloned()).map_err(|error| error.report())
+                record_text::of_values(row.definition(), values.iter().cloned())
+                    .map_err(|error| error.report())
             }
             Self::Row(..) => Ok(Datum::Null),
         }
@@ -95,7 +99,8 @@ impl Slot {
         let Datum::Bytea(bytes) = value else { return Ok(Self::Row(row, None)) };
         let columns = record_text::visible_columns(bytes, ty).map_err(|error| error.report())?;
         let row = row.unwrap_or_else(|| {
-            let named = columns.iter().enumerate().map(|(at, (ty, _))| (format!("f{}", at + 1), *ty));
+            let named =
+                columns.iter().enumerate().map(|(at, (ty, _))| (format!("f{}", at + 1), *ty));
             RowType::intern(common::composites::RowDefinition::anonymous(named))
         });
         Ok(Self::Row(Some(row), Some(columns.into_iter().map(|(_, value)| value).collect())))

@@ -1,4 +1,5 @@
-//! Functions of triggers: NEW, OLD and TG_… are variables of theirs, and what they return is the row that goes on.
+//! Functions of triggers: NEW, OLD and TG_… are variables of theirs, and what they return is the
+//! row that goes on.
 
 use catalog::objects::triggers::SEARCH_TRIGGERS;
 use std::sync::Arc;
@@ -50,7 +51,8 @@ pub(super) struct ReadyTrigger {
     condition: Option<Arc<Instance>>,
 }
 
-/// Runs a trigger's function; the row that it returns, `None` for NULL. One whose WHEN does not hold returns what it was given.
+/// Runs a trigger's function; the row that it returns, `None` for NULL. One whose WHEN does not
+/// hold returns what it was given.
 pub(crate) fn run<'a>(
     programs: &'a Programs,
     session: &'a mut SessionState,
@@ -76,14 +78,21 @@ pub(crate) fn run<'a>(
     })
 }
 
-async fn run_here(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -> Result<Option<Vec<Datum>>, Report> {
+async fn run_here(
+    programs: &Programs,
+    session: &mut SessionState,
+    firing: &Firing<'_>,
+) -> Result<Option<Vec<Datum>>, Report> {
     let ready = ready(programs, session, firing)?;
     if let Some(condition) = &ready.condition
-        && interpret(session, condition, firing, (ready.row, Scalar::Bool.into())).await? != Datum::Bool(true)
+        && interpret(session, condition, firing, (ready.row, Scalar::Bool.into())).await?
+            != Datum::Bool(true)
     {
         return Ok(firing.new.or(firing.old).map(<[Datum]>::to_vec));
     }
-    let Some(function) = &ready.function else { return search_trigger::run(firing, ready.row, &session.expression_settings()).map(Some) };
+    let Some(function) = &ready.function else {
+        return search_trigger::run(firing, ready.row, &session.expression_settings()).map(Some);
+    };
     session.calls.trigger_depth += 1;
     let returned = interpret(session, function, firing, (ready.row, ready.row)).await;
     session.calls.trigger_depth -= 1;
@@ -113,22 +122,38 @@ async fn interpret(
 
 /// The type of a relation's rows.
 fn row_type(session: &SessionState, relation: Relation<'_>) -> Result<SqlType, Report> {
-    let known = session.view().state().user_types().of_relation(relation.oid).map(|ty| ty.value_type());
-    let of_view = || relation.view.map(|view| Scalar::Row(RowType::intern(RowDefinition::anonymous(view.columns.iter().cloned()))).into());
+    let known =
+        session.view().state().user_types().of_relation(relation.oid).map(|ty| ty.value_type());
+    let of_view = || {
+        relation.view.map(|view| {
+            Scalar::Row(RowType::intern(RowDefinition::anonymous(view.columns.iter().cloned())))
+                .into()
+        })
+    };
     known.or_else(of_view).ok_or_else(|| Report::internal("a relation has no row type"))
 }
 
 /// The rows that the function reads under the names of REFERENCING.
-fn transition_tables(session: &SessionState, firing: &Firing<'_>) -> Result<TransitionTables, Report> {
+fn transition_tables(
+    session: &SessionState,
+    firing: &Firing<'_>,
+) -> Result<TransitionTables, Report> {
     let trigger = firing.trigger;
     if !trigger.has_transition_tables() {
         return Ok(TransitionTables::default());
     }
     let row = row_type(session, firing.relation)?;
-    let Scalar::Row(shape) = row.scalar else { return Err(Report::internal("a table's row type is no row")) };
-    let types: Vec<SqlType> = shape.definition().visible().map(|(_, attribute)| attribute.ty).collect();
+    let Scalar::Row(shape) = row.scalar else {
+        return Err(Report::internal("a table's row type is no row"));
+    };
+    let types: Vec<SqlType> =
+        shape.definition().visible().map(|(_, attribute)| attribute.ty).collect();
     let none = (Vec::new(), Vec::new());
-    let (old, new) = session.statement.changed_rows.get(&(firing.relation.oid, firing.operation)).unwrap_or(&none);
+    let (old, new) = session
+        .statement
+        .changed_rows
+        .get(&(firing.relation.oid, firing.operation))
+        .unwrap_or(&none);
     let mut tables = TransitionTables::default();
     for (name, rows) in [(&trigger.old_table, old), (&trigger.new_table, new)] {
         if let Some(name) = name {
@@ -139,24 +164,52 @@ fn transition_tables(session: &SessionState, firing: &Firing<'_>) -> Result<Tran
     Ok(tables)
 }
 
-fn ready(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -> Result<Arc<ReadyTrigger>, Report> {
+fn ready(
+    programs: &Programs,
+    session: &mut SessionState,
+    firing: &Firing<'_>,
+) -> Result<Arc<ReadyTrigger>, Report> {
     let view = session.view();
     let version = (view.state().version(), view.number());
-    if let Some(known) = programs.triggers.lock().get(&firing.trigger.oid).filter(|known| known.version == version) {
+    if let Some(known) =
+        programs.triggers.lock().get(&firing.trigger.oid).filter(|known| known.version == version)
+    {
         return Ok(Arc::clone(known));
     }
-    let missing = || Report::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {} does not exist", firing.trigger.function));
+    let missing = || {
+        Report::new(
+            SqlState::UNDEFINED_FUNCTION,
+            format!("function with OID {} does not exist", firing.trigger.function),
+        )
+    };
     let routine = view.state().routine(firing.trigger.function);
-    let built_in = || SEARCH_TRIGGERS.iter().find(|known| known.0 == firing.trigger.function).map(|known| known.1);
-    let name = routine.map(|routine| routine.name.as_str()).or_else(built_in).ok_or_else(missing)?;
+    let built_in = || {
+        SEARCH_TRIGGERS.iter().find(|known| known.0 == firing.trigger.function).map(|known| known.1)
+    };
+    let name =
+        routine.map(|routine| routine.name.as_str()).or_else(built_in).ok_or_else(missing)?;
     if let Some(routine) = routine.filter(|routine| routine.language != "plpgsql") {
-        return Err(Report::unsupported(format!("a trigger function in the language {}", routine.language)));
+        return Err(Report::unsupported(format!(
+            "a trigger function in the language {}",
+            routine.language
+        )));
     }
     let row = row_type(session, firing.relation)?;
     let shapes: Vec<Shape> = slots(firing, row, session)?.iter().map(Slot::shape).collect();
     let instance = |name: &str, body: &str, is_generated: bool| {
-        let signature = Signature { name, arguments: &[], others: &VARIABLES, returns: Returns::Value, returns_set: false };
-        let mut instance = Instance::new(session, format!("{name}()"), plpgsql::parse(body, &signature)?, &shapes)?;
+        let signature = Signature {
+            name,
+            arguments: &[],
+            others: &VARIABLES,
+            returns: Returns::Value,
+            returns_set: false,
+        };
+        let mut instance = Instance::new(
+            session,
+            format!("{name}()"),
+            plpgsql::parse(body, &signature)?,
+            &shapes,
+        )?;
         instance.is_generated = is_generated;
         Ok::<_, Report>(Arc::new(instance))
     };
@@ -165,7 +218,9 @@ fn ready(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -
         version,
         row,
         function: routine.map(|routine| instance(name, &routine.body, false)).transpose()?,
-        condition: condition.map(|text| instance(name, &format!("BEGIN RETURN ({text}); END"), true)).transpose()?,
+        condition: condition
+            .map(|text| instance(name, &format!("BEGIN RETURN ({text}); END"), true))
+            .transpose()?,
     });
     programs.keep_trigger(firing.trigger.oid, &ready);
     Ok(ready)
@@ -174,15 +229,24 @@ fn ready(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -
 /// TG_ARGV, whose subscripts begin at 0.
 fn arguments(given: &[String], session: &SessionState) -> Result<Slot, Report> {
     let ty = SqlType::array_of(Scalar::Text.into());
-    let quoted: Vec<String> = given.iter().map(|text| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))).collect();
+    let quoted: Vec<String> = given
+        .iter()
+        .map(|text| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")))
+        .collect();
     let bounds = given.len().checked_sub(1).map(|last| format!("[0:{last}]=")).unwrap_or_default();
-    let value = types::value::text_input::parse(&format!("{bounds}{{{}}}", quoted.join(",")), ty, session.settings.format());
+    let value = types::value::text_input::parse(
+        &format!("{bounds}{{{}}}", quoted.join(",")),
+        ty,
+        session.settings.format(),
+    );
     value.map(|value| Slot::Value(ty, value)).map_err(|error| error.report())
 }
 
 /// The values of [`VARIABLES`].
 fn slots(firing: &Firing<'_>, row: SqlType, session: &SessionState) -> Result<Vec<Slot>, Report> {
-    let Scalar::Row(shape) = row.scalar else { return Err(Report::internal("a table's row type is no row")) };
+    let Scalar::Row(shape) = row.scalar else {
+        return Err(Report::internal("a table's row type is no row"));
+    };
     let trigger = firing.trigger;
     let text = |text: &str| Slot::Value(Scalar::Text.into(), Datum::Text(text.to_owned()));
     let name = |text: &str| Slot::Value(Scalar::Name.into(), Datum::Text(text.to_owned()));

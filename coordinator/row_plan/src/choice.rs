@@ -1,13 +1,15 @@
 //! Which of a statement's plans runs, and whether any does.
 //!
-//! The plans take turns with a budget of rows that grows from round to round, and the first that ends within it has answered. So a plan that was thought
-//! best and is not, for these parameters and this data, wastes about as much as the right one needs. The next execution begins with the plan and the budget
-//! that have answered last.
+//! The plans take turns with a budget of rows that grows from round to round, and the first that
+//! ends within it has answered. So a plan that was thought best and is not, for these parameters
+//! and this data, wastes about as much as the right one needs. The next execution begins with the
+//! plan and the budget that have answered last.
 //!
-//! The last round is that in which the budget reaches a share of the rows of the statement's tables: from there on DataFusion's scans are cheaper.
+//! The last round is that in which the budget reaches a share of the rows of the statement's
+//! tables: from there on DataFusion's scans are cheaper.
 //!
-//! Example: `WHERE status = $1 AND owner = $2` with an index on each. The first plan meets 128 entries of the status and stops; the second finds 7 of the
-//! owner, and is the first from now on.
+//! Example: `WHERE status = $1 AND owner = $2` with an index on each. The first plan meets 128
+//! entries of the status and stops; the second finds 7 of the owner, and is the first from now on.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -76,11 +78,22 @@ pub enum Outcome {
 
 impl RowPlans {
     /// `None` for a statement that no row plan covers.
-    pub fn new(bound: &LogicalPlan, catalog: &CatalogState, settings: &SessionSettings, options: Options) -> Option<Self> {
+    pub fn new(
+        bound: &LogicalPlan,
+        catalog: &CatalogState,
+        settings: &SessionSettings,
+        options: Options,
+    ) -> Option<Self> {
         let props = execution_props(settings, None);
         let planned = plan(bound, (catalog, &props), &options, None);
-        let (best, variations) = planned.inspect_err(|reason| tracing::debug!(%reason, "a statement has no row plan")).ok()?;
-        let others: Vec<_> = variations.into_iter().take(PLANS_MAX - 1).map(|variation| (variation, OnceLock::new())).collect();
+        let (best, variations) = planned
+            .inspect_err(|reason| tracing::debug!(%reason, "a statement has no row plan"))
+            .ok()?;
+        let others: Vec<_> = variations
+            .into_iter()
+            .take(PLANS_MAX - 1)
+            .map(|variation| (variation, OnceLock::new()))
+            .collect();
         Some(Self {
             reads_session: best.system_reads > 0 || plan_has_part(bound, reads_session),
             needs_snapshot: AtomicBool::new(!best.may_call_once),
@@ -110,23 +123,47 @@ impl RowPlans {
     }
 
     fn plan(&self, at: usize, execution: &Execution<'_>) -> Option<&RowPlan> {
-        let Some((variation, made)) = at.checked_sub(1).map(|at| &self.others[at]) else { return Some(&self.best) };
-        let make =
-            || plan(execution.bound, (execution.reader.catalog, &self.props), &self.options, Some(*variation)).ok().map(|(plan, _)| plan);
+        let Some((variation, made)) = at.checked_sub(1).map(|at| &self.others[at]) else {
+            return Some(&self.best);
+        };
+        let make = || {
+            plan(
+                execution.bound,
+                (execution.reader.catalog, &self.props),
+                &self.options,
+                Some(*variation),
+            )
+            .ok()
+            .map(|(plan, _)| plan)
+        };
         made.get_or_init(make).as_ref()
     }
 
     /// Runs the statement, unless it touches too many rows.
-    pub async fn run(&self, execution: &Execution<'_>, sizes: &Arc<TableSizes>) -> Result<Outcome, Report> {
+    pub async fn run(
+        &self,
+        execution: &Execution<'_>,
+        sizes: &Arc<TableSizes>,
+    ) -> Result<Outcome, Report> {
         let (count, favourite) = (self.others.len() + 1, self.favourite.load(Relaxed));
         let first = if count > 1 { RACE_ROWS } else { SMALL_ROWS };
         let (mut budget, mut ceiling) = (self.budget.load(Relaxed).max(first), None);
         let (mut is_unsuited, mut refused) = ([false; PLANS_MAX], [None; PLANS_MAX]);
         loop {
-            for at in (0..count).map(|turn| if turn == 0 { favourite } else { turn - usize::from(turn <= favourite) }) {
-                let Some(plan) = self.plan(at, execution).filter(|_| !is_unsuited[at]) else { continue };
-                let scanned = plan.tables.iter().filter(|(_, is_scanned)| *is_scanned && !execution.is_forced);
-                if scanned.filter_map(|(table, _)| sizes.known(*table)).any(|rows| rows > budget as u64) {
+            for at in (0..count).map(|turn| {
+                if turn == 0 { favourite } else { turn - usize::from(turn <= favourite) }
+            }) {
+                let Some(plan) = self.plan(at, execution).filter(|_| !is_unsuited[at]) else {
+                    continue;
+                };
+                let scanned = plan
+                    .tables
+                    .iter()
+                    .filter(|(_, is_scanned)| *is_scanned && !execution.is_forced);
+                if scanned
+                    .filter_map(|(table, _)| sizes.known(*table))
+                    .any(|rows| rows > budget as u64)
+                {
                     continue;
                 }
                 let mut run = Run::new(plan, execution, budget);
@@ -137,7 +174,10 @@ impl RowPlans {
                             std::iter::successors(Some(first), |rows| Some(rows * GROWTH))
                                 .find(|rows| *rows >= budget.saturating_sub(run.rows_left)),
                         );
-                        return Ok(Outcome::Done(output, run.trace.map(|trace| explain::lines(plan, &trace, execution))));
+                        return Ok(Outcome::Done(
+                            output,
+                            run.trace.map(|trace| explain::lines(plan, &trace, execution)),
+                        ));
                     }
                     Err(Stop::TooLarge) => {}
                     Err(Stop::Unsuited) => is_unsuited[at] = true,
@@ -145,7 +185,9 @@ impl RowPlans {
                         self.needs_snapshot.store(true, Relaxed);
                         return Ok(Outcome::NeedsSnapshot);
                     }
-                    Err(Stop::Computing(report)) if is_final(&report, &run, execution) => return Err(*report),
+                    Err(Stop::Computing(report)) if is_final(&report, &run, execution) => {
+                        return Err(*report);
+                    }
                     Err(Stop::Computing(_)) => return Ok(Outcome::GivenUp(Vec::new())),
                     Err(Stop::Failed(report)) => return Err(*report),
                 }
@@ -159,7 +201,9 @@ impl RowPlans {
             }
             match ceiling {
                 Some((rows, is_share)) if budget >= rows => {
-                    let avoided = (0..count).filter(|at| is_share || is_unsuited[*at]).filter_map(|at| refused[at]);
+                    let avoided = (0..count)
+                        .filter(|at| is_share || is_unsuited[*at])
+                        .filter_map(|at| refused[at]);
                     self.failures.fetch_add(1, Relaxed);
                     return Ok(Outcome::GivenUp(avoided.collect()));
                 }
@@ -170,36 +214,48 @@ impl RowPlans {
 
     /// Writes only what has changed: all sessions share these.
     fn remember(&self, favourite: usize, budget: Option<usize>) {
-        for (known, value) in [(&self.favourite, favourite), (&self.budget, budget.unwrap_or(0).min(SMALL_JOIN_ROWS)), (&self.failures, 0)]
-        {
+        for (known, value) in [
+            (&self.favourite, favourite),
+            (&self.budget, budget.unwrap_or(0).min(SMALL_JOIN_ROWS)),
+            (&self.failures, 0),
+        ] {
             if known.load(Relaxed) != value {
                 known.store(value, Relaxed);
             }
         }
     }
 
-    /// The last budget, and whether it is so large a share of the tables that a scan is better than an index which exceeds it.
+    /// The last budget, and whether it is so large a share of the tables that a scan is better than
+    /// an index which exceeds it.
     async fn ceiling(&self, execution: &Execution<'_>, sizes: &Arc<TableSizes>) -> (usize, bool) {
         if execution.is_forced {
             return (FORCED_ROWS_MAX, false);
         }
         let is_join = self.best.tables.len() > 1;
-        let (least, per_row) =
-            if is_join || self.best.system_reads > 0 { (SMALL_JOIN_ROWS, JOINED_PER_ROW) } else { (SMALL_ROWS, SCANNED_PER_ROW) };
+        let (least, per_row) = if is_join || self.best.system_reads > 0 {
+            (SMALL_JOIN_ROWS, JOINED_PER_ROW)
+        } else {
+            (SMALL_ROWS, SCANNED_PER_ROW)
+        };
         let mut rows = 0_usize;
         for (table, _) in &self.best.tables {
             // In doubt, lookups are better than a scan.
-            let known = sizes.rows(&execution.reader, *table).await.and_then(|rows| usize::try_from(rows).ok());
+            let known = sizes
+                .rows(&execution.reader, *table)
+                .await
+                .and_then(|rows| usize::try_from(rows).ok());
             rows = rows.saturating_add(known.unwrap_or(usize::MAX));
         }
         let failures = self.failures.load(Relaxed);
-        let is_paused = failures > 2 && !failures.is_power_of_two() && !failures.is_multiple_of(PAUSE_MAX);
+        let is_paused =
+            failures > 2 && !failures.is_power_of_two() && !failures.is_multiple_of(PAUSE_MAX);
         let share = rows / per_row;
         (if is_paused { least } else { share.clamp(least, ROWS_MAX) }, share <= ROWS_MAX)
     }
 }
 
-/// Whether the error of an expression is the statement's. With the row executor forced, so is one that shows a fault of ours.
+/// Whether the error of an expression is the statement's. With the row executor forced, so is one
+/// that shows a fault of ours.
 fn is_final(report: &Report, run: &Run<'_>, execution: &Execution<'_>) -> bool {
     run.has_effects || (execution.is_forced && report.sqlstate == SqlState::INTERNAL_ERROR)
 }

@@ -1,6 +1,7 @@
 //! Expressions that are compiled once and computed over columns.
 //!
-//! Parameters, and the settings and clock of the statement, are given to a [`Direct`] expression, and put into a copy of any other.
+//! Parameters, and the settings and clock of the statement, are given to a [`Direct`] expression,
+//! and put into a copy of any other.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -68,7 +69,12 @@ impl Expression {
         Self::compile(expr, short_circuit::condition, slots, props)
     }
 
-    fn compile(expr: &Expr, guard: fn(Expr) -> Result<Expr>, all: &Slots, props: &ExecutionProps) -> Result<Self> {
+    fn compile(
+        expr: &Expr,
+        guard: fn(Expr) -> Result<Expr>,
+        all: &Slots,
+        props: &ExecutionProps,
+    ) -> Result<Self> {
         let slots: Vec<Slot> = slots_in(expr).into_iter().collect();
         let kind = match (slot_of(expr), parameter_of(expr), expr.as_literal()) {
             (Some(slot), ..) => Kind::Slot(slot),
@@ -95,16 +101,20 @@ impl Expression {
 impl Computed {
     fn new(expr: Expr, slots: &[Slot], all: &Slots, props: &ExecutionProps) -> Result<Self> {
         let field = |name: String, ty: &_| Arc::new(Field::new(name, Clone::clone(ty), true));
-        let mut fields: Vec<FieldRef> = slots.iter().map(|slot| field(slot.to_string(), all.ty(*slot))).collect();
+        let mut fields: Vec<FieldRef> =
+            slots.iter().map(|slot| field(slot.to_string(), all.ty(*slot))).collect();
         let schema = Arc::new(Schema::new(fields.clone()));
-        let (reads_session, may_widen, mut volatile_calls) = (reads_session(&expr), may_widen(&expr), 0);
+        let (reads_session, may_widen, mut volatile_calls) =
+            (reads_session(&expr), may_widen(&expr), 0);
         expr.apply(|part| {
             volatile_calls += usize::from(part.is_volatile_node());
             Ok(TreeNodeRecursion::Continue)
         })?;
         let mut parameters = Vec::new();
         let as_column = |part: Expr| {
-            let (Expr::Placeholder(placeholder), Some(at)) = (&part, parameter_of(&part)) else { return Ok(Transformed::no(part)) };
+            let (Expr::Placeholder(placeholder), Some(at)) = (&part, parameter_of(&part)) else {
+                return Ok(Transformed::no(part));
+            };
             if let Some(typed) = placeholder.field.as_ref().filter(|_| !parameters.contains(&at)) {
                 parameters.push(at);
                 fields.push(field(placeholder.id.clone(), typed.data_type()));
@@ -113,7 +123,8 @@ impl Computed {
         };
         let expr = expr.transform_up(as_column)?.data;
         let columns = DFSchema::from_unqualified_fields(fields.into(), HashMap::new())?;
-        let physical = create_physical_expr(&expr, &columns, props, &PhysicalPlanningContext::default())?;
+        let physical =
+            create_physical_expr(&expr, &columns, props, &PhysicalPlanningContext::default())?;
         let direct = Direct::of(physical.as_ref(), columns.inner(), props);
         Ok(Self { physical, direct, schema, parameters, reads_session, volatile_calls, may_widen })
     }
@@ -126,10 +137,22 @@ impl Computed {
         mut parameter: impl FnMut(usize) -> Result<ScalarValue>,
         session: Option<&Arc<ConfigOptions>>,
     ) -> Result<ColumnarValue> {
-        let part = |column: &ArrayRef| if column.len() == rows.len() { Arc::clone(column) } else { column.slice(rows.start, rows.len()) };
-        let Some(direct) = self.direct.as_ref().filter(|_| session.is_some() || !self.reads_session) else {
+        let part = |column: &ArrayRef| {
+            if column.len() == rows.len() {
+                Arc::clone(column)
+            } else {
+                column.slice(rows.start, rows.len())
+            }
+        };
+        let Some(direct) =
+            self.direct.as_ref().filter(|_| session.is_some() || !self.reads_session)
+        else {
             let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-            let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns.iter().map(part).collect(), &options)?;
+            let batch = RecordBatch::try_new_with_options(
+                Arc::clone(&self.schema),
+                columns.iter().map(part).collect(),
+                &options,
+            )?;
             return self.bound(parameter, session)?.evaluate(&batch);
         };
         let mut value = |at: usize| match columns.get(at) {
@@ -149,18 +172,25 @@ impl Computed {
             return Ok(Arc::clone(&self.physical));
         }
         let bind = |part: Arc<dyn PhysicalExpr>| -> Result<Transformed<Arc<dyn PhysicalExpr>>> {
-            let place =
-                part.downcast_ref::<expressions::Column>().and_then(|column| column.index().checked_sub(self.schema.fields().len()));
+            let place = part
+                .downcast_ref::<expressions::Column>()
+                .and_then(|column| column.index().checked_sub(self.schema.fields().len()));
             if let Some(place) = place {
-                return Ok(Transformed::yes(Arc::new(Literal::new(parameter(self.parameters[place])?))));
+                return Ok(Transformed::yes(Arc::new(Literal::new(parameter(
+                    self.parameters[place],
+                )?))));
             }
-            let Some(call) =
-                part.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.fun().signature().volatility != Volatility::Immutable)
+            let Some(call) = part
+                .downcast_ref::<ScalarFunctionExpr>()
+                .filter(|call| call.fun().signature().volatility != Volatility::Immutable)
             else {
                 return Ok(Transformed::no(part));
             };
-            let session = session.ok_or_else(|| DataFusionError::Internal("a row plan reads a session that it was not given".into()))?;
-            let (function, result) = (Arc::new(call.fun().clone()), call.return_field(&self.schema)?);
+            let session = session.ok_or_else(|| {
+                DataFusionError::Internal("a row plan reads a session that it was not given".into())
+            })?;
+            let (function, result) =
+                (Arc::new(call.fun().clone()), call.return_field(&self.schema)?);
             Ok(Transformed::yes(Arc::new(ScalarFunctionExpr::new(
                 call.name(),
                 function,
@@ -175,15 +205,25 @@ impl Computed {
 
 /// Whether an expression reads the clock, the settings or the catalog.
 pub(crate) fn reads_session(expr: &Expr) -> bool {
-    has_part(expr, |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable))
+    has_part(
+        expr,
+        |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable),
+    )
 }
 
 /// Whether an expression may compute values of any size.
 pub(crate) fn may_widen(expr: &Expr) -> bool {
     has_part(expr, |part| match functions::described_call(part) {
         // A cast makes little more of a value than it was.
-        Some(call) if matches!(call.name, "cast" | "assign" | "numeric_bytes") || call.name.ends_with("_key") => false,
-        Some(call) => fixed_width(&call.result.arrow()).is_none() || call.name.starts_with("set_of_"),
+        Some(call)
+            if matches!(call.name, "cast" | "assign" | "numeric_bytes")
+                || call.name.ends_with("_key") =>
+        {
+            false
+        }
+        Some(call) => {
+            fixed_width(&call.result.arrow()).is_none() || call.name.starts_with("set_of_")
+        }
         None => false,
     })
 }
@@ -192,15 +232,29 @@ pub(crate) fn may_widen(expr: &Expr) -> bool {
 pub(crate) fn folded(part: Expr, props: &ExecutionProps) -> Result<Expr> {
     let computes = match &part {
         Expr::ScalarFunction(call) => call.func.signature().volatility == Volatility::Immutable,
-        Expr::BinaryExpr(_) | Expr::Like(_) | Expr::Not(_) | Expr::Cast(_) | Expr::InList(_) | Expr::IsNull(_) | Expr::IsNotNull(_) => true,
+        Expr::BinaryExpr(_)
+        | Expr::Like(_)
+        | Expr::Not(_)
+        | Expr::Cast(_)
+        | Expr::InList(_)
+        | Expr::IsNull(_)
+        | Expr::IsNotNull(_) => true,
         _ => false,
     };
-    let step = |operand: &Expr| Ok(if operand.as_literal().is_some() { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop });
+    let step = |operand: &Expr| {
+        Ok(if operand.as_literal().is_some() {
+            TreeNodeRecursion::Continue
+        } else {
+            TreeNodeRecursion::Stop
+        })
+    };
     if !computes || part.apply_children(step)? == TreeNodeRecursion::Stop {
         return Ok(part);
     }
     match computed(&part, props)? {
-        Expr::Literal(value, _) if value.size() > CONSTANT_BYTES_MAX => not_covered("so large a constant"),
+        Expr::Literal(value, _) if value.size() > CONSTANT_BYTES_MAX => {
+            not_covered("so large a constant")
+        }
         constant => Ok(constant),
     }
 }

@@ -1,6 +1,8 @@
-//! From a bound plan to its logical form ([`crate::relation`]). Whatever has no such form is an error, and DataFusion takes the statement.
+//! From a bound plan to its logical form ([`crate::relation`]). Whatever has no such form is an
+//! error, and DataFusion takes the statement.
 //!
-//! `expressions` translates expressions and their subqueries, `conditions` places conditions, and `operators` has the operators that are no joins.
+//! `expressions` translates expressions and their subqueries, `conditions` places conditions, and
+//! `operators` has the operators that are no joins.
 
 mod conditions;
 mod expressions;
@@ -57,7 +59,11 @@ struct Lowering<'a> {
 }
 
 /// The logical form of a plan.
-pub(crate) fn lower(plan: &LogicalPlan, catalog: &CatalogState, props: &ExecutionProps) -> Result<(Query, Symbols)> {
+pub(crate) fn lower(
+    plan: &LogicalPlan,
+    catalog: &CatalogState,
+    props: &ExecutionProps,
+) -> Result<(Query, Symbols)> {
     let mut lowering = Lowering {
         catalog,
         props,
@@ -75,7 +81,8 @@ pub(crate) fn lower(plan: &LogicalPlan, catalog: &CatalogState, props: &Executio
 }
 
 impl Lowering<'_> {
-    /// The projections that a plan ends with. These alone may be volatile: by then all rows are read, and the plan will not be given up.
+    /// The projections that a plan ends with. These alone may be volatile: by then all rows are
+    /// read, and the plan will not be given up.
     fn root(&mut self, plan: &LogicalPlan) -> Result<Query> {
         let (mut projections, mut below) = (Vec::new(), plan);
         while let LogicalPlan::Projection(projection) = below {
@@ -86,13 +93,15 @@ impl Lowering<'_> {
             LogicalPlan::Values(values) => self.values(values, true)?,
             other => self.query(other)?,
         };
-        let is_written_out = matches!(below, LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_));
+        let is_written_out =
+            matches!(below, LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_));
         for projection in projections.into_iter().rev() {
             query = self.projection(projection, query, true)?;
             if projection.expr.iter().any(Expr::is_volatile) {
                 query = self.with_effects(projection, query)?;
             }
-            // Values that turn out to be large are left to a plan that computes them a few at a time.
+            // Values that turn out to be large are left to a plan that computes them a few at a
+            // time.
             if self.has_effects && !is_written_out && projection.expr.iter().any(may_widen) {
                 return not_covered("volatile values of any size");
             }
@@ -101,9 +110,14 @@ impl Lowering<'_> {
     }
 
     /// Computes the other outputs first, and then the volatile ones.
-    fn with_effects(&mut self, projection: &Projection, Query { mut relation, mut outputs }: Query) -> Result<Query> {
+    fn with_effects(
+        &mut self,
+        projection: &Projection,
+        Query { mut relation, mut outputs }: Query,
+    ) -> Result<Query> {
         for is_volatile in [false, true] {
-            let wanted = |expr: &Expr| expr.is_volatile() == is_volatile && expr.as_literal().is_none();
+            let wanted =
+                |expr: &Expr| expr.is_volatile() == is_volatile && expr.as_literal().is_none();
             relation = self.computed(relation, &mut outputs, &projection.schema, wanted);
         }
         self.has_effects = true;
@@ -111,10 +125,21 @@ impl Lowering<'_> {
     }
 
     /// Gives some outputs slots of their own.
-    fn computed(&mut self, input: Relation, outputs: &mut [Expr], schema: &DFSchemaRef, wanted: impl Fn(&Expr) -> bool) -> Relation {
+    fn computed(
+        &mut self,
+        input: Relation,
+        outputs: &mut [Expr],
+        schema: &DFSchemaRef,
+        wanted: impl Fn(&Expr) -> bool,
+    ) -> Relation {
         let mut values = Vec::new();
-        for (output, field) in outputs.iter_mut().zip(schema.fields()).filter(|(output, _)| wanted(output)) {
-            let slot = self.symbols.slots.add(field.data_type().clone(), SlotName::Value(Box::new(output.clone())));
+        for (output, field) in
+            outputs.iter_mut().zip(schema.fields()).filter(|(output, _)| wanted(output))
+        {
+            let slot = self
+                .symbols
+                .slots
+                .add(field.data_type().clone(), SlotName::Value(Box::new(output.clone())));
             values.push((slot, std::mem::replace(output, column(slot))));
         }
         if values.is_empty() { input } else { Relation::Compute { input: Box::new(input), values } }
@@ -127,8 +152,13 @@ impl Lowering<'_> {
         }
         let query = self.operator(plan)?;
         self.depth -= 1;
-        let is_wide = matches!(&query.relation, Relation::Join(block) if block.items.len() > ITEMS_MAX);
-        if is_wide || query.outputs.len() != plan.schema().fields().len() { not_covered("this join") } else { Ok(query) }
+        let is_wide =
+            matches!(&query.relation, Relation::Join(block) if block.items.len() > ITEMS_MAX);
+        if is_wide || query.outputs.len() != plan.schema().fields().len() {
+            not_covered("this join")
+        } else {
+            Ok(query)
+        }
     }
 
     fn operator(&mut self, plan: &LogicalPlan) -> Result<Query> {
@@ -140,13 +170,17 @@ impl Lowering<'_> {
             }
             LogicalPlan::Filter(filter) => {
                 let Query { relation, outputs } = self.query(&filter.input)?;
-                let (relation, outputs) = self.within(filter.input.schema(), outputs, |this| this.filtered(relation, &filter.predicate))?;
+                let (relation, outputs) = self.within(filter.input.schema(), outputs, |this| {
+                    this.filtered(relation, &filter.predicate)
+                })?;
                 Ok(Query { relation, outputs })
             }
             LogicalPlan::Join(join) => self.join(join),
             LogicalPlan::Subquery(subquery) => self.query(&subquery.subquery),
             LogicalPlan::SubqueryAlias(alias) => self.query(&alias.input),
-            LogicalPlan::EmptyRelation(empty) if empty.produce_one_row => Ok(Query { relation: Relation::unit(), outputs: Vec::new() }),
+            LogicalPlan::EmptyRelation(empty) if empty.produce_one_row => {
+                Ok(Query { relation: Relation::unit(), outputs: Vec::new() })
+            }
             LogicalPlan::Values(values) => self.values(values, false),
             LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate),
             LogicalPlan::Distinct(distinct) => self.distinct(distinct),
@@ -161,15 +195,27 @@ impl Lowering<'_> {
     }
 
     /// Does something where the columns of a schema have these values, and gives the values back.
-    fn within<T>(&mut self, schema: &DFSchemaRef, values: Vec<Expr>, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, Vec<Expr>)> {
+    fn within<T>(
+        &mut self,
+        schema: &DFSchemaRef,
+        values: Vec<Expr>,
+        work: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<(T, Vec<Expr>)> {
         self.scopes.push(Scope { schema: Arc::clone(schema), values });
         let done = work(self);
         let values = self.scopes.pop().map(|scope| scope.values).unwrap_or_default();
         Ok((done?, values))
     }
 
-    fn projection(&mut self, projection: &Projection, input: Query, may_be_volatile: bool) -> Result<Query> {
-        let all = |this: &mut Self| projection.expr.iter().map(|expr| this.translated(expr, may_be_volatile)).collect();
+    fn projection(
+        &mut self,
+        projection: &Projection,
+        input: Query,
+        may_be_volatile: bool,
+    ) -> Result<Query> {
+        let all = |this: &mut Self| {
+            projection.expr.iter().map(|expr| this.translated(expr, may_be_volatile)).collect()
+        };
         let (outputs, _) = self.within(projection.input.schema(), input.outputs, all)?;
         Ok(Query { relation: input.relation, outputs })
     }
@@ -177,7 +223,14 @@ impl Lowering<'_> {
     /// A slot for each column of a schema.
     fn slots_of(&mut self, schema: &DFSchemaRef) -> Vec<Slot> {
         let fields = schema.fields().iter();
-        fields.map(|field| self.symbols.slots.add(field.data_type().clone(), SlotName::Plain(query::explain::name(field.name())))).collect()
+        fields
+            .map(|field| {
+                self.symbols.slots.add(
+                    field.data_type().clone(),
+                    SlotName::Plain(query::explain::name(field.name())),
+                )
+            })
+            .collect()
     }
 
     fn scan(&mut self, scan: &TableScan) -> Result<Query> {
@@ -188,13 +241,20 @@ impl Lowering<'_> {
         if let Some(table) = provider.downcast_ref::<PartitaTable>() {
             return self.table(scan, table.oid());
         }
-        if let Some(table) = provider.downcast_ref::<SystemTable>().filter(|table| table.source.is_local()) {
+        if let Some(table) =
+            provider.downcast_ref::<SystemTable>().filter(|table| table.source.is_local())
+        {
             return Ok(self.system(scan, table));
         }
         if let Some(work) = provider.downcast_ref::<CteWorkTable>()
             && let Some((_, slots)) = self.work_tables.iter().rfind(|(name, _)| name == work.name())
         {
-            let outputs = slots.iter().take(scan.projected_schema.fields().len()).copied().map(column).collect();
+            let outputs = slots
+                .iter()
+                .take(scan.projected_schema.fields().len())
+                .copied()
+                .map(column)
+                .collect();
             return Ok(Query { relation: Relation::unit(), outputs });
         }
         if !provider.is::<MemTable>() {
@@ -216,7 +276,10 @@ impl Lowering<'_> {
         self.tables.push(table.to_owned());
         let first = self.symbols.slots.count();
         for field in fields {
-            self.symbols.slots.add(field.data_type().clone(), SlotName::Column { table: alias.clone(), column: field.name().clone() });
+            self.symbols.slots.add(
+                field.data_type().clone(),
+                SlotName::Column { table: alias.clone(), column: field.name().clone() },
+            );
         }
         first..first + fields.len()
     }
@@ -229,8 +292,13 @@ impl Lowering<'_> {
     }
 
     fn table(&mut self, scan: &TableScan, oid: Oid) -> Result<Query> {
-        let Some(table) = self.catalog.table(oid) else { return not_covered("a table that is gone") };
-        let places: Vec<usize> = table.visible_columns().filter_map(|column| usize::try_from(column.attnum - 1).ok()).collect();
+        let Some(table) = self.catalog.table(oid) else {
+            return not_covered("a table that is gone");
+        };
+        let places: Vec<usize> = table
+            .visible_columns()
+            .filter_map(|column| usize::try_from(column.attnum - 1).ok())
+            .collect();
         let fields = scan.projected_schema.fields();
         let slots = self.columns(&table.name, &fields[..fields.len().min(places.len() + 3)]);
         let Some(first) = slots.clone().next() else { return not_covered("a table without keys") };
@@ -250,7 +318,8 @@ impl Lowering<'_> {
             _ => return not_covered("this kind of join"),
         };
         let first = self.query(kept)?;
-        let (second, kept_outputs) = self.within(kept.schema(), first.outputs, |this| this.query(other))?;
+        let (second, kept_outputs) =
+            self.within(kept.schema(), first.outputs, |this| this.query(other))?;
         let (mut block, mut other_outputs) = (first.relation.into_block(), second.outputs);
         let side_by_side = |other: &[Expr]| match join.join_type {
             JoinType::Right => [other, &kept_outputs].concat(),
@@ -262,14 +331,22 @@ impl Lowering<'_> {
             block.items.extend(more.items);
             block.conditions.extend(more.conditions);
             let filtered = |this: &mut Self| this.filtered(Relation::Join(block), &condition);
-            let (relation, outputs) = self.within(&join.schema, side_by_side(&other_outputs), filtered)?;
+            let (relation, outputs) =
+                self.within(&join.schema, side_by_side(&other_outputs), filtered)?;
             return Ok(Query { relation, outputs });
         }
-        let (matching, _) = self.within(&join.schema, side_by_side(&other_outputs), |this| this.filtered(second.relation, &condition))?;
+        let (matching, _) = self.within(&join.schema, side_by_side(&other_outputs), |this| {
+            this.filtered(second.relation, &condition)
+        })?;
         // All that the optional side gives must be NULL where it has no row.
         let made = Usage::of_relation(&self.symbols, &matching).made;
         let is_computed = |output: &Expr| slot_of(output).is_none_or(|slot| !made.contains(&slot));
-        block.items.push(Item::Left(self.computed(matching, &mut other_outputs, other.schema(), is_computed)));
+        block.items.push(Item::Left(self.computed(
+            matching,
+            &mut other_outputs,
+            other.schema(),
+            is_computed,
+        )));
         Ok(Query { relation: Relation::Join(block), outputs: side_by_side(&other_outputs) })
     }
 }

@@ -1,4 +1,5 @@
-//! From the logical form to steps. `joins` orders the items of a block, `reads` makes the step of an access, and `liveness` takes away what nobody uses.
+//! From the logical form to steps. `joins` orders the items of a block, `reads` makes the step of
+//! an access, and `liveness` takes away what nobody uses.
 
 mod joins;
 mod liveness;
@@ -22,7 +23,9 @@ use crate::expression::{Expression, Kind};
 use crate::lower::lower;
 use crate::relation::{Query, Relation, Symbols};
 use crate::slots::{Slot, SlotSet, slots_in};
-use crate::steps::{Apply, ApplyKind, Branch, Call, Limit, Pipeline, Read, Recursion, RowPlan, SortKey, Stage, Step};
+use crate::steps::{
+    Apply, ApplyKind, Branch, Call, Limit, Pipeline, Read, Recursion, RowPlan, SortKey, Stage, Step,
+};
 
 /// How a statement is planned, besides its bound plan.
 #[derive(Clone, Debug)]
@@ -95,9 +98,20 @@ pub(crate) fn plan(
     liveness::prune_branch(&mut root, options);
     let Planner { mut variations, tables, system_reads, calls, stages, .. } = planner;
     variations.sort_by(|(_, left), (_, right)| left.total_cmp(right));
-    let fields = bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
-    let (schema, stored) = (Arc::new(Schema::new(fields.collect::<Vec<_>>())), stored_places(&root, options));
-    let plan = RowPlan { root, slots: symbols.slots, schema, stored, tables, system_reads, may_call_once: calls <= 1, stages };
+    let fields =
+        bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
+    let (schema, stored) =
+        (Arc::new(Schema::new(fields.collect::<Vec<_>>())), stored_places(&root, options));
+    let plan = RowPlan {
+        root,
+        slots: symbols.slots,
+        schema,
+        stored,
+        tables,
+        system_reads,
+        may_call_once: calls <= 1,
+        stages,
+    };
     Ok((plan, variations.into_iter().map(|(variation, _)| variation).collect()))
 }
 
@@ -117,9 +131,17 @@ fn stored_places(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
     let (_, read, _) = only_read(&root.body).filter(|(_, read, _)| read.covered.is_none())?;
     let place = |(output, ty): (&Expression, &SqlType)| {
         let Kind::Slot(slot) = output.kind else { return None };
-        read.item.places.get(slot.checked_sub(read.item.first)?).copied().filter(|place| read.row_types[*place] == *ty)
+        read.item
+            .places
+            .get(slot.checked_sub(read.item.first)?)
+            .copied()
+            .filter(|place| read.row_types[*place] == *ty)
     };
-    root.outputs.iter().zip(options.shown.as_ref().filter(|shown| shown.len() == root.outputs.len())?).map(place).collect()
+    root.outputs
+        .iter()
+        .zip(options.shown.as_ref().filter(|shown| shown.len() == root.outputs.len())?)
+        .map(place)
+        .collect()
 }
 
 impl Planner<'_> {
@@ -130,14 +152,26 @@ impl Planner<'_> {
 
     fn apply(&mut self, line: &mut Line, kind: ApplyKind, body: Line, gives: &SlotSet) {
         line.available.extend(gives);
-        self.push(line, Step::Apply(Box::new(Apply { kind, body: body.stages, uses: Vec::new(), gives: gives.iter().copied().collect() })));
+        self.push(
+            line,
+            Step::Apply(Box::new(Apply {
+                kind,
+                body: body.stages,
+                uses: Vec::new(),
+                gives: gives.iter().copied().collect(),
+            })),
+        );
     }
 
     /// Computes the subqueries of an expression that have no values yet.
     fn prepare(&mut self, line: &mut Line, expr: &Expr) -> Result<()> {
         let symbols = self.symbols;
         for slot in slots_in(expr) {
-            let Some(subquery) = symbols.subqueries.get(&slot).filter(|_| !line.available.contains(&slot)) else { continue };
+            let Some(subquery) =
+                symbols.subqueries.get(&slot).filter(|_| !line.available.contains(&slot))
+            else {
+                continue;
+            };
             let mut body = line.within();
             self.relation(&subquery.query.relation, &mut body, Wanted::default())?;
             let kind = match subquery.query.outputs.first() {
@@ -163,15 +197,28 @@ impl Planner<'_> {
         exprs.iter().map(|expr| self.value(line, expr)).collect()
     }
 
-    fn named(&mut self, line: &mut Line, values: &[(Slot, Expr)]) -> Result<Vec<(Slot, Expression)>> {
-        let compiled = values.iter().map(|(slot, expr)| Ok((*slot, self.value(line, expr)?))).collect::<Result<_>>()?;
+    fn named(
+        &mut self,
+        line: &mut Line,
+        values: &[(Slot, Expr)],
+    ) -> Result<Vec<(Slot, Expression)>> {
+        let compiled = values
+            .iter()
+            .map(|(slot, expr)| Ok((*slot, self.value(line, expr)?)))
+            .collect::<Result<_>>()?;
         line.available.extend(values.iter().map(|(slot, _)| slot));
         Ok(compiled)
     }
 
     fn sort_keys(&mut self, line: &mut Line, keys: &[SortExpr]) -> Result<Vec<SortKey>> {
         keys.iter()
-            .map(|key| Ok(SortKey { value: self.value(line, &key.expr)?, descending: !key.asc, nulls_first: key.nulls_first }))
+            .map(|key| {
+                Ok(SortKey {
+                    value: self.value(line, &key.expr)?,
+                    descending: !key.asc,
+                    nulls_first: key.nulls_first,
+                })
+            })
             .collect()
     }
 
@@ -181,7 +228,12 @@ impl Planner<'_> {
     }
 
     /// Fills a pipeline that is empty, and tells how much of the wanted order its rows have.
-    fn relation(&mut self, relation: &Relation, line: &mut Line, wanted: Wanted<'_>) -> Result<Sorted> {
+    fn relation(
+        &mut self,
+        relation: &Relation,
+        line: &mut Line,
+        wanted: Wanted<'_>,
+    ) -> Result<Sorted> {
         let step = match relation {
             Relation::Join(block) => return self.block(block, line, wanted),
             Relation::Compute { input, values } => {
@@ -192,31 +244,47 @@ impl Planner<'_> {
             }
             Relation::Sort { input, keys } => {
                 let is_limited = wanted.is_limited && wanted.order.is_empty();
-                if self.relation(input, line, Wanted { order: keys, is_limited })? == Sorted::Wholly {
+                if self.relation(input, line, Wanted { order: keys, is_limited })? == Sorted::Wholly
+                {
                     return Ok(Sorted::No);
                 }
                 Step::Sort(self.sort_keys(line, keys)?)
             }
             Relation::Limit { input, skip, fetch } => {
                 self.relation(input, line, Wanted { order: &[], is_limited: fetch.is_some() })?;
-                let mut count = |count: &Option<Expr>| count.as_ref().map(|count| self.value(line, count)).transpose();
+                let mut count = |count: &Option<Expr>| {
+                    count.as_ref().map(|count| self.value(line, count)).transpose()
+                };
                 let (skip, fetch) = (count(skip)?, count(fetch)?);
                 Step::Limit(Box::new(Limit { body: std::mem::take(&mut line.stages), skip, fetch }))
             }
             Relation::Aggregate { input, keys, calls } => {
                 let outer = line.available.clone();
                 self.relation(input, line, Wanted::default())?;
-                let calls: Vec<Call> = calls.iter().map(|(slot, call)| self.call(line, *slot, call)).collect::<Result<_>>()?;
+                let calls: Vec<Call> = calls
+                    .iter()
+                    .map(|(slot, call)| self.call(line, *slot, call))
+                    .collect::<Result<_>>()?;
                 let keys = self.named(line, keys)?;
                 line.available = outer;
-                line.available.extend(keys.iter().map(|(slot, _)| *slot).chain(calls.iter().map(|call| call.slot)));
+                line.available.extend(
+                    keys.iter().map(|(slot, _)| *slot).chain(calls.iter().map(|call| call.slot)),
+                );
                 Step::Aggregate { keys, calls }
             }
             Relation::Number { input, partition, order, slot } => {
                 self.relation(input, line, Wanted::default())?;
-                let keys: Vec<SortExpr> = partition.iter().map(|key| key.clone().sort(true, false)).chain(order.iter().cloned()).collect();
+                let keys: Vec<SortExpr> = partition
+                    .iter()
+                    .map(|key| key.clone().sort(true, false))
+                    .chain(order.iter().cloned())
+                    .collect();
                 line.available.insert(*slot);
-                Step::Number { keys: self.sort_keys(line, &keys)?, partition: partition.len(), slot: *slot }
+                Step::Number {
+                    keys: self.sort_keys(line, &keys)?,
+                    partition: partition.len(),
+                    slot: *slot,
+                }
             }
             leaf => self.leaf(leaf, line)?,
         };
@@ -228,13 +296,22 @@ impl Planner<'_> {
     fn leaf(&mut self, relation: &Relation, line: &mut Line) -> Result<Step> {
         let (step, slots) = match relation {
             Relation::Union { branches, slots } => {
-                let branches = branches.iter().map(|branch| self.branch(branch, line.within())).collect::<Result<_>>()?;
+                let branches = branches
+                    .iter()
+                    .map(|branch| self.branch(branch, line.within()))
+                    .collect::<Result<_>>()?;
                 (Step::Union { branches, slots: slots.clone() }, slots)
             }
-            Relation::Values { rows, slots } => {
-                (Step::Values { rows: rows.iter().map(|row| self.values(line, row)).collect::<Result<_>>()?, slots: slots.clone() }, slots)
+            Relation::Values { rows, slots } => (
+                Step::Values {
+                    rows: rows.iter().map(|row| self.values(line, row)).collect::<Result<_>>()?,
+                    slots: slots.clone(),
+                },
+                slots,
+            ),
+            Relation::Given { name, slots } => {
+                (Step::Given { name: name.clone(), slots: slots.clone() }, slots)
             }
-            Relation::Given { name, slots } => (Step::Given { name: name.clone(), slots: slots.clone() }, slots),
             Relation::Recursion { start, step, slots, is_distinct } => {
                 let (start, mut again) = (self.branch(start, line.within())?, line.within());
                 again.available.extend(slots);
@@ -242,7 +319,13 @@ impl Planner<'_> {
                 let step = self.branch(step, again)?;
                 self.calls += self.calls - calls;
                 (
-                    Step::Recursion(Box::new(Recursion { start, step, uses: Vec::new(), slots: slots.clone(), is_distinct: *is_distinct })),
+                    Step::Recursion(Box::new(Recursion {
+                        start,
+                        step,
+                        uses: Vec::new(),
+                        slots: slots.clone(),
+                        is_distinct: *is_distinct,
+                    })),
                     slots,
                 )
             }
@@ -253,12 +336,25 @@ impl Planner<'_> {
     }
 
     fn call(&mut self, line: &mut Line, slot: Slot, call: &AggregateFunction) -> Result<Call> {
-        let field = |(at, arg): (usize, &Expr)| Ok(Field::new(at.to_string(), arg.get_type(&self.symbols.slots)?, true));
-        let fields: Vec<Field> = call.params.args.iter().enumerate().map(field).collect::<Result<_>>()?;
-        let column = |(at, field): (usize, &Field)| Arc::new(expressions::Column::new(field.name(), at)) as Arc<dyn PhysicalExpr>;
-        let builder = AggregateExprBuilder::new(Arc::clone(&call.func), fields.iter().enumerate().map(column).collect());
-        let function = builder.schema(Arc::new(Schema::new(fields))).alias("value").with_distinct(call.params.distinct).build()?;
-        let filter = call.params.filter.as_ref().map(|filter| self.condition(line, filter)).transpose()?;
+        let field = |(at, arg): (usize, &Expr)| {
+            Ok(Field::new(at.to_string(), arg.get_type(&self.symbols.slots)?, true))
+        };
+        let fields: Vec<Field> =
+            call.params.args.iter().enumerate().map(field).collect::<Result<_>>()?;
+        let column = |(at, field): (usize, &Field)| {
+            Arc::new(expressions::Column::new(field.name(), at)) as Arc<dyn PhysicalExpr>
+        };
+        let builder = AggregateExprBuilder::new(
+            Arc::clone(&call.func),
+            fields.iter().enumerate().map(column).collect(),
+        );
+        let function = builder
+            .schema(Arc::new(Schema::new(fields)))
+            .alias("value")
+            .with_distinct(call.params.distinct)
+            .build()?;
+        let filter =
+            call.params.filter.as_ref().map(|filter| self.condition(line, filter)).transpose()?;
         Ok(Call { slot, function, args: self.values(line, &call.params.args)?, filter })
     }
 }

@@ -1,7 +1,9 @@
 //! The logical form of a query.
 //!
-//! There are no projections: whoever uses a computed column has its expression. A relation may name slots that it does not make; these are its outer
-//! references, and it is computed for each of their values. A subquery in an expression is a slot too, and is computed where that is first needed.
+//! There are no projections: whoever uses a computed column has its expression. A relation may name
+//! slots that it does not make; these are its outer references, and it is computed for each of
+//! their values. A subquery in an expression is a slot too, and is computed where that is first
+//! needed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,7 +96,8 @@ pub(crate) enum Item {
         keeps_empty: bool,
         after: SlotSet,
     },
-    /// Either `exists` holds, which is a subquery; or, which is the same, the distinct `keys` of that are joined by `equalities`.
+    /// Either `exists` holds, which is a subquery; or, which is the same, the distinct `keys` of
+    /// that are joined by `equalities`.
     Semi {
         exists: Expr,
         keys: Relation,
@@ -236,7 +239,9 @@ impl<'a> Usage<'a> {
         match item {
             Item::Table(table) => self.made.extend(table.slots()),
             Item::System(system) => self.made.extend(system.slots.clone()),
-            Item::Derived(relation) | Item::Left(relation) | Item::Semi { keys: relation, .. } => self.relation(relation),
+            Item::Derived(relation) | Item::Left(relation) | Item::Semi { keys: relation, .. } => {
+                self.relation(relation)
+            }
             Item::Unnest { lists, after, .. } => {
                 self.values(lists);
                 self.used.extend(after);
@@ -310,6 +315,10 @@ impl Relation {
 
     /// The first rows.
     pub(crate) fn first(self, count: i64) -> Self {
-        Self::Limit { input: Box::new(self), skip: None, fetch: Some(datafusion::logical_expr::lit(count)) }
+        Self::Limit {
+            input: Box::new(self),
+            skip: None,
+            fetch: Some(datafusion::logical_expr::lit(count)),
+        }
     }
 }

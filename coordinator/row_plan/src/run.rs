@@ -1,7 +1,9 @@
 //! One attempt at a plan, within a budget.
 //!
-//! `frame` has the rows between steps and computes expressions over them. `read` makes the lookups of a read and the columns of its rows, and `fetch` calls
-//! the groups. `system` reads system relations. `joins` has the steps that multiply rows, and `groups` those that look at the rows of a seed together.
+//! `frame` has the rows between steps and computes expressions over them. `read` makes the lookups
+//! of a read and the columns of its rows, and `fetch` calls the groups. `system` reads system
+//! relations. `joins` has the steps that multiply rows, and `groups` those that look at the rows of
+//! a seed together.
 
 mod fetch;
 mod frame;
@@ -114,7 +116,8 @@ pub(crate) struct Traced {
     pub(crate) partitions: Vec<BTreeSet<(GroupId, PartitionId)>>,
 }
 
-/// How many rows the read that stops early gives for each seed, and the seeds for which it may have more.
+/// How many rows the read that stops early gives for each seed, and the seeds for which it may have
+/// more.
 struct Early {
     rows: usize,
     cut: Vec<u32>,
@@ -157,7 +160,8 @@ impl<'a> Run<'a> {
         if let Some(outputs) = plan.stored.as_ref().filter(|_| self.execution.may_store)
             && let Some((stage, read, limit)) = only_read(&plan.root.body)
         {
-            let (skip, end) = limit.map(|limit| self.window(limit)).transpose()?.unwrap_or((0, None));
+            let (skip, end) =
+                limit.map(|limit| self.window(limit)).transpose()?.unwrap_or((0, None));
             let rows = self.stored_rows(stage, read, skip, end, &seed).await?;
             self.traced(&plan.root.body[0], rows.len());
             return Ok(Output::Stored {
@@ -170,9 +174,18 @@ impl<'a> Run<'a> {
         let seed = Frame::unit(1);
         let frame = self.pipeline(&plan.root.body, &seed, None).await?;
         let rows = Rows { frame: &frame, seeds: &seed };
-        let columns = plan.root.outputs.iter().map(|output| self.evaluate(output, rows)).collect::<Result<_, _>>()?;
+        let columns = plan
+            .root
+            .outputs
+            .iter()
+            .map(|output| self.evaluate(output, rows))
+            .collect::<Result<_, _>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(frame.len()));
-        Ok(Output::Batch(RecordBatch::try_new_with_options(Arc::clone(&plan.schema), columns, &options)?))
+        Ok(Output::Batch(RecordBatch::try_new_with_options(
+            Arc::clone(&plan.schema),
+            columns,
+            &options,
+        )?))
     }
 
     fn pipeline<'s>(
@@ -189,7 +202,15 @@ impl<'a> Run<'a> {
                 frame = match &stage.step {
                     Step::Aggregate { keys, calls } => self.aggregate(keys, calls, rows)?,
                     _ if frame.len() == 0 => continue,
-                    Step::Read(read) => self.read(stage, read, rows, early.as_deref_mut().filter(|_| read.stops_early)).await?,
+                    Step::Read(read) => {
+                        self.read(
+                            stage,
+                            read,
+                            rows,
+                            early.as_deref_mut().filter(|_| read.stops_early),
+                        )
+                        .await?
+                    }
                     Step::System(read) => Box::pin(self.system(stage, read, rows)).await?,
                     Step::Apply(apply) => self.apply(stage, apply, rows).await?,
                     Step::Limit(limit) => self.limit(limit, seeds).await?,
@@ -198,10 +219,16 @@ impl<'a> Run<'a> {
                     Step::Filter(condition) => self.filter(stage, condition, rows)?,
                     Step::Compute(values) => self.compute(values, rows)?,
                     Step::Sort(keys) => self.sort(stage, keys, rows)?,
-                    Step::Number { keys, partition, slot } => self.number(stage, keys, (*partition, *slot), rows)?,
-                    Step::Values { rows: values, slots } => self.values(stage, values, slots, rows)?,
+                    Step::Number { keys, partition, slot } => {
+                        self.number(stage, keys, (*partition, *slot), rows)?
+                    }
+                    Step::Values { rows: values, slots } => {
+                        self.values(stage, values, slots, rows)?
+                    }
                     Step::Given { name, slots } => self.given(stage, name, slots, rows)?,
-                    Step::Unnest { lists, keeps_empty } => self.unnest(stage, lists, *keeps_empty, rows)?,
+                    Step::Unnest { lists, keeps_empty } => {
+                        self.unnest(stage, lists, *keeps_empty, rows)?
+                    }
                 };
                 frame.columns.retain(|(slot, _)| stage.live.binary_search(slot).is_ok());
                 self.traced(stage, frame.len());

@@ -1,4 +1,5 @@
-//! Each value of a statement has a number, its slot. In expressions a slot is a column that has the number for a name.
+//! Each value of a statement has a number, its slot. In expressions a slot is a column that has the
+//! number for a name.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,7 +52,9 @@ impl Slots {
 impl ExprSchema for Slots {
     fn field_from_column(&self, column: &Column) -> Result<&FieldRef> {
         let found = column.name.parse().ok().and_then(|slot: Slot| self.0.get(slot));
-        found.map(|(field, _)| field).ok_or_else(|| DataFusionError::Internal(format!("{column} is no slot")))
+        found
+            .map(|(field, _)| field)
+            .ok_or_else(|| DataFusionError::Internal(format!("{column} is no slot")))
     }
 }
 

@@ -1,8 +1,9 @@
 //! A row plan as it runs.
 //!
-//! A pipeline begins with one row for each of its *seeds*, the rows of the pipeline around it; at the top there is one seed. Each step makes other rows of
-//! those before it, and each row remembers its seed. Aggregates, sorts and limits take the rows of each seed by themselves. So a subquery runs once for
-//! all rows that ask.
+//! A pipeline begins with one row for each of its *seeds*, the rows of the pipeline around it; at
+//! the top there is one seed. Each step makes other rows of those before it, and each row remembers
+//! its seed. Aggregates, sorts and limits take the rows of each seed by themselves. So a subquery
+//! runs once for all rows that ask.
 
 use std::sync::Arc;
 
@@ -108,7 +109,8 @@ pub(crate) struct Read {
     /// The rows of all of them, each once.
     pub(crate) paths: Vec<Path>,
     pub(crate) order: Order,
-    /// The limit around its pipeline tells how many rows it reads. No more than one row of each seed comes to it.
+    /// The limit around its pipeline tells how many rows it reads. No more than one row of each
+    /// seed comes to it.
     pub(crate) stops_early: bool,
     /// The conditions that it uses, for EXPLAIN.
     pub(crate) conditions: Vec<Expr>,
@@ -201,7 +203,8 @@ pub(crate) struct SortKey {
     pub(crate) nulls_first: bool,
 }
 
-/// Some rows of each seed. If a read of the body stops early, the body runs again with more of its rows for the seeds that have too few.
+/// Some rows of each seed. If a read of the body stops early, the body runs again with more of its
+/// rows for the seeds that have too few.
 #[derive(Debug)]
 pub(crate) struct Limit {
     pub(crate) body: Pipeline,

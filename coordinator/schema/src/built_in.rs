@@ -1,4 +1,5 @@
-//! The built-in objects, under PostgreSQL's names and oids: schemas, system relations, types, functions, operators, casts and languages.
+//! The built-in objects, under PostgreSQL's names and oids: schemas, system relations, types,
+//! functions, operators, casts and languages.
 //!
 //! They are read once from the lists in this folder, and are not part of the catalog state.
 

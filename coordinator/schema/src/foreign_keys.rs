@@ -1,4 +1,5 @@
-//! A table's foreign keys, compiled: the columns that they compare, the conversions between them, and their error messages.
+//! A table's foreign keys, compiled: the columns that they compare, the conversions between them,
+//! and their error messages.
 
 use std::sync::Arc;
 
@@ -55,7 +56,9 @@ pub struct TableKeys {
 
 /// Whether a column of one type may reference one of another: how, or `None`.
 pub fn comparison(child: SqlType, parent: SqlType) -> Option<bool> {
-    let is_integer = |ty: SqlType| !ty.is_array && matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8);
+    let is_integer = |ty: SqlType| {
+        !ty.is_array && matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8)
+    };
     let same = child.scalar == parent.scalar && child.is_array == parent.is_array;
     if same || (is_integer(child) && is_integer(parent)) {
         return Some(true);
@@ -65,13 +68,21 @@ pub fn comparison(child: SqlType, parent: SqlType) -> Option<bool> {
 
 impl CompiledKey {
     /// Compiles a foreign key of the table `child`.
-    pub fn new(state: &CatalogState, child: &Table, definition: &ForeignKey, settings: &SessionSettings) -> Result<Self, Report> {
+    pub fn new(
+        state: &CatalogState,
+        child: &Table,
+        definition: &ForeignKey,
+        settings: &SessionSettings,
+    ) -> Result<Self, Report> {
         let gone = || Report::internal("a column or table of a foreign key has gone");
         let parent = state.table(definition.referenced).ok_or_else(gone)?;
-        let (child_columns, child_types) = columns_of(child, &definition.columns).ok_or_else(gone)?;
-        let (parent_columns, parent_types) = columns_of(&parent, &definition.referenced_columns).ok_or_else(gone)?;
+        let (child_columns, child_types) =
+            columns_of(child, &definition.columns).ok_or_else(gone)?;
+        let (parent_columns, parent_types) =
+            columns_of(&parent, &definition.referenced_columns).ok_or_else(gone)?;
         let cast = |from: SqlType, to: SqlType| -> Result<RowExpression, Report> {
-            let bound = binder::bind_expression("c", &[("c".to_owned(), from, None)], to, settings).map_err(|e| e.report())?;
+            let bound = binder::bind_expression("c", &[("c".to_owned(), from, None)], to, settings)
+                .map_err(|e| e.report())?;
             RowExpression::compile(&bound.expr, &[("t", &[from])], &[], to, settings)
         };
         let (mut conversions, mut assigned) = (Vec::new(), Vec::new());
@@ -107,8 +118,13 @@ impl CompiledKey {
 
     /// The referenced columns in the referenced table or a partition of it.
     pub fn referenced_in(&self, table: &Table) -> Result<Vec<i16>, Report> {
-        let attnums = self.parent_columns.iter().map(|(_, name)| table.column_named(name).map(|column| column.attnum));
-        attnums.collect::<Option<_>>().ok_or_else(|| Report::internal("a partition lacks a referenced column"))
+        let attnums = self
+            .parent_columns
+            .iter()
+            .map(|(_, name)| table.column_named(name).map(|column| column.attnum));
+        attnums
+            .collect::<Option<_>>()
+            .ok_or_else(|| Report::internal("a partition lacks a referenced column"))
     }
 
     /// The referencing values of a stored row.
@@ -121,7 +137,8 @@ impl CompiledKey {
         self.parent_columns.iter().map(|(at, _)| stored[*at].clone()).collect()
     }
 
-    /// Referencing values (none of them NULL) as values of the referenced columns; `None` when none can equal them.
+    /// Referencing values (none of them NULL) as values of the referenced columns; `None` when none
+    /// can equal them.
     pub fn wanted(&self, values: &[Datum]) -> Result<Option<Vec<Datum>>, Report> {
         let mut wanted = Vec::with_capacity(values.len());
         for (value, conversion) in values.iter().zip(&self.conversions) {
@@ -150,7 +167,8 @@ impl CompiledKey {
     /// Whether a stored row of the referencing table references those values.
     pub fn references(&self, stored: &[Datum], canonical: &Bytes) -> Result<bool, Report> {
         let values = self.child_values(stored);
-        Ok(!values.iter().any(Datum::is_null) && self.canonical_of_child(&values)?.as_ref() == Some(canonical))
+        Ok(!values.iter().any(Datum::is_null)
+            && self.canonical_of_child(&values)?.as_ref() == Some(canonical))
     }
 
     /// The violation of a row that references what is not there.
@@ -169,15 +187,18 @@ impl CompiledKey {
     /// The violation of a change of a row that is referenced.
     pub fn still_referenced(&self, values: &[Datum], format: &FormatSettings) -> Report {
         let key = shown(&self.parent_columns, &self.parent_types, values, format);
-        self.violation("update or delete", &self.parent_name, Some(&self.child_name))
-            .with_detail(format!("Key {key} is still referenced from table \"{}\".", self.child_name))
+        self.violation("update or delete", &self.parent_name, Some(&self.child_name)).with_detail(
+            format!("Key {key} is still referenced from table \"{}\".", self.child_name),
+        )
     }
 
-    /// 23503 for `verbs` (such as "insert or update") on `table`; `on` is the referencing table, if the message names it.
+    /// 23503 for `verbs` (such as "insert or update") on `table`; `on` is the referencing table, if
+    /// the message names it.
     pub fn violation(&self, verbs: &str, table: &str, on: Option<&str>) -> Report {
         let name = &self.definition.name;
         let on = on.map(|table| format!(" on table \"{table}\"")).unwrap_or_default();
-        let message = format!("{verbs} on table \"{table}\" violates foreign key constraint \"{name}\"{on}");
+        let message =
+            format!("{verbs} on table \"{table}\" violates foreign key constraint \"{name}\"{on}");
         let mut report = Report::new(SqlState::FOREIGN_KEY_VIOLATION, message);
         report.schema = Some(self.child_schema.clone());
         report.table = Some(self.child_name.clone());
@@ -190,12 +211,19 @@ impl CompiledKey {
 type Columns = Vec<(usize, String)>;
 
 fn columns_of(table: &Table, attnums: &[i16]) -> Option<(Columns, Vec<SqlType>)> {
-    let found = attnums.iter().map(|a| table.column(*a).map(|c| ((place(*a), c.name.clone()), c.ty.without_typmod())));
+    let found = attnums
+        .iter()
+        .map(|a| table.column(*a).map(|c| ((place(*a), c.name.clone()), c.ty.without_typmod())));
     Some(found.collect::<Option<Vec<_>>>()?.into_iter().unzip())
 }
 
 /// `(a, b)=(1, x)`
-fn shown(columns: &[(usize, String)], types: &[SqlType], values: &[Datum], format: &FormatSettings) -> String {
+fn shown(
+    columns: &[(usize, String)],
+    types: &[SqlType],
+    values: &[Datum],
+    format: &FormatSettings,
+) -> String {
     let names: Vec<&str> = columns.iter().map(|(_, name)| name.as_str()).collect();
     let text = |(value, ty): (&Datum, &SqlType)| match value {
         Datum::Null => "null".to_owned(),
@@ -222,17 +250,27 @@ pub fn as_integer(value: &Datum, to: Scalar) -> Option<Datum> {
 
 impl TableKeys {
     /// Those of a table; `None` when it has none and nobody references it.
-    pub fn new(state: &CatalogState, table: &Table, settings: &SessionSettings) -> Result<Option<Self>, Report> {
+    pub fn new(
+        state: &CatalogState,
+        table: &Table,
+        settings: &SessionSettings,
+    ) -> Result<Option<Self>, Report> {
         let mut keys = Self::default();
         for definition in &table.foreign_keys {
             keys.references.push(Arc::new(CompiledKey::new(state, table, definition, settings)?));
         }
-        // The rows of a partitioned table are in its partitions, which have copies of its foreign keys.
-        for (named, child) in state.referencing_rows_of(table).into_iter().filter(|(_, child)| !child.is_divided()) {
+        // The rows of a partitioned table are in its partitions, which have copies of its foreign
+        // keys.
+        for (named, child) in
+            state.referencing_rows_of(table).into_iter().filter(|(_, child)| !child.is_divided())
+        {
             for definition in child.foreign_keys.iter().filter(|key| key.referenced == named) {
                 let mut key = CompiledKey::new(state, child, definition, settings)?;
                 let attnums = key.referenced_in(table)?;
-                key.parent_columns.iter_mut().zip(attnums).for_each(|((at, _), attnum)| *at = place(attnum));
+                key.parent_columns
+                    .iter_mut()
+                    .zip(attnums)
+                    .for_each(|((at, _), attnum)| *at = place(attnum));
                 keys.referenced_by.push(Arc::new(key));
             }
         }
@@ -248,22 +286,39 @@ impl TableKeys {
             _ => true,
         };
         // A row that moves is another one to whoever looks for it later.
-        let concerns_child =
-            new.is_some() && self.references.iter().any(|key| moves || key.child_columns.iter().any(|(at, _)| changed(*at)));
-        let concerns_parent = old.is_some() && self.referenced_by.iter().any(|key| key.parent_columns.iter().any(|(at, _)| changed(*at)));
+        let concerns_child = new.is_some()
+            && self
+                .references
+                .iter()
+                .any(|key| moves || key.child_columns.iter().any(|(at, _)| changed(*at)));
+        let concerns_parent = old.is_some()
+            && self
+                .referenced_by
+                .iter()
+                .any(|key| key.parent_columns.iter().any(|(at, _)| changed(*at)));
         concerns_child || concerns_parent
     }
 }
 
 /// The name of the key or foreign key of `other` that says the same as one of `table`.
 pub fn same_key<'a>(table: &Table, name: &str, other: &'a Table) -> Option<&'a str> {
-    let names =
-        |table: &Table, attnums: &[i16]| -> Vec<String> { attnums.iter().filter_map(|a| Some(table.column(*a)?.name.clone())).collect() };
+    let names = |table: &Table, attnums: &[i16]| -> Vec<String> {
+        attnums.iter().filter_map(|a| Some(table.column(*a)?.name.clone())).collect()
+    };
     if let Some(key) = table.keys().find(|key| key.name == name) {
-        let found = other.keys().find(|own| own.is_primary == key.is_primary && names(other, &own.columns) == names(table, &key.columns));
+        let found = other.keys().find(|own| {
+            own.is_primary == key.is_primary
+                && names(other, &own.columns) == names(table, &key.columns)
+        });
         return found.map(|own| own.name.as_str());
     }
     let key = table.foreign_keys.iter().find(|key| key.name == name)?;
-    let meaning = |table, key: &ForeignKey| (names(table, &key.columns), key.referenced, key.unique, key.on_delete, key.on_update);
-    other.foreign_keys.iter().find(|own| meaning(other, own) == meaning(table, key)).map(|own| own.name.as_str())
+    let meaning = |table, key: &ForeignKey| {
+        (names(table, &key.columns), key.referenced, key.unique, key.on_delete, key.on_update)
+    };
+    other
+        .foreign_keys
+        .iter()
+        .find(|own| meaning(other, own) == meaning(table, key))
+        .map(|own| own.name.as_str())
 }

@@ -11,7 +11,8 @@ pub enum Isolation {
     /// Each statement sees what was committed before it.
     #[default]
     ReadCommitted,
-    /// All statements see what was committed before the first; rows that others change since cannot be changed.
+    /// All statements see what was committed before the first; rows that others change since cannot
+    /// be changed.
     RepeatableRead,
     /// As if transactions ran one after another.
     Serializable,
@@ -35,7 +36,8 @@ impl Isolation {
 
     /// The level of that name.
     pub fn named(name: &str) -> Option<Self> {
-        let all = [Self::ReadUncommitted, Self::ReadCommitted, Self::RepeatableRead, Self::Serializable];
+        let all =
+            [Self::ReadUncommitted, Self::ReadCommitted, Self::RepeatableRead, Self::Serializable];
         all.into_iter().find(|level| level.name().eq_ignore_ascii_case(name))
     }
 }
@@ -45,7 +47,8 @@ impl Isolation {
 pub struct Modes {
     pub isolation: Isolation,
     pub read_only: bool,
-    /// Kept and shown. A read-only serializable transaction never fails here, so it has nothing to wait for.
+    /// Kept and shown. A read-only serializable transaction never fails here, so it has nothing to
+    /// wait for.
     pub deferrable: bool,
 }
 
@@ -59,12 +62,19 @@ pub struct NewModes {
 
 impl From<Modes> for NewModes {
     fn from(Modes { isolation, read_only, deferrable }: Modes) -> Self {
-        Self { isolation: Some(isolation), read_only: Some(read_only), deferrable: Some(deferrable) }
+        Self {
+            isolation: Some(isolation),
+            read_only: Some(read_only),
+            deferrable: Some(deferrable),
+        }
     }
 }
 
 /// A row that was changed, or deleted, after the snapshot of who wants to change it.
 pub fn concurrent_change(is_deleted: bool) -> Report {
     let what = if is_deleted { "delete" } else { "update" };
-    Report::new(SqlState::SERIALIZATION_FAILURE, format!("could not serialize access due to concurrent {what}"))
+    Report::new(
+        SqlState::SERIALIZATION_FAILURE,
+        format!("could not serialize access due to concurrent {what}"),
+    )
 }

@@ -1,6 +1,8 @@
-//! The copies of a table's writes that keep its mirror up to date ([`catalog::objects::Mirroring`]).
+//! The copies of a table's writes that keep its mirror up to date
+//! ([`catalog::objects::Mirroring`]).
 //!
-//! The mirror may not have a row yet. So nothing is demanded of it, and a row always comes with all its entries.
+//! The mirror may not have a row yet. So nothing is demanded of it, and a row always comes with all
+//! its entries.
 
 use functions::context::SessionSettings;
 use std::sync::Arc;
@@ -25,22 +27,39 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    pub(crate) fn of(state: &CatalogState, original: &Table, settings: &SessionSettings) -> Result<Option<Self>, Report> {
-        let Some(table) = original.mirror().and_then(|mirror| state.table(mirror)) else { return Ok(None) };
+    pub(crate) fn of(
+        state: &CatalogState,
+        original: &Table,
+        settings: &SessionSettings,
+    ) -> Result<Option<Self>, Report> {
+        let Some(table) = original.mirror().and_then(|mirror| state.table(mirror)) else {
+            return Ok(None);
+        };
         let cut = state.partition_map(table.storage).zip(state.bounds(table.storage));
         let (map, bounds) = cut.ok_or_else(|| Report::internal("a mirror has no partition map"))?;
-        Ok(Some(Self { sync_indexes: SyncIndex::all_of(state, &table, settings)?, table, map, bounds }))
+        Ok(Some(Self {
+            sync_indexes: SyncIndex::all_of(state, &table, settings)?,
+            table,
+            map,
+            bounds,
+        }))
     }
 
     /// Where its rows go.
     pub fn destination(&self) -> Destination<'_> {
-        Destination { relation: self.table.storage, map: &self.map, bounds: &self.bounds, constraint: None }
+        Destination {
+            relation: self.table.storage,
+            map: &self.map,
+            bounds: &self.bounds,
+            constraint: None,
+        }
     }
 
     /// The key that a stored row has here.
     pub fn key(&self, stored: &[Datum]) -> Result<Bytes, Report> {
         let partitioning = &self.table.partitioning;
-        let values: Vec<Datum> = partitioning.key_columns.iter().map(|attnum| stored[place(*attnum)].clone()).collect();
+        let values: Vec<Datum> =
+            partitioning.key_columns.iter().map(|attnum| stored[place(*attnum)].clone()).collect();
         partitioning.key.key(&values).map(Bytes::from).map_err(|error| error.report())
     }
 
@@ -48,7 +67,9 @@ impl Mirror {
     pub fn put(&self, writes: &mut WriteSet, stored: &[Datum], row: Bytes) -> Result<(), Report> {
         let key = self.key(stored)?;
         for index in &self.sync_indexes {
-            index.entry(stored, &key)?.into_iter().for_each(|entry| writes.add_copy(index.destination(), entry.key, Some(entry.value)));
+            index.entry(stored, &key)?.into_iter().for_each(|entry| {
+                writes.add_copy(index.destination(), entry.key, Some(entry.value))
+            });
         }
         writes.add_copy(self.destination(), key, Some(row));
         Ok(())
@@ -57,17 +78,32 @@ impl Mirror {
     pub(crate) fn remove(&self, writes: &mut WriteSet, old: &[Datum]) -> Result<(), Report> {
         let key = self.key(old)?;
         for index in &self.sync_indexes {
-            index.entry(old, &key)?.into_iter().for_each(|entry| writes.add_copy(index.destination(), entry.key, None));
+            index
+                .entry(old, &key)?
+                .into_iter()
+                .for_each(|entry| writes.add_copy(index.destination(), entry.key, None));
         }
         writes.add_copy(self.destination(), key, None);
         Ok(())
     }
 
-    pub(crate) fn update(&self, writes: &mut WriteSet, old: &[Datum], new: &[Datum], row: Bytes) -> Result<(), Report> {
+    pub(crate) fn update(
+        &self,
+        writes: &mut WriteSet,
+        old: &[Datum],
+        new: &[Datum],
+        row: Bytes,
+    ) -> Result<(), Report> {
         let (old_key, new_key) = (self.key(old)?, self.key(new)?);
         for index in &self.sync_indexes {
-            let (before, after) = (index.entry(old, &old_key)?.map(|entry| entry.key), index.entry(new, &new_key)?.map(|entry| entry.key));
-            before.filter(|key| Some(key) != after.as_ref()).into_iter().for_each(|key| writes.add_copy(index.destination(), key, None));
+            let (before, after) = (
+                index.entry(old, &old_key)?.map(|entry| entry.key),
+                index.entry(new, &new_key)?.map(|entry| entry.key),
+            );
+            before
+                .filter(|key| Some(key) != after.as_ref())
+                .into_iter()
+                .for_each(|key| writes.add_copy(index.destination(), key, None));
         }
         if old_key != new_key {
             writes.add_copy(self.destination(), old_key, None);

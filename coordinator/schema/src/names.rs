@@ -1,4 +1,5 @@
-//! Names of objects as SQL text (folding, quoting and splitting), and two adjustments of SQL text and positions for error messages.
+//! Names of objects as SQL text (folding, quoting and splitting), and two adjustments of SQL text
+//! and positions for error messages.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -9,12 +10,16 @@ use types::text::quoting::quote_ident;
 pub fn split_name(name: &ObjectName) -> Result<(Option<String>, String), Report> {
     let mut parts = Vec::with_capacity(name.0.len());
     for part in &name.0 {
-        let ident = part.as_ident().ok_or_else(|| Report::unsupported(format!("the name {name}")))?;
+        let ident =
+            part.as_ident().ok_or_else(|| Report::unsupported(format!("the name {name}")))?;
         parts.push(folded(ident));
     }
     match (parts.pop(), parts.pop()) {
         (Some(last), schema) if parts.len() <= 1 => Ok((schema, last)),
-        _ => Err(Report::new(SqlState::SYNTAX_ERROR, format!("improper qualified name (too many dotted names): {name}"))),
+        _ => Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("improper qualified name (too many dotted names): {name}"),
+        )),
     }
 }
 
@@ -68,14 +73,17 @@ pub fn split(text: &str) -> Result<Vec<String>, Report> {
 pub fn index_expression_text(text: &str) -> String {
     let mut parts = syntax::references::split_at_references(text).into_iter();
     let start = parts.next().unwrap_or_default();
-    let plain: String = std::iter::once(start).chain(parts.map(|part| part.split_once("\".").map_or(part, |(_, name)| name))).collect();
+    let plain: String = std::iter::once(start)
+        .chain(parts.map(|part| part.split_once("\".").map_or(part, |(_, name)| name)))
+        .collect();
     match syntax::parse::parse_expression(text) {
         Ok(Expr::Identifier(_) | Expr::Function(_) | Expr::Extract { .. }) => plain,
         _ => format!("({plain})"),
     }
 }
 
-/// Makes the position of an error in a routine's body relative to the whole statement; no position if that does not contain the body verbatim.
+/// Makes the position of an error in a routine's body relative to the whole statement; no position
+/// if that does not contain the body verbatim.
 pub fn in_statement(mut error: Report, body: &str, source: &str) -> Report {
     let before = source.find(body).map(|at| source[..at].chars().count());
     let place = before.and_then(|before| u32::try_from(before).ok());

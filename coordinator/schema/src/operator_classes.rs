@@ -1,4 +1,5 @@
-//! Operator classes: over which types an index of an access method can be, by which names, with PostgreSQL's oids.
+//! Operator classes: over which types an index of an access method can be, by which names, with
+//! PostgreSQL's oids.
 
 use std::sync::LazyLock;
 
@@ -72,8 +73,22 @@ pub struct OperatorClass {
     pub extension: Option<Extension>,
 }
 
-const fn class(oid: u32, method: &'static str, name: &'static str, family: u32, accepted: Accepted) -> OperatorClass {
-    OperatorClass { oid: Oid(oid), name, method, family: Oid(family), accepted, is_default: true, extension: None }
+const fn class(
+    oid: u32,
+    method: &'static str,
+    name: &'static str,
+    family: u32,
+    accepted: Accepted,
+) -> OperatorClass {
+    OperatorClass {
+        oid: Oid(oid),
+        name,
+        method,
+        family: Oid(family),
+        accepted,
+        is_default: true,
+        extension: None,
+    }
 }
 
 const fn other(class: OperatorClass) -> OperatorClass {
@@ -181,7 +196,13 @@ const BUILT_IN: &[OperatorClass] = &[
     class(10079, "spgist", "range_ops", 3474, Accepted::Ranges),
     class(10083, "spgist", "box_ops", 5000, Accepted::Type(Scalar::Geometry(Shape::Box))),
     class(10084, "spgist", "quad_point_ops", 4015, Accepted::Type(Scalar::Geometry(Shape::Point))),
-    other(class(10085, "spgist", "kd_point_ops", 4016, Accepted::Type(Scalar::Geometry(Shape::Point)))),
+    other(class(
+        10085,
+        "spgist",
+        "kd_point_ops",
+        4016,
+        Accepted::Type(Scalar::Geometry(Shape::Point)),
+    )),
     class(10086, "spgist", "text_ops", 4017, Accepted::Type(Scalar::Text)),
     class(10087, "spgist", "poly_ops", 5008, Accepted::Type(Scalar::Geometry(Shape::Polygon))),
 ];
@@ -190,20 +211,32 @@ const BUILT_IN: &[OperatorClass] = &[
 pub static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
     const FIRST: u32 = 15_030;
     let of_extension = |(words, oid): (Vec<&'static str>, u32)| {
-        let [extension, method, name, ty, is_default] = words[..] else { unreachable!("{WELL_FORMED}") };
+        let [extension, method, name, ty, is_default] = words[..] else {
+            unreachable!("{WELL_FORMED}")
+        };
         let accepted = match SCALARS.iter().find(|row| row.3 == ty) {
             Some(row) => Accepted::Type(row.0),
             None if ty == "anyenum" => Accepted::Enums,
             None => Accepted::Paths,
         };
-        OperatorClass { is_default: is_default == "t", extension: Extension::named(extension), ..class(oid, method, name, oid, accepted) }
+        OperatorClass {
+            is_default: is_default == "t",
+            extension: Extension::named(extension),
+            ..class(oid, method, name, oid, accepted)
+        }
     };
-    BUILT_IN.iter().copied().chain(lines(include_str!("built_in/extension_classes.txt")).zip(FIRST..).map(of_extension)).collect()
+    BUILT_IN
+        .iter()
+        .copied()
+        .chain(lines(include_str!("built_in/extension_classes.txt")).zip(FIRST..).map(of_extension))
+        .collect()
 });
 
 /// The class that an index over a type has when none is named.
 pub fn default_of(method: &str, ty: SqlType) -> Option<&'static OperatorClass> {
-    CLASSES.iter().find(|class| class.method == method && class.is_default && class.accepted.takes(ty))
+    CLASSES
+        .iter()
+        .find(|class| class.method == method && class.is_default && class.accepted.takes(ty))
 }
 
 /// A class by name, among those of an access method.
@@ -211,28 +244,43 @@ pub fn named(method: &str, name: &str) -> Option<&'static OperatorClass> {
     CLASSES.iter().find(|class| class.method == method && class.name == name)
 }
 
-/// Whether an index of the method can be over a type, with the class that is named or the usual one.
-pub fn check(method: &str, name: Option<&str>, ty: SqlType, extensions: Extensions) -> Result<(), Report> {
+/// Whether an index of the method can be over a type, with the class that is named or the usual
+/// one.
+pub fn check(
+    method: &str,
+    name: Option<&str>,
+    ty: SqlType,
+    extensions: Extensions,
+) -> Result<(), Report> {
     let is_there = |class: &OperatorClass| extensions.has(class.extension);
     let shown = ty.without_typmod();
     let Some(name) = name else {
         if default_of(method, ty).is_some_and(is_there) {
             return Ok(());
         }
-        let message = format!("data type {shown} has no default operator class for access method \"{method}\"");
-        return Err(Report::new(SqlState::UNDEFINED_OBJECT, message)
-            .with_hint("You must specify an operator class for the index or define a default operator class for the data type."));
+        let message = format!(
+            "data type {shown} has no default operator class for access method \"{method}\""
+        );
+        return Err(Report::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+            "You must specify an operator class for the index or define a default operator class \
+             for the data type.",
+        ));
     };
     // A citext is a text to the classes of text.
-    let takes =
-        |class: &OperatorClass| class.accepted.takes(ty) || ty == Scalar::Citext.into() && class.accepted == Accepted::Type(Scalar::Text);
-    if CLASSES.iter().any(|class| class.method == method && class.name == name && takes(class) && is_there(class)) {
+    let takes = |class: &OperatorClass| {
+        class.accepted.takes(ty)
+            || ty == Scalar::Citext.into() && class.accepted == Accepted::Type(Scalar::Text)
+    };
+    if CLASSES.iter().any(|class| {
+        class.method == method && class.name == name && takes(class) && is_there(class)
+    }) {
         return Ok(());
     }
     if named(method, name).is_some_and(is_there) {
         let message = format!("operator class \"{name}\" does not accept data type {shown}");
         return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
     }
-    let message = format!("operator class \"{name}\" does not exist for access method \"{method}\"");
+    let message =
+        format!("operator class \"{name}\" does not exist for access method \"{method}\"");
     Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
 }

@@ -1,11 +1,14 @@
-//! Declarative partitions: which one a row goes to, whether it belongs where it is, and their bounds as SQL text.
+//! Declarative partitions: which one a row goes to, whether it belongs where it is, and their
+//! bounds as SQL text.
 
 use query::row_expression::RowExpression;
 use query::stored_expression::{compiled, decode, places};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use catalog::objects::declarative_partitions::{KeyPart, PartitionBound, PartitionKey, RangeEnd, RowKey};
+use catalog::objects::declarative_partitions::{
+    KeyPart, PartitionBound, PartitionKey, RangeEnd, RowKey,
+};
 use catalog::objects::{RowComputation, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -34,7 +37,8 @@ struct KeyOfRows {
     key: PartitionKey,
     /// Places in the rows of the columns that the key is made of.
     places: Vec<usize>,
-    /// For a key with expressions: the attnums of those columns, and the expressions over the table's stored row.
+    /// For a key with expressions: the attnums of those columns, and the expressions over the
+    /// table's stored row.
     computed: Option<(Vec<i16>, Expressions)>,
 }
 
@@ -42,8 +46,17 @@ type Expressions = Result<Vec<RowExpression>, Report>;
 
 /// The columns that a key is made of: its own, and those that its expressions read.
 pub fn read_columns(key: &PartitionKey) -> Vec<i16> {
-    let read = key.expressions.iter().filter_map(|expression| decode(&expression.code).ok()).flat_map(|expr| places(&expr));
-    key.columns.iter().copied().filter(|attnum| *attnum > 0).chain(read.filter_map(|at| i16::try_from(at + 1).ok())).collect()
+    let read = key
+        .expressions
+        .iter()
+        .filter_map(|expression| decode(&expression.code).ok())
+        .flat_map(|expr| places(&expr));
+    key.columns
+        .iter()
+        .copied()
+        .filter(|attnum| *attnum > 0)
+        .chain(read.filter_map(|at| i16::try_from(at + 1).ok()))
+        .collect()
 }
 
 /// The parts of a table's partition key.
@@ -60,11 +73,18 @@ impl KeyOfRows {
     /// `None` for a table that is not divided, or rows that lack a column.
     fn new(table: &Arc<Table>, columns: &[String]) -> Option<Self> {
         let key = table.partition_key.clone().filter(|key| key.is_divided)?;
-        let place = |attnum: &i16| columns.iter().position(|name| table.column(*attnum).is_some_and(|column| column.name == *name));
+        let place = |attnum: &i16| {
+            columns
+                .iter()
+                .position(|name| table.column(*attnum).is_some_and(|column| column.name == *name))
+        };
         let read = read_columns(&key);
         let places = read.iter().map(place).collect::<Option<_>>()?;
-        let compile = |expression: &RowComputation| compiled(&decode(&expression.code)?, expression.ty, &table.row_types());
-        let computed = (!key.expressions.is_empty()).then(|| (read, key.expressions.iter().map(compile).collect()));
+        let compile = |expression: &RowComputation| {
+            compiled(&decode(&expression.code)?, expression.ty, &table.row_types())
+        };
+        let computed = (!key.expressions.is_empty())
+            .then(|| (read, key.expressions.iter().map(compile).collect()));
         Some(Self { table: Arc::clone(table), key, places, computed })
     }
 
@@ -80,7 +100,9 @@ impl KeyOfRows {
             read.iter().zip(values).for_each(|(attnum, value)| stored[place(*attnum)] = value);
             let mut expressions = expressions.as_ref().map_err(Report::clone)?.iter();
             let value = |attnum: &i16| match attnum {
-                0 => expressions.next().map_or(Ok(Datum::Null), |expression| expression.evaluate(&[&stored], &[])),
+                0 => expressions
+                    .next()
+                    .map_or(Ok(Datum::Null), |expression| expression.evaluate(&[&stored], &[])),
                 _ => Ok(stored[place(*attnum)].clone()),
             };
             values = self.key.columns.iter().map(value).collect::<Result<_, _>>()?;
@@ -90,7 +112,8 @@ impl KeyOfRows {
 }
 
 impl PartitionRouter {
-    /// How the rows of a table, with visible columns of these names, are dealt out; `None` when it holds them itself.
+    /// How the rows of a table, with visible columns of these names, are dealt out; `None` when it
+    /// holds them itself.
     pub fn new(state: &CatalogState, table: &Arc<Table>, columns: &[String]) -> Option<Self> {
         let key = KeyOfRows::new(table, columns)?;
         let partitions = state.children(table.oid).filter_map(|child| {
@@ -131,9 +154,14 @@ impl PartitionRouter {
         &self.key.places
     }
 
-    /// Where rows are of which some columns are known; `None` when these do not tell, or there is no such partition.
+    /// Where rows are of which some columns are known; `None` when these do not tell, or there is
+    /// no such partition.
     pub fn find(&self, row: &HashMap<usize, Datum>) -> Result<Option<Oid>, Report> {
-        let Some(values) = self.key.places.iter().map(|at| row.get(at).cloned()).collect::<Option<Vec<_>>>() else { return Ok(None) };
+        let Some(values) =
+            self.key.places.iter().map(|at| row.get(at).cloned()).collect::<Option<Vec<_>>>()
+        else {
+            return Ok(None);
+        };
         match self.share(&self.key.of_values(values)?) {
             Some(Share::Table(table)) => Ok(Some(*table)),
             Some(Share::Divided(division)) => division.find(row),
@@ -143,22 +171,36 @@ impl PartitionRouter {
 
     fn share(&self, key: &RowKey) -> Option<&Share> {
         let accepting = self.partitions.iter().find(|(bound, _)| bound.accepts(key));
-        accepting.or_else(|| self.partitions.iter().find(|(bound, _)| *bound == PartitionBound::Default)).map(|(_, share)| share)
+        accepting
+            .or_else(|| self.partitions.iter().find(|(bound, _)| *bound == PartitionBound::Default))
+            .map(|(_, share)| share)
     }
 
     fn no_partition(&self, key: &RowKey, format: &FormatSettings) -> Report {
         let table = &self.key.table;
         let columns = key_parts(table);
-        let name =
-            |part: &KeyPart<'_>| if part.is_expression { crate::names::index_expression_text(part.name) } else { part.name.to_owned() };
+        let name = |part: &KeyPart<'_>| {
+            if part.is_expression {
+                crate::names::index_expression_text(part.name)
+            } else {
+                part.name.to_owned()
+            }
+        };
         let names: Vec<String> = columns.iter().map(name).collect();
         let text = |(value, column): (&Datum, &KeyPart<'_>)| match value {
             Datum::Null => "null".to_owned(),
             value => types::value::text_output::to_text(value, column.ty, format),
         };
         let values: Vec<String> = key.values.iter().zip(&columns).map(text).collect();
-        let mut report = Report::new(SqlState::CHECK_VIOLATION, format!("no partition of relation \"{}\" found for row", table.name))
-            .with_detail(format!("Partition key of the failing row contains ({}) = ({}).", names.join(", "), values.join(", ")));
+        let mut report = Report::new(
+            SqlState::CHECK_VIOLATION,
+            format!("no partition of relation \"{}\" found for row", table.name),
+        )
+        .with_detail(format!(
+            "Partition key of the failing row contains ({}) = ({}).",
+            names.join(", "),
+            values.join(", ")
+        ));
         report.table = Some(table.name.clone());
         report
     }
@@ -179,16 +221,25 @@ impl Membership {
     /// Of a table's visible rows; nothing for a table that is no partition.
     pub fn new(state: &CatalogState, table: &Table) -> Self {
         let mut levels = Vec::new();
-        let columns: Vec<String> =
-            if table.partition_bound.is_some() { table.visible_columns().map(|c| c.name.clone()).collect() } else { Vec::new() };
-        let (mut oid, mut bound, mut parents) = (table.oid, table.partition_bound.clone(), table.parents.clone());
+        let columns: Vec<String> = if table.partition_bound.is_some() {
+            table.visible_columns().map(|c| c.name.clone()).collect()
+        } else {
+            Vec::new()
+        };
+        let (mut oid, mut bound, mut parents) =
+            (table.oid, table.partition_bound.clone(), table.parents.clone());
         while let Some(own) = bound {
-            let Some(parent) = parents.first().and_then(|parent| state.table(*parent)) else { break };
+            let Some(parent) = parents.first().and_then(|parent| state.table(*parent)) else {
+                break;
+            };
             let Some(key) = KeyOfRows::new(&parent, &columns) else { break };
-            let siblings = state.children(parent.oid).filter(|other| other.oid != oid && own == PartitionBound::Default);
+            let siblings = state
+                .children(parent.oid)
+                .filter(|other| other.oid != oid && own == PartitionBound::Default);
             let others = siblings.filter_map(|other| other.partition_bound.clone()).collect();
             levels.push(Level { key, bound: own, others });
-            (oid, bound, parents) = (parent.oid, parent.partition_bound.clone(), parent.parents.clone());
+            (oid, bound, parents) =
+                (parent.oid, parent.partition_bound.clone(), parent.parents.clone());
         }
         Self(levels)
     }
@@ -215,7 +266,11 @@ fn shown(value: &Datum, ty: SqlType) -> String {
     match value {
         Datum::Null => "NULL".to_owned(),
         Datum::Int4(_) if ty.scalar == Scalar::Int4 && !text.starts_with('-') => text,
-        Datum::Numeric(_) if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('.') => text,
+        Datum::Numeric(_)
+            if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('.') =>
+        {
+            text
+        }
         Datum::Bool(value) => value.to_string(),
         _ => quote_literal(&text),
     }
@@ -236,8 +291,12 @@ pub fn ends(parent: &Table, ends: &[RangeEnd]) -> String {
 pub fn bound_text(parent: &Table, bound: &PartitionBound) -> String {
     match bound {
         PartitionBound::Default => "DEFAULT".to_owned(),
-        PartitionBound::Hash { modulus, remainder } => format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})"),
-        PartitionBound::Range { from, to } => format!("FOR VALUES FROM {} TO {}", ends(parent, from), ends(parent, to)),
+        PartitionBound::Hash { modulus, remainder } => {
+            format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})")
+        }
+        PartitionBound::Range { from, to } => {
+            format!("FOR VALUES FROM {} TO {}", ends(parent, from), ends(parent, to))
+        }
         PartitionBound::List(values) => {
             let column = key_parts(parent).first().copied();
             let values = values.iter().filter_map(|value| Some(shown(value, column?.ty)));

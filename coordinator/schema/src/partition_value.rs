@@ -1,4 +1,5 @@
-//! A value of a relation's partition columns as users write it: the text of one column, or a row such as `(7,"a b")` of several.
+//! A value of a relation's partition columns as users write it: the text of one column, or a row
+//! such as `(7,"a b")` of several.
 
 use catalog::objects::Partitioning;
 use common::datum::Datum;
@@ -8,18 +9,37 @@ use partition::key::KeySchema;
 use types::format_settings::FormatSettings;
 use types::value::{record_text, text_input, text_output, typmod};
 
-/// The beginning of the keys with that value, hash prefix included. A row may go on with further columns of the key.
+/// The beginning of the keys with that value, hash prefix included. A row may go on with further
+/// columns of the key.
 pub fn parse(cut: &Partitioning, text: &str, format: &FormatSettings) -> Result<Vec<u8>, Report> {
-    let fields = if cut.columns.len() == 1 { Some(vec![Some(text.to_owned())]) } else { record_text::fields(text) };
-    let fields = fields.filter(|fields| (cut.columns.len()..=cut.key.columns.len()).contains(&fields.len())).ok_or_else(|| {
-        Report::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("invalid partition key: \"{text}\""))
-            .with_hint(format!("The key has {} columns. Write their values as a row, in parentheses.", cut.columns.len()))
-    })?;
+    let fields = if cut.columns.len() == 1 {
+        Some(vec![Some(text.to_owned())])
+    } else {
+        record_text::fields(text)
+    };
+    let fields = fields
+        .filter(|fields| (cut.columns.len()..=cut.key.columns.len()).contains(&fields.len()))
+        .ok_or_else(|| {
+            Report::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                format!("invalid partition key: \"{text}\""),
+            )
+            .with_hint(format!(
+                "The key has {} columns. Write their values as a row, in parentheses.",
+                cut.columns.len()
+            ))
+        })?;
     let mut values = Vec::with_capacity(fields.len());
     for (field, column) in fields.iter().zip(&cut.key.columns) {
-        let value =
-            field.as_deref().map(|field| text_input::parse(field, column.ty, format)).transpose().map_err(|error| error.report())?;
-        values.push(typmod::apply_typmod(value.unwrap_or(Datum::Null), column.ty, false).map_err(|error| error.report())?);
+        let value = field
+            .as_deref()
+            .map(|field| text_input::parse(field, column.ty, format))
+            .transpose()
+            .map_err(|error| error.report())?;
+        values.push(
+            typmod::apply_typmod(value.unwrap_or(Datum::Null), column.ty, false)
+                .map_err(|error| error.report())?,
+        );
     }
     cut.key.key(&values).map_err(|error| error.report())
 }
@@ -28,7 +48,11 @@ pub fn parse(cut: &Partitioning, text: &str, format: &FormatSettings) -> Result<
 pub fn show(cut: &Partitioning, encoded: &[u8], format: &FormatSettings) -> Option<String> {
     let plain = KeySchema { hash_columns: 0, ..cut.key.clone() };
     let texts = texts(&plain, encoded, format);
-    if cut.columns.len() == 1 { texts.into_iter().next().flatten() } else { Some(record_text::of_fields(&texts)) }
+    if cut.columns.len() == 1 {
+        texts.into_iter().next().flatten()
+    } else {
+        Some(record_text::of_fields(&texts))
+    }
 }
 
 /// The columns of a whole key as a row.
@@ -38,5 +62,9 @@ pub fn show_key(key: &KeySchema, encoded: &[u8], format: &FormatSettings) -> Str
 
 fn texts(key: &KeySchema, encoded: &[u8], format: &FormatSettings) -> Vec<Option<String>> {
     let values = key.decode(encoded).0.into_iter().zip(&key.columns);
-    values.map(|(value, column)| (!value.is_null()).then(|| text_output::to_text(&value, column.ty, format))).collect()
+    values
+        .map(|(value, column)| {
+            (!value.is_null()).then(|| text_output::to_text(&value, column.ty, format))
+        })
+        .collect()
 }

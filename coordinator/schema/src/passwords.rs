@@ -1,4 +1,5 @@
-//! What is stored of a role's password: PostgreSQL's verifiers. A password that already is one is stored as it is.
+//! What is stored of a role's password: PostgreSQL's verifiers. A password that already is one is
+//! stored as it is.
 
 use std::num::NonZeroU32;
 
@@ -10,7 +11,8 @@ use subtle::ConstantTimeEq;
 use types::text::encodings::to_hex;
 
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
-/// A verifier that a client supplies is compared with a password only up to this cost: nothing interrupts the computation.
+/// A verifier that a client supplies is compared with a password only up to this cost: nothing
+/// interrupts the computation.
 const COMPARED_ITERATIONS_MAX: u32 = 16_384;
 const SALT_BYTES: usize = 16;
 const SCRAM: &str = "SCRAM-SHA-256$";
@@ -41,29 +43,50 @@ impl ScramVerifier {
         })
     }
 
-    /// One that no password matches. A client cannot tell it from a real one: its salt is the same each time for the same name.
+    /// One that no password matches. A client cannot tell it from a real one: its salt is the same
+    /// each time for the same name.
     pub fn mock(secret: &[u8], role: &str) -> Self {
         let salt = sign(secret, role.as_bytes())[..SALT_BYTES].to_vec();
-        Self { iterations: ITERATIONS, salt, stored_key: rand::random(), server_key: rand::random() }
+        Self {
+            iterations: ITERATIONS,
+            salt,
+            stored_key: rand::random(),
+            server_key: rand::random(),
+        }
     }
 
     fn of(password: &str, salt: Vec<u8>, iterations: NonZeroU32) -> Self {
         // Like PostgreSQL's clients, take a password that SASLprep refuses as it is.
         let prepared = stringprep::saslprep(password).ok().filter(|prepared| !prepared.is_empty());
         let mut salted = Key::default();
-        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, prepared.as_deref().unwrap_or(password).as_bytes(), &mut salted);
-        Self { iterations, salt, stored_key: hash(&sign(&salted, b"Client Key")), server_key: sign(&salted, b"Server Key") }
+        pbkdf2::derive(
+            pbkdf2::PBKDF2_HMAC_SHA256,
+            iterations,
+            &salt,
+            prepared.as_deref().unwrap_or(password).as_bytes(),
+            &mut salted,
+        );
+        Self {
+            iterations,
+            salt,
+            stored_key: hash(&sign(&salted, b"Client Key")),
+            server_key: sign(&salted, b"Server Key"),
+        }
     }
 
     fn text(&self) -> String {
-        let [salt, stored, server] = [self.salt.as_slice(), &self.stored_key, &self.server_key].map(|bytes| BASE64.encode(bytes));
+        let [salt, stored, server] = [self.salt.as_slice(), &self.stored_key, &self.server_key]
+            .map(|bytes| BASE64.encode(bytes));
         format!("{SCRAM}{}:{salt}${stored}:{server}", self.iterations)
     }
 }
 
 /// HMAC-SHA-256.
 pub fn sign(key: &[u8], message: &[u8]) -> Key {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message).as_ref().try_into().expect("it is as long as SHA-256")
+    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message)
+        .as_ref()
+        .try_into()
+        .expect("it is as long as SHA-256")
 }
 
 /// SHA-256.
@@ -80,22 +103,32 @@ pub fn verifier(password: &str, role: &str, with_md5: bool) -> Option<String> {
         return Some(password.to_owned());
     }
     let salt = rand::random::<[u8; SALT_BYTES]>().to_vec();
-    Some(if with_md5 { of_md5(password, role) } else { ScramVerifier::of(password, salt, ITERATIONS).text() })
+    Some(if with_md5 {
+        of_md5(password, role)
+    } else {
+        ScramVerifier::of(password, salt, ITERATIONS).text()
+    })
 }
 
 /// Whether a text is known to be a verifier of this password.
 pub fn is_verifier_of(verifier: &str, password: &str, role: &str) -> bool {
-    match ScramVerifier::parse(verifier).filter(|stored| stored.iterations.get() <= COMPARED_ITERATIONS_MAX) {
-        Some(stored) => ScramVerifier::of(password, stored.salt, stored.iterations).stored_key == stored.stored_key,
+    match ScramVerifier::parse(verifier)
+        .filter(|stored| stored.iterations.get() <= COMPARED_ITERATIONS_MAX)
+    {
+        Some(stored) => {
+            ScramVerifier::of(password, stored.salt, stored.iterations).stored_key
+                == stored.stored_key
+        }
         None => of_md5(password, role) == verifier,
     }
 }
 
 /// Whether a verifier depends on the role's name.
 pub fn is_md5(verifier: &str) -> bool {
-    verifier
-        .strip_prefix("md5")
-        .is_some_and(|digits| digits.len() == 32 && digits.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)))
+    verifier.strip_prefix("md5").is_some_and(|digits| {
+        digits.len() == 32
+            && digits.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
+    })
 }
 
 /// Whether a client's response to an MD5 challenge proves the password of an MD5 verifier.
@@ -119,7 +152,10 @@ mod tests {
         assert!(made.starts_with("SCRAM-SHA-256$4096:"));
         assert_eq!(verifier(&made, "me", false).unwrap(), made);
         // The keys must be of their length.
-        assert_ne!(verifier("SCRAM-SHA-256$4096:AAAA$AAAA:AAAA", "me", false).unwrap(), "SCRAM-SHA-256$4096:AAAA$AAAA:AAAA");
+        assert_ne!(
+            verifier("SCRAM-SHA-256$4096:AAAA$AAAA:AAAA", "me", false).unwrap(),
+            "SCRAM-SHA-256$4096:AAAA$AAAA:AAAA"
+        );
         assert_eq!(verifier("role_pwd1", "regress_passwd1", true).unwrap().len(), 35);
         assert_eq!(verifier("", "me", false), None);
     }

@@ -1,8 +1,11 @@
 //! What the current role may do.
 //!
-//! A statement is bound for one role. Binding tells what it reads and writes ([`binder::accesses::Accesses`]), and [`refusal`] finds out there and then what of that the
-//! role may not do: the statement keeps the answer, and gives it when it is run. Running one that is allowed costs nothing more, and for a superuser
-//! nothing is looked up. Functions that users made are asked about again when they run ([`check_routine`]): casts, domains and defaults call some without naming them.
+//! A statement is bound for one role. Binding tells what it reads and writes
+//! ([`binder::accesses::Accesses`]), and [`refusal`] finds out there and then what of that the role
+//! may not do: the statement keeps the answer, and gives it when it is run. Running one that is
+//! allowed costs nothing more, and for a superuser nothing is looked up. Functions that users made
+//! are asked about again when they run ([`check_routine`]): casts, domains and defaults call some
+//! without naming them.
 
 use std::sync::Arc;
 
@@ -37,7 +40,10 @@ const PRIVATE: [&str; 8] = [
 
 /// The access list of an object, be it one of the system's.
 pub fn acl(state: &CatalogState, class: ObjectClass, object: Oid) -> Acl {
-    state.said_acl(object).or_else(|| system_acl(state, class, object)).unwrap_or_else(|| class.default_acl(state.owner(object)))
+    state
+        .said_acl(object)
+        .or_else(|| system_acl(state, class, object))
+        .unwrap_or_else(|| class.default_acl(state.owner(object)))
 }
 
 /// What PostgreSQL's own relations and schemas begin with.
@@ -53,7 +59,12 @@ pub fn system_acl(state: &CatalogState, class: ObjectClass, object: Oid) -> Opti
         ObjectClass::Schema if lookup::schema_name(object).is_some() => Privileges::USAGE,
         _ => return None,
     };
-    let item = |grantee, privileges| AclItem { grantee, grantor: BOOTSTRAP, privileges, grantable: Privileges::NONE };
+    let item = |grantee, privileges| AclItem {
+        grantee,
+        grantor: BOOTSTRAP,
+        privileges,
+        grantable: Privileges::NONE,
+    };
     let mut items = vec![item(BOOTSTRAP, class.all())];
     if !everybody.is_empty() {
         items.push(item(PUBLIC, everybody));
@@ -62,12 +73,20 @@ pub fn system_acl(state: &CatalogState, class: ObjectClass, object: Oid) -> Opti
 }
 
 /// Which of `wanted` a role may do with an object.
-pub fn allowed(state: &CatalogState, role: Oid, class: ObjectClass, object: Oid, wanted: Privileges) -> Privileges {
+pub fn allowed(
+    state: &CatalogState,
+    role: Oid,
+    class: ObjectClass,
+    object: Oid,
+    wanted: Privileges,
+) -> Privileges {
     if state.is_superuser(role) {
         return wanted;
     }
     // A session's own schema is made for it.
-    if class == ObjectClass::Schema && state.schema(object).is_some_and(|schema| schema.owner.is_some()) {
+    if class == ObjectClass::Schema
+        && state.schema(object).is_some_and(|schema| schema.owner.is_some())
+    {
         return wanted;
     }
     let found = acl(state, class, object).allowed(role, wanted, state);
@@ -80,16 +99,24 @@ pub fn allowed(state: &CatalogState, role: Oid, class: ObjectClass, object: Oid,
     };
     let writes = Privileges::INSERT.and(Privileges::UPDATE).and(Privileges::DELETE);
     match class {
-        ObjectClass::Table | ObjectClass::Sequence => {
-            found.and(by_role(READ_ALL_DATA, Privileges::SELECT)).and(by_role(WRITE_ALL_DATA, writes))
-        }
-        ObjectClass::Schema => found.and(by_role(READ_ALL_DATA, Privileges::USAGE)).and(by_role(WRITE_ALL_DATA, Privileges::USAGE)),
+        ObjectClass::Table | ObjectClass::Sequence => found
+            .and(by_role(READ_ALL_DATA, Privileges::SELECT))
+            .and(by_role(WRITE_ALL_DATA, writes)),
+        ObjectClass::Schema => found
+            .and(by_role(READ_ALL_DATA, Privileges::USAGE))
+            .and(by_role(WRITE_ALL_DATA, Privileges::USAGE)),
         _ => found,
     }
 }
 
 /// Which of `wanted` a role may do with a column, by what was said of the column alone.
-pub fn allowed_for_column(state: &CatalogState, role: Oid, relation: Oid, attnum: i16, wanted: Privileges) -> Privileges {
+pub fn allowed_for_column(
+    state: &CatalogState,
+    role: Oid,
+    relation: Oid,
+    attnum: i16,
+    wanted: Privileges,
+) -> Privileges {
     let acl = state.rights(relation).and_then(|rights| rights.columns.get(&attnum).cloned());
     acl.map_or(Privileges::NONE, |acl| acl.allowed(role, wanted, state))
 }
@@ -146,14 +173,20 @@ fn roles(state: &CatalogState, role: Oid, through: Option<Oid>) -> Oid {
 pub fn may(state: &CatalogState, role: Oid, access: &Access) -> bool {
     let role = roles(state, role, access.through);
     let wanted = privilege(access.kind);
-    let class = if state.sequence(access.relation).is_some() { ObjectClass::Sequence } else { ObjectClass::Table };
+    let class = if state.sequence(access.relation).is_some() {
+        ObjectClass::Sequence
+    } else {
+        ObjectClass::Table
+    };
     if allowed(state, role, class, access.relation, wanted) == wanted {
         return true;
     }
     if access.kind == AccessKind::Delete {
         return false;
     }
-    let has = |attnum: &i16| !allowed_for_column(state, role, access.relation, *attnum, wanted).is_empty();
+    let has = |attnum: &i16| {
+        !allowed_for_column(state, role, access.relation, *attnum, wanted).is_empty()
+    };
     if access.columns.is_empty() {
         // Any column will do.
         return columns(state, access.relation).iter().any(has);
@@ -164,7 +197,8 @@ pub fn may(state: &CatalogState, role: Oid, access: &Access) -> bool {
 /// Why a role may not run a statement that does all this; `None` when it may.
 pub fn refusal(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<Report> {
     // Even to a superuser views show what their owners may read.
-    if state.is_superuser(role) && accesses.relations.iter().all(|access| access.through.is_none()) {
+    if state.is_superuser(role) && accesses.relations.iter().all(|access| access.through.is_none())
+    {
         return None;
     }
     if let Some(access) = accesses.relations.iter().find(|access| !may(state, role, access)) {
@@ -173,11 +207,18 @@ pub fn refusal(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<R
     accesses.routines.iter().find_map(|routine| check_routine(state, role, *routine).err())
 }
 
-/// 42501 for one of the server's own functions that a statement calls and a role may not: seldom has anybody said so of any.
+/// 42501 for one of the server's own functions that a statement calls and a role may not: seldom
+/// has anybody said so of any.
 pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Option<Report> {
-    let own = state.all_rights().map(|rights| rights.object).take_while(|object| *object < FIRST_USER_OID);
-    let is_refused = |object: &Oid| allowed(state, role, ObjectClass::Routine, *object, Privileges::EXECUTE).is_empty();
-    let refused: Vec<(&str, String)> = own.filter(is_refused).filter_map(functions::called_signature).collect();
+    let own = state
+        .all_rights()
+        .map(|rights| rights.object)
+        .take_while(|object| *object < FIRST_USER_OID);
+    let is_refused = |object: &Oid| {
+        allowed(state, role, ObjectClass::Routine, *object, Privileges::EXECUTE).is_empty()
+    };
+    let refused: Vec<(&str, String)> =
+        own.filter(is_refused).filter_map(functions::called_signature).collect();
     if refused.is_empty() {
         return None;
     }
@@ -186,7 +227,9 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
         // Plans name functions with the types that they take; where that is any, the name must do.
         let (name, rest) = name.split_once('(').unwrap_or((name, "any"));
         let types = rest.split(')').next().unwrap_or_default();
-        let called = refused.iter().find(|(refused, taken)| *refused == name && (taken == types || rest.contains("any")));
+        let called = refused
+            .iter()
+            .find(|(refused, taken)| *refused == name && (taken == types || rest.contains("any")));
         found = found.take().or_else(|| called.map(|(refused, _)| denied("function", refused)));
     };
     let mut in_plan = |plan: &mut LogicalPlan| {
@@ -212,7 +255,9 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
 pub fn check_routine(state: &CatalogState, role: Oid, routine: Oid) -> Result<(), Report> {
     // Everybody may, unless something else was said.
     let is_said = state.rights(routine).is_some_and(|rights| rights.acl.is_some());
-    if !is_said || !allowed(state, role, ObjectClass::Routine, routine, Privileges::EXECUTE).is_empty() {
+    if !is_said
+        || !allowed(state, role, ObjectClass::Routine, routine, Privileges::EXECUTE).is_empty()
+    {
         return Ok(());
     }
     let Some(found) = state.routine(routine) else { return Ok(()) };
@@ -247,19 +292,25 @@ pub fn row_security(
     is_on: bool,
 ) -> Result<Option<Arc<RowSecurity>>, Report> {
     let (role, security) = (roles(state, user, through), state.row_security(table));
-    let bypasses = state.role(role).is_some_and(|role| role.attributes.superuser || role.attributes.bypass_row_security);
+    let bypasses = state
+        .role(role)
+        .is_some_and(|role| role.attributes.superuser || role.attributes.bypass_row_security);
     let is_owner = state.has_rights_of(role, state.owner(table));
     if !security.is_enabled || bypasses || (is_owner && !security.is_forced) {
         return Ok(None);
     }
     if !is_on {
         let name = lookup::relation_name(state, table).unwrap_or_default();
-        let message = format!("query would be affected by row-level security policy for table \"{name}\"");
+        let message =
+            format!("query would be affected by row-level security policy for table \"{name}\"");
         let report = Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message);
-        let hint = "To disable the policy for the table's owner, use ALTER TABLE NO FORCE ROW LEVEL SECURITY.";
+        let hint = "To disable the policy for the table's owner, use ALTER TABLE NO FORCE ROW \
+                    LEVEL SECURITY.";
         return Err(if is_owner { report.with_hint(hint) } else { report });
     }
-    let counts = |policy: &&Arc<Policy>| policy.roles.iter().any(|of| *of == PUBLIC || state.has_rights_of(role, *of));
+    let counts = |policy: &&Arc<Policy>| {
+        policy.roles.iter().any(|of| *of == PUBLIC || state.has_rights_of(role, *of))
+    };
     let info = |query: &Option<ViewQuery>| query.as_ref().map(|query| Arc::new(query_info(query)));
     let policy = |policy: &Arc<Policy>| RowPolicy {
         name: policy.name.clone(),
@@ -275,20 +326,29 @@ pub fn row_security(
 /// The schemas that a role may not look into.
 pub fn barred_schemas(state: &CatalogState, role: Oid) -> Arc<[String]> {
     let is_barred = |schema: &&Arc<catalog::objects::Schema>| {
-        schema.owner.is_none() && allowed(state, role, ObjectClass::Schema, schema.oid, Privileges::USAGE).is_empty()
+        schema.owner.is_none()
+            && allowed(state, role, ObjectClass::Schema, schema.oid, Privileges::USAGE).is_empty()
     };
     state.schemas().filter(is_barred).map(|schema| schema.name.clone()).collect()
 }
 
-/// Whether a role may take the next value of a sequence; that of an identity column goes with the column.
+/// Whether a role may take the next value of a sequence; that of an identity column goes with the
+/// column.
 pub fn may_take_values(state: &CatalogState, role: Oid, sequence: Oid) -> bool {
-    let is_of_identity = state.sequence(sequence).is_some_and(|found| found.owner.is_some_and(|owner| owner.is_identity));
+    let is_of_identity = state
+        .sequence(sequence)
+        .is_some_and(|found| found.owner.is_some_and(|owner| owner.is_identity));
     let any_of = Privileges::USAGE.and(Privileges::UPDATE);
     is_of_identity || check_sequence(state, role, sequence, any_of).is_ok()
 }
 
 /// 42501 for a sequence that a role may not use in any of these ways.
-pub fn check_sequence(state: &CatalogState, role: Oid, sequence: Oid, any_of: Privileges) -> Result<(), Report> {
+pub fn check_sequence(
+    state: &CatalogState,
+    role: Oid,
+    sequence: Oid,
+    any_of: Privileges,
+) -> Result<(), Report> {
     match allowed(state, role, ObjectClass::Sequence, sequence, any_of).is_empty() {
         true => Err(denied_relation(state, sequence)),
         false => Ok(()),

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use catalog::objects::operators::{CastMethod, Operator};
-use catalog::objects::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType};
+use catalog::objects::routines::{
+    ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType,
+};
 use catalog::state::CatalogState;
 use common::composites::{RowDefinition, RowType};
 use common::ids::Oid;
@@ -15,7 +17,8 @@ use functions::user_casts::{Method, UserCast, UserCasts};
 
 use crate::built_in::functions::name as function_name;
 
-/// All of a catalog but triggers' functions, which nobody calls; with the operators and casts that are made of functions.
+/// All of a catalog but triggers' functions, which nobody calls; with the operators and casts that
+/// are made of functions.
 pub fn all(state: &CatalogState) -> Routines {
     with_changed(Routines::default(), state, state.routines().map(|routine| routine.oid))
 }
@@ -25,8 +28,13 @@ pub fn updated(routines: &Routines, old: &CatalogState, state: &CatalogState) ->
     with_changed(routines.clone(), state, state.changed_routines(old))
 }
 
-fn with_changed(mut routines: Routines, state: &CatalogState, changed: impl IntoIterator<Item = Oid>) -> Routines {
-    let schema_name = |oid: Oid| state.schema(oid).map(|schema| schema.name.clone()).unwrap_or_default();
+fn with_changed(
+    mut routines: Routines,
+    state: &CatalogState,
+    changed: impl IntoIterator<Item = Oid>,
+) -> Routines {
+    let schema_name =
+        |oid: Oid| state.schema(oid).map(|schema| schema.name.clone()).unwrap_or_default();
     for oid in changed {
         let routine = state.routine(oid).filter(|routine| !is_trigger(routine));
         routines.set(oid, routine.map(|routine| signature(routine, schema_name(routine.schema))));
@@ -43,7 +51,10 @@ fn with_changed(mut routines: Routines, state: &CatalogState, changed: impl Into
         let method = match cast.method {
             CastMethod::Relabel => Method::Relabel,
             CastMethod::ThroughText => Method::ThroughText,
-            CastMethod::Function(oid) => Method::Function(callee(oid)?, state.routine(oid).map_or(1, |routine| routine.inputs().count())),
+            CastMethod::Function(oid) => Method::Function(
+                callee(oid)?,
+                state.routine(oid).map_or(1, |routine| routine.inputs().count()),
+            ),
         };
         let context = match cast.context {
             catalog::objects::operators::CastContext::Implicit => CastContext::Implicit,
@@ -68,7 +79,12 @@ fn of_typed_tables(state: &CatalogState) -> impl Iterator<Item = UserCast> + '_ 
 
 /// An operator as a function of its operands.
 fn operator_signature(operator: &Operator, schema: String) -> Callable {
-    let parameter = |ty: &RoutineType| Parameter { name: None, ty: called_type(ty), default: None, domain: None };
+    let parameter = |ty: &RoutineType| Parameter {
+        name: None,
+        ty: called_type(ty),
+        default: None,
+        domain: None,
+    };
     Callable {
         oid: operator.oid,
         schema,
@@ -79,7 +95,12 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
         parameters: operator.operands().map(parameter).collect(),
         is_variadic: false,
         result: called_type(
-            &operator.function.as_ref().map_or(RoutineType::Value(Scalar::Void.into()), |function| function.result.clone()),
+            &operator
+                .function
+                .as_ref()
+                .map_or(RoutineType::Value(Scalar::Void.into()), |function| {
+                    function.result.clone()
+                }),
         ),
         outputs: Vec::new(),
         result_domain: None,
@@ -100,7 +121,11 @@ pub(crate) fn is_trigger(routine: &Routine) -> bool {
 /// The arguments that a caller gives: a procedure's are all of them.
 pub fn inputs(routine: &Routine) -> impl Iterator<Item = (usize, &RoutineArgument)> {
     let is_procedure = routine.kind == RoutineKind::Procedure;
-    routine.arguments.iter().enumerate().filter(move |(_, argument)| is_procedure || argument.mode.is_input())
+    routine
+        .arguments
+        .iter()
+        .enumerate()
+        .filter(move |(_, argument)| is_procedure || argument.mode.is_input())
 }
 
 fn signature(routine: &Routine, schema: String) -> Callable {
@@ -120,10 +145,20 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         is_aggregate: routine.kind == RoutineKind::Aggregate,
         same_as: routine.aggregate.as_ref().and_then(|aggregate| aggregate.same_as.clone()),
         parameters: parameters.collect(),
-        is_variadic: routine.arguments.iter().any(|argument| argument.mode == ArgumentMode::Variadic),
+        is_variadic: routine
+            .arguments
+            .iter()
+            .any(|argument| argument.mode == ArgumentMode::Variadic),
         result: called_type(&result),
-        outputs: if outputs.len() > 1 || routine.kind == RoutineKind::Procedure { outputs } else { Vec::new() },
-        result_domain: routine.outputs().next().map_or(routine.result_domain, |output| output.domain),
+        outputs: if outputs.len() > 1 || routine.kind == RoutineKind::Procedure {
+            outputs
+        } else {
+            Vec::new()
+        },
+        result_domain: routine
+            .outputs()
+            .next()
+            .map_or(routine.result_domain, |output| output.domain),
         returns_set: routine.returns_set,
         column,
         is_strict: routine.is_strict,
@@ -141,7 +176,8 @@ pub fn called_type(ty: &RoutineType) -> functions::routines::RoutineType {
     }
 }
 
-/// The type of the result, and the name of its only column: output arguments are a row, unless there is one alone.
+/// The type of the result, and the name of its only column: output arguments are a row, unless
+/// there is one alone.
 pub fn result(routine: &Routine) -> (RoutineType, Option<String>) {
     let outputs: Vec<&RoutineArgument> = routine.outputs().collect();
     match outputs.as_slice() {
@@ -165,14 +201,22 @@ pub fn result(routine: &Routine) -> (RoutineType, Option<String>) {
 pub fn settings(routine: &Routine) -> Vec<(String, String)> {
     let parts = |option: &String| {
         let (name, value) = option.strip_prefix("SET ")?.split_once(" TO ")?;
-        let unquoted = |text: &str| text.strip_prefix('\'').and_then(|text| text.strip_suffix('\'')).map(|text| text.replace("''", "'"));
-        let values: Vec<String> = value.split(", ").map(|text| unquoted(text).unwrap_or_else(|| text.to_owned())).collect();
+        let unquoted = |text: &str| {
+            text.strip_prefix('\'')
+                .and_then(|text| text.strip_suffix('\''))
+                .map(|text| text.replace("''", "'"))
+        };
+        let values: Vec<String> = value
+            .split(", ")
+            .map(|text| unquoted(text).unwrap_or_else(|| text.to_owned()))
+            .collect();
         Some((name.to_owned(), values.join(", ")))
     };
     routine.options.iter().filter_map(parts).collect()
 }
 
-/// Whether a routine runs as its owner, or with settings of its own: its body means something else than the same text in the place of its call.
+/// Whether a routine runs as its owner, or with settings of its own: its body means something else
+/// than the same text in the place of its call.
 pub fn is_apart(routine: &Routine) -> bool {
     routine.options.iter().any(|option| option == "SECURITY DEFINER" || option.starts_with("SET "))
 }

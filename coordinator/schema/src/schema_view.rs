@@ -1,4 +1,5 @@
-//! The binder's view of one catalog state, and everything else that is computed once for each catalog version.
+//! The binder's view of one catalog state, and everything else that is computed once for each
+//! catalog version.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -6,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 use arrow::datatypes::{Field, Schema};
 use binder::bound::ViewCheck;
 use binder::schema::{
-    CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, RowSecurity, UniqueKey, ViewInfo, ViewUse,
+    CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, RowSecurity,
+    UniqueKey, ViewInfo, ViewUse,
 };
 use catalog::dependencies::Dependencies;
 use catalog::objects::roles::BOOTSTRAP;
@@ -33,7 +35,8 @@ use crate::{routine_signatures, settings};
 /// The numbers of databases' views, above those of single sessions.
 const DATABASES: u64 = 1 << 63;
 
-/// With this many foreign keys to a table, what writing to it needs is worth keeping from one state to the next.
+/// With this many foreign keys to a table, what writing to it needs is worth keeping from one state
+/// to the next.
 const MANY_REFERENCES: usize = 16;
 
 type KeptTarget = Arc<(Arc<TargetTable>, Dependencies)>;
@@ -72,13 +75,20 @@ impl SchemaView {
     }
 
     /// A view of what one database has.
-    pub fn of_database(state: Arc<CatalogState>, system_catalog: &'static dyn SystemCatalog) -> Self {
+    pub fn of_database(
+        state: Arc<CatalogState>,
+        system_catalog: &'static dyn SystemCatalog,
+    ) -> Self {
         let number = u64::from(state.own_database().0) | DATABASES;
         Self::private(state, number, system_catalog)
     }
 
     /// A view of a state that one session alone sees, with a number of its own.
-    fn private(state: Arc<CatalogState>, number: u64, system_catalog: &'static dyn SystemCatalog) -> Self {
+    fn private(
+        state: Arc<CatalogState>,
+        number: u64,
+        system_catalog: &'static dyn SystemCatalog,
+    ) -> Self {
         Self {
             system_catalog,
             state,
@@ -99,7 +109,10 @@ impl SchemaView {
         let (routines, barred) = if state.shared_stamp() == self.state.shared_stamp() {
             (Arc::clone(self.routines()), Arc::clone(&self.barred))
         } else {
-            (Arc::new(routine_signatures::updated(self.routines(), &self.state, &state)), Arc::default())
+            (
+                Arc::new(routine_signatures::updated(self.routines(), &self.state, &state)),
+                Arc::default(),
+            )
         };
         self.kept_targets.lock().retain(|oid, _| state.table(*oid).is_some());
         Self {
@@ -130,7 +143,9 @@ impl SchemaView {
         if role == BOOTSTRAP || self.state.is_superuser(role) {
             return (Arc::clone(path), Arc::default());
         }
-        let barred = Arc::clone(self.barred.lock().entry(role).or_insert_with(|| barred_schemas(&self.state, role)));
+        let barred = Arc::clone(
+            self.barred.lock().entry(role).or_insert_with(|| barred_schemas(&self.state, role)),
+        );
         let open = if path.iter().any(|schema| barred.contains(schema)) {
             path.iter().filter(|schema| !barred.contains(schema)).cloned().collect()
         } else {
@@ -140,7 +155,11 @@ impl SchemaView {
     }
 
     /// What writing to a table needs; `None` when there is no such table.
-    pub fn target_table(&self, oid: Oid, settings: &SessionSettings) -> Result<Option<Arc<TargetTable>>, Report> {
+    pub fn target_table(
+        &self,
+        oid: Oid,
+        settings: &SessionSettings,
+    ) -> Result<Option<Arc<TargetTable>>, Report> {
         if let Some(found) = self.targets.lock().get(&oid) {
             return Ok(Some(Arc::clone(found)));
         }
@@ -150,9 +169,16 @@ impl SchemaView {
             Some(kept) => Arc::clone(&kept.0),
             None => {
                 let target = Arc::new(TargetTable::new(&self.state, &table, settings)?);
-                if target.foreign_keys.as_ref().is_some_and(|keys| keys.referenced_by.len() >= MANY_REFERENCES) {
-                    let dependencies = Dependencies::new(&self.state, [Lookup::Relation(oid)].into(), true);
-                    self.kept_targets.lock().insert(oid, Arc::new((Arc::clone(&target), dependencies)));
+                if target
+                    .foreign_keys
+                    .as_ref()
+                    .is_some_and(|keys| keys.referenced_by.len() >= MANY_REFERENCES)
+                {
+                    let dependencies =
+                        Dependencies::new(&self.state, [Lookup::Relation(oid)].into(), true);
+                    self.kept_targets
+                        .lock()
+                        .insert(oid, Arc::new((Arc::clone(&target), dependencies)));
                 }
                 target
             }
@@ -172,11 +198,18 @@ impl SchemaView {
             return self.target_table(oid, settings);
         }
         let Some(table) = self.state.table(oid) else { return Ok(None) };
-        Ok(Some(Arc::new(TargetTable::new(&self.state, &table, settings)?.through_views(checks, settings)?)))
+        Ok(Some(Arc::new(
+            TargetTable::new(&self.state, &table, settings)?.through_views(checks, settings)?,
+        )))
     }
 
     /// What writing to a table and those that inherit from it takes.
-    pub fn target_tree(&self, oid: Oid, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Arc<TargetTree>, Report> {
+    pub fn target_tree(
+        &self,
+        oid: Oid,
+        checks: &[ViewCheck],
+        settings: &SessionSettings,
+    ) -> Result<Arc<TargetTree>, Report> {
         if !checks.is_empty() {
             return TargetTree::new(self, oid, checks, settings).map(Arc::new);
         }
@@ -193,7 +226,8 @@ impl SchemaView {
         if let Some(found) = self.divisions.lock().get(&table.oid) {
             return found.clone();
         }
-        let columns: Vec<String> = table.visible_columns().map(|column| column.name.clone()).collect();
+        let columns: Vec<String> =
+            table.visible_columns().map(|column| column.name.clone()).collect();
         let division = PartitionRouter::new(&self.state, table, &columns).map(Arc::new);
         self.divisions.lock().insert(table.oid, division.clone());
         division
@@ -217,7 +251,11 @@ impl SchemaView {
             attnum: c.attnum,
             collation: c.collation,
             // What is made of the row's other columns is made when the row is written.
-            default: c.default.clone().filter(|_| c.generated != Some(Generated::Stored)).or_else(|| self.domain_default(c.domain?)),
+            default: c
+                .default
+                .clone()
+                .filter(|_| c.generated != Some(Generated::Stored))
+                .or_else(|| self.domain_default(c.domain?)),
             generation: c.default.clone().filter(|_| c.generated == Some(Generated::Stored)),
             generated: c.generated.map(|generated| match generated {
                 Generated::Stored => binder::schema::Generated::Stored,
@@ -246,29 +284,41 @@ impl SchemaView {
                 Enforcement::TableKey => None,
             })
             .collect();
-        let unique_indexes =
-            table.indexes.iter().filter_map(|oid| self.state.index(*oid)).filter(|i| i.unique && !by_constraint.contains(&i.oid)).map(
-                |i| UniqueKey {
-                    oid: i.oid,
-                    name: i.name.clone(),
-                    is_primary: false,
-                    attnums: i.columns.iter().map(|c| c.attnum).collect(),
-                    expressions: i.columns.iter().filter_map(|c| Some(c.expression.as_ref()?.text.clone())).collect(),
-                    predicate: i.predicate.as_ref().map(|predicate| predicate.text.clone()),
-                },
-            );
+        let unique_indexes = table
+            .indexes
+            .iter()
+            .filter_map(|oid| self.state.index(*oid))
+            .filter(|i| i.unique && !by_constraint.contains(&i.oid))
+            .map(|i| UniqueKey {
+                oid: i.oid,
+                name: i.name.clone(),
+                is_primary: false,
+                attnums: i.columns.iter().map(|c| c.attnum).collect(),
+                expressions: i
+                    .columns
+                    .iter()
+                    .filter_map(|c| Some(c.expression.as_ref()?.text.clone()))
+                    .collect(),
+                predicate: i.predicate.as_ref().map(|predicate| predicate.text.clone()),
+            });
         let info = Arc::new(RelationInfo {
             oid: table.oid,
             schema: schema.to_owned(),
             name: table.name.clone(),
-            kind: if table.materialized.is_some() { RelationKind::MaterializedView } else { RelationKind::Table },
+            kind: if table.materialized.is_some() {
+                RelationKind::MaterializedView
+            } else {
+                RelationKind::Table
+            },
             columns: columns.collect(),
             unique_keys: unique_keys.chain(unique_indexes).collect(),
             checks: table.checks.iter().map(|c| (c.name.clone(), c.expression.clone())).collect(),
-            view: table
-                .materialized
-                .as_ref()
-                .map(|materialized| Arc::new(ViewInfo { is_populated: materialized.is_populated, ..query_info(&materialized.query) })),
+            view: table.materialized.as_ref().map(|materialized| {
+                Arc::new(ViewInfo {
+                    is_populated: materialized.is_populated,
+                    ..query_info(&materialized.query)
+                })
+            }),
             tree: self.state.children(table.oid).next().map(|_| TableTree::source(table)),
             is_divided: table.is_divided(),
             source: PartitaTable::source(table),
@@ -279,26 +329,42 @@ impl SchemaView {
 }
 
 fn uses_of(query: &ViewQuery) -> Vec<ViewUse> {
-    query.uses.iter().map(|u| ViewUse { relation: u.relation, name: u.name.clone(), columns: u.columns.clone() }).collect()
+    query
+        .uses
+        .iter()
+        .map(|u| ViewUse { relation: u.relation, name: u.name.clone(), columns: u.columns.clone() })
+        .collect()
 }
 
 /// What WITH CHECK OPTION says.
 pub fn check_option(view: &View) -> Option<CheckOption> {
     let (_, value) = view.options.iter().find(|(name, _)| name == "check_option")?;
-    Some(if value.eq_ignore_ascii_case("local") { CheckOption::Local } else { CheckOption::Cascaded })
+    Some(if value.eq_ignore_ascii_case("local") {
+        CheckOption::Local
+    } else {
+        CheckOption::Cascaded
+    })
 }
 
 /// What its triggers carry out in its place.
 fn instead_of(view: &View) -> InsteadOf {
     let has = |fires: fn(&catalog::objects::triggers::TriggerEvents) -> bool| {
-        view.triggers.iter().any(|trigger| trigger.is_instead && trigger.is_enabled && fires(&trigger.events))
+        view.triggers
+            .iter()
+            .any(|trigger| trigger.is_instead && trigger.is_enabled && fires(&trigger.events))
     };
-    InsteadOf { insert: has(|events| events.insert), update: has(|events| events.update), delete: has(|events| events.delete) }
+    InsteadOf {
+        insert: has(|events| events.insert),
+        update: has(|events| events.update),
+        delete: has(|events| events.delete),
+    }
 }
 
 /// Whether a view has a storage parameter that is on.
 pub fn has_option(view: &View, option: &str) -> bool {
-    view.options.iter().any(|(name, value)| name == option && settings::parse_bool(value).unwrap_or(false))
+    view.options
+        .iter()
+        .any(|(name, value)| name == option && settings::parse_bool(value).unwrap_or(false))
 }
 
 /// A query that the catalog keeps, as a view's.
@@ -330,7 +396,8 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
             collation: None,
         })
         .collect();
-    let fields: Vec<Field> = view.columns.iter().map(|(name, ty)| Field::new(name, ty.arrow(), true)).collect();
+    let fields: Vec<Field> =
+        view.columns.iter().map(|(name, ty)| Field::new(name, ty.arrow(), true)).collect();
     RelationInfo {
         oid: view.oid,
         schema: schema.to_owned(),
@@ -353,7 +420,12 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
 }
 
 impl CatalogView for SchemaView {
-    fn row_security(&self, table: Oid, through: Option<Oid>, settings: &SessionSettings) -> Result<Option<Arc<RowSecurity>>, Report> {
+    fn row_security(
+        &self,
+        table: Oid,
+        through: Option<Oid>,
+        settings: &SessionSettings,
+    ) -> Result<Option<Arc<RowSecurity>>, Report> {
         if !self.state.row_security(table).is_enabled {
             return Ok(None);
         }
@@ -384,7 +456,9 @@ impl CatalogView for SchemaView {
     }
 
     fn relation_by_oid(&self, oid: Oid) -> Option<(String, String)> {
-        let named = |schema: Oid, name: &str| Some((self.state.schema(schema)?.name.clone(), name.to_owned()));
+        let named = |schema: Oid, name: &str| {
+            Some((self.state.schema(schema)?.name.clone(), name.to_owned()))
+        };
         if let Some(table) = self.state.table(oid) {
             return named(table.schema, &table.name);
         }
@@ -415,7 +489,12 @@ pub struct LoggedView<'a> {
 }
 
 impl CatalogView for LoggedView<'_> {
-    fn row_security(&self, table: Oid, through: Option<Oid>, settings: &SessionSettings) -> Result<Option<Arc<RowSecurity>>, Report> {
+    fn row_security(
+        &self,
+        table: Oid,
+        through: Option<Oid>,
+        settings: &SessionSettings,
+    ) -> Result<Option<Arc<RowSecurity>>, Report> {
         through.into_iter().chain([table]).for_each(|oid| self.log.add(Lookup::Relation(oid)));
         self.view.row_security(table, through, settings)
     }
@@ -432,10 +511,16 @@ impl CatalogView for LoggedView<'_> {
 
     fn relation_by_oid(&self, oid: Oid) -> Option<(String, String)> {
         let state = &self.view.state;
-        let is_stored =
-            state.table(oid).is_some() || state.view(oid).is_some() || state.index(oid).is_some() || state.sequence(oid).is_some();
+        let is_stored = state.table(oid).is_some()
+            || state.view(oid).is_some()
+            || state.index(oid).is_some()
+            || state.sequence(oid).is_some();
         // Any table may have a key constraint with this oid.
-        self.log.add(if is_stored || oid < FIRST_USER_OID { Lookup::Relation(oid) } else { Lookup::AllRelations });
+        self.log.add(if is_stored || oid < FIRST_USER_OID {
+            Lookup::Relation(oid)
+        } else {
+            Lookup::AllRelations
+        });
         self.view.relation_by_oid(oid)
     }
 

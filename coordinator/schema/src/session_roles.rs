@@ -1,7 +1,9 @@
-//! Whose rights a session's statements have: who has connected, for whom the session acts since, and what SET ROLE says.
+//! Whose rights a session's statements have: who has connected, for whom the session acts since,
+//! and what SET ROLE says.
 //!
-//! It is a part of the settings, so that it follows the transaction as they do ([`crate::settings::scope`]), and of what statements are bound for: a
-//! statement is bound for one role, and what that role may not do is found out then ([`crate::privileges`]).
+//! It is a part of the settings, so that it follows the transaction as they do
+//! ([`crate::settings::scope`]), and of what statements are bound for: a statement is bound for one
+//! role, and what that role may not do is found out then ([`crate::privileges`]).
 
 use std::sync::Arc;
 
@@ -22,7 +24,11 @@ pub struct Identity {
 impl Identity {
     /// That of a role.
     pub fn of(role: &Role) -> Self {
-        Self { oid: role.oid, name: role.name.as_str().into(), is_superuser: role.attributes.superuser }
+        Self {
+            oid: role.oid,
+            name: role.name.as_str().into(),
+            is_superuser: role.attributes.superuser,
+        }
     }
 
     /// The superuser that is always there, by a name.
@@ -70,12 +76,15 @@ impl SessionRoles {
         Ok(Self { default_role: roles.role.clone(), ..roles })
     }
 
-    /// The same with the roles as the catalog has them now; `None` while it is what it was. Whether the client is a superuser was decided when it came.
+    /// The same with the roles as the catalog has them now; `None` while it is what it was. Whether
+    /// the client is a superuser was decided when it came.
     pub fn renewed(&self, state: &CatalogState) -> Option<Self> {
         if self.as_of == state.version() {
             return None;
         }
-        let now = |identity: &Identity| state.role(identity.oid).map_or_else(|| identity.clone(), |role| Identity::of(role));
+        let now = |identity: &Identity| {
+            state.role(identity.oid).map_or_else(|| identity.clone(), |role| Identity::of(role))
+        };
         Some(Self {
             login: Identity { is_superuser: self.login.is_superuser, ..now(&self.login) },
             session: now(&self.session),
@@ -124,24 +133,45 @@ impl SessionRoles {
         if !self.is_restricted {
             return Ok(());
         }
-        Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("cannot {what} within security-restricted operation")))
+        Err(Report::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("cannot {what} within security-restricted operation"),
+        ))
     }
 
-    /// Who the session becomes when one of the settings that tell it ([`Self::is_setting`]) is set; `None` is the default.
-    pub fn with(&self, state: &CatalogState, name: &str, value: Option<&str>) -> Result<Self, Report> {
+    /// Who the session becomes when one of the settings that tell it ([`Self::is_setting`]) is set;
+    /// `None` is the default.
+    pub fn with(
+        &self,
+        state: &CatalogState,
+        name: &str,
+        value: Option<&str>,
+    ) -> Result<Self, Report> {
         self.refuse_in_definer(name)?;
         let denied = |what: &str, role: &str| {
-            Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set {what} \"{role}\"")))
+            Err(Report::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied to set {what} \"{role}\""),
+            ))
         };
         let named = |name: &str| {
-            let missing = || Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"));
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("role \"{name}\" does not exist"),
+                )
+            };
             state.role_named(name).map(|role| Identity::of(role)).ok_or_else(missing)
         };
         if name == "role" {
-            let Some(value) = value else { return Ok(Self { role: self.default_role.clone(), ..self.clone() }) };
+            let Some(value) = value else {
+                return Ok(Self { role: self.default_role.clone(), ..self.clone() });
+            };
             let role = (value != "none").then(|| named(value)).transpose()?;
             return match &role {
-                Some(role) if !state.is_member_of(self.session.oid, role.oid) => denied("role", &role.name),
+                Some(role) if !state.is_member_of(self.session.oid, role.oid) => {
+                    denied("role", &role.name)
+                }
                 _ => Ok(Self { role, ..self.clone() }),
             };
         }
@@ -149,7 +179,11 @@ impl SessionRoles {
         if session.oid != self.login.oid && !self.login.is_superuser {
             return denied("session authorization", &session.name);
         }
-        Ok(Self { session, role: self.default_role.clone().filter(|_| value.is_none()), ..self.clone() })
+        Ok(Self {
+            session,
+            role: self.default_role.clone().filter(|_| value.is_none()),
+            ..self.clone()
+        })
     }
 
     fn refuse_in_definer(&self, setting: &str) -> Result<(), Report> {
@@ -157,7 +191,8 @@ impl SessionRoles {
         if self.definer.is_none() {
             return Ok(());
         }
-        let message = format!("cannot set parameter \"{setting}\" within security-definer function");
+        let message =
+            format!("cannot set parameter \"{setting}\" within security-definer function");
         Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 }

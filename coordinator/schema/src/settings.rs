@@ -1,8 +1,10 @@
-//! The session's settings (PostgreSQL's GUCs): their names, defaults, checks and what they mean to the rest.
+//! The session's settings (PostgreSQL's GUCs): their names, defaults, checks and what they mean to
+//! the rest.
 //!
-//! A setting is a row of [`registry`]. Those with a meaning here are parsed when they are set, so that a wrong value fails with PostgreSQL's
-//! words at SET; those without one are kept and shown, because drivers set them. A setting that concerns integrity or access
-//! has its effect, or refuses the values that would need one.
+//! A setting is a row of [`registry`]. Those with a meaning here are parsed when they are set, so
+//! that a wrong value fails with PostgreSQL's words at SET; those without one are kept and shown,
+//! because drivers set them. A setting that concerns integrity or access has its effect, or refuses
+//! the values that would need one.
 
 pub mod cluster;
 pub mod planning;
@@ -38,8 +40,11 @@ use crate::isolation::{Isolation, Modes};
 use crate::session_roles::{Identity, SessionRoles};
 
 /// See [`SearchSettings::thresholds`].
-const THRESHOLDS: [&str; 3] =
-    ["pg_trgm.similarity_threshold", "pg_trgm.word_similarity_threshold", "pg_trgm.strict_word_similarity_threshold"];
+const THRESHOLDS: [&str; 3] = [
+    "pg_trgm.similarity_threshold",
+    "pg_trgm.word_similarity_threshold",
+    "pg_trgm.strict_word_similarity_threshold",
+];
 
 /// A session's settings.
 #[derive(Clone, Debug)]
@@ -72,7 +77,8 @@ pub struct Settings {
     revision: Revision,
 }
 
-/// Identifies a state of the settings: equal revisions have equal values, also across copies and rollbacks.
+/// Identifies a state of the settings: equal revisions have equal values, also across copies and
+/// rollbacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revision(u64);
 
@@ -96,7 +102,8 @@ pub struct Keepalive {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timeouts {
     pub lock: Option<Duration>,
-    /// How long a wait for a lock lasts before a deadlock is looked for; `None`: as long as by default.
+    /// How long a wait for a lock lasts before a deadlock is looked for; `None`: as long as by
+    /// default.
     pub deadlock: Option<Duration>,
     pub statement: Option<Duration>,
     pub idle: Option<Duration>,
@@ -162,12 +169,19 @@ impl Settings {
             database: database.into(),
             revision: Revision::next(),
         };
-        settings.refresh("search_path", "\"$user\", public").expect("the default search path is valid");
+        settings
+            .refresh("search_path", "\"$user\", public")
+            .expect("the default search path is valid");
         settings
     }
 
     /// The settings that expressions read.
-    pub fn for_expressions(&self, backend_pid: i32, transaction_micros: i64, statement_micros: i64) -> SessionSettings {
+    pub fn for_expressions(
+        &self,
+        backend_pid: i32,
+        transaction_micros: i64,
+        statement_micros: i64,
+    ) -> SessionSettings {
         SessionSettings {
             stamp: None,
             format: FormatSettings { transaction_micros, ..self.format },
@@ -212,7 +226,9 @@ impl Settings {
         match self.freshness {
             FreshnessSetting::Strong => IndexFreshness::Strong,
             FreshnessSetting::Session => IndexFreshness::Session(last_commit),
-            FreshnessSetting::Within(duration) => IndexFreshness::Within(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)),
+            FreshnessSetting::Within(duration) => {
+                IndexFreshness::Within(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
+            }
             FreshnessSetting::Any => IndexFreshness::Any,
         }
     }
@@ -228,7 +244,8 @@ impl Settings {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// A statement's text as the standard writes strings: without escapes, unless `standard_conforming_strings` is off.
+    /// A statement's text as the standard writes strings: without escapes, unless
+    /// `standard_conforming_strings` is off.
     pub fn statement_text<'t>(&self, text: &'t str) -> Cow<'t, str> {
         match self.values.get("standard_conforming_strings").map(String::as_str) {
             Some("off") => syntax::lexer::escape_strings::conforming(text),
@@ -280,14 +297,22 @@ impl Settings {
         self.is_replica
     }
 
-    /// 55000 for a statement that uses a user-defined view although `restrict_nonsystem_relation_kind` forbids that.
+    /// 55000 for a statement that uses a user-defined view although
+    /// `restrict_nonsystem_relation_kind` forbids that.
     pub fn restricted_view(&self, state: &CatalogState, accesses: &Accesses) -> Option<Report> {
-        let mut used = accesses.relations.iter().filter(|access| self.restricts_views && access.relation >= FIRST_USER_OID);
+        let mut used = accesses
+            .relations
+            .iter()
+            .filter(|access| self.restricts_views && access.relation >= FIRST_USER_OID);
         let view = used.find_map(|access| state.view(access.relation))?;
-        Some(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("access to non-system view \"{}\" is restricted", view.name)))
+        Some(Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("access to non-system view \"{}\" is restricted", view.name),
+        ))
     }
 
-    /// Whether a function's SET clause has switched `transaction_read_only` on. SET and `set_config` change the transaction's modes instead.
+    /// Whether a function's SET clause has switched `transaction_read_only` on. SET and
+    /// `set_config` change the transaction's modes instead.
     pub fn is_read_only_by_function(&self) -> bool {
         self.values.get("transaction_read_only").is_some_and(|value| value == "on")
     }
@@ -332,7 +357,9 @@ impl Settings {
         Some(match name.to_ascii_lowercase().as_str() {
             "role" => self.roles.shown_role().to_owned(),
             "session_authorization" => self.roles.session().name.to_string(),
-            "is_superuser" => if self.roles.current().is_superuser { "on" } else { "off" }.to_owned(),
+            "is_superuser" => {
+                if self.roles.current().is_superuser { "on" } else { "off" }.to_owned()
+            }
             _ => return None,
         })
     }
@@ -369,7 +396,11 @@ impl Settings {
             DescribedSetting {
                 name: d.name,
                 value: plain(&value),
-                reset: plain(if cluster::has(d.name) { &value } else { self.defaults.get(d.name).unwrap_or(&d.default) }),
+                reset: plain(if cluster::has(d.name) {
+                    &value
+                } else {
+                    self.defaults.get(d.name).unwrap_or(&d.default)
+                }),
                 default: plain(&d.default),
                 unit: d.unit,
                 category: d.category,
@@ -389,7 +420,8 @@ impl Settings {
     /// Name and value of everything that ParameterStatus tells at the start.
     pub fn reported(&self) -> impl Iterator<Item = (&'static str, String)> + '_ {
         let own = ["is_superuser", "session_authorization"].into_iter();
-        own.chain(REGISTRY.iter().filter(|d| d.is_reported()).map(|d| d.name)).map(|name| (name, self.show(name).unwrap_or_default()))
+        own.chain(REGISTRY.iter().filter(|d| d.is_reported()).map(|d| d.name))
+            .map(|name| (name, self.show(name).unwrap_or_default()))
     }
 
     /// Whether a change of this setting is told to the client; answers the name to tell.
@@ -408,11 +440,17 @@ impl Settings {
         };
         self.check_privilege(known)?;
         if cluster::has(known.name) {
-            return Err(fixed(known).with_hint("Use ALTER SYSTEM to change it for the whole cluster."));
+            return Err(
+                fixed(known).with_hint("Use ALTER SYSTEM to change it for the whole cluster.")
+            );
         }
         if known.is_fixed() {
             // Setting it to what it is does no harm, and drivers do.
-            return if value.eq_ignore_ascii_case(&self.show(known.name)?) { Ok(()) } else { Err(fixed(known)) };
+            return if value.eq_ignore_ascii_case(&self.show(known.name)?) {
+                Ok(())
+            } else {
+                Err(fixed(known))
+            };
         }
         let value = check(known, &name.to_ascii_lowercase(), value, &self.format)?;
         self.refresh(known.name, &value)?;
@@ -429,7 +467,10 @@ impl Settings {
         if known.context != "superuser" || self.roles.current().is_superuser {
             return Ok(());
         }
-        Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{}\"", known.name)))
+        Err(Report::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied to set parameter \"{}\"", known.name),
+        ))
     }
 
     /// Sets what RESET goes back to: the client's startup parameters.
@@ -505,17 +546,27 @@ impl Settings {
                 (self.format.date_format, self.format.date_order) = (format, order);
             }
             "TimeZone" => self.format.time_zone = settings_text::parse_time_zone(value)?,
-            "IntervalStyle" => self.format.interval_style = settings_text::parse_interval_style(value)?,
+            "IntervalStyle" => {
+                self.format.interval_style = settings_text::parse_interval_style(value)?
+            }
             "bytea_output" => self.format.bytea_output = settings_text::parse_bytea_output(value)?,
             "extra_float_digits" => self.format.extra_float_digits = value.parse().unwrap_or(1),
             "search_path" => {
                 let names = split_identifiers(value).ok_or_else(|| invalid(name, value))?;
                 let user = self.roles.current().name.to_string();
-                self.search_path = names.into_iter().map(|n| if n == "$user" { user.clone() } else { n }).collect();
+                self.search_path = names
+                    .into_iter()
+                    .map(|n| if n == "$user" { user.clone() } else { n })
+                    .collect();
             }
-            "partita.index_freshness" => self.freshness = parse_freshness(value).ok_or_else(|| invalid(name, value))?,
+            "partita.index_freshness" => {
+                self.freshness = parse_freshness(value).ok_or_else(|| invalid(name, value))?
+            }
             "partita.read_staleness" => self.read_staleness = bound(value),
-            cluster::LOG_MIN_DURATION => self.log_min_duration = Some(parse_duration(value).map_or(Duration::MAX, Duration::from_millis)),
+            cluster::LOG_MIN_DURATION => {
+                self.log_min_duration =
+                    Some(parse_duration(value).map_or(Duration::MAX, Duration::from_millis))
+            }
             "row_security" => self.row_security = value == "on",
             "array_nulls" => self.format.array_nulls = value == "on",
             "transform_null_equals" => self.null_equals = value == "on",
@@ -526,19 +577,28 @@ impl Settings {
             "session_replication_role" => self.is_replica = value == "replica",
             "restrict_nonsystem_relation_kind" => self.restricts_views = restricts_views(value)?,
             "exit_on_error" => self.exits_on_error = value == "on",
-            "client_encoding" => self.client_encoding = Charset::named(value).ok_or_else(|| invalid(name, value))??,
+            "client_encoding" => {
+                self.client_encoding =
+                    Charset::named(value).ok_or_else(|| invalid(name, value))??
+            }
             "tcp_keepalives_idle" => self.keepalive.idle = seconds(name, value),
             "tcp_keepalives_interval" => self.keepalive.interval = seconds(name, value),
-            "tcp_keepalives_count" => self.keepalive.count = value.parse().ok().filter(|count| *count > 0),
+            "tcp_keepalives_count" => {
+                self.keepalive.count = value.parse().ok().filter(|count| *count > 0)
+            }
             "tcp_user_timeout" => self.keepalive.user_timeout = bound(value),
             "deadlock_timeout" => self.timeouts.deadlock = bound(value),
             "lock_timeout" => self.timeouts.lock = bound(value),
             "statement_timeout" => self.timeouts.statement = bound(value),
-            "default_transaction_isolation" => self.default_modes.isolation = Isolation::named(value).unwrap_or_default(),
+            "default_transaction_isolation" => {
+                self.default_modes.isolation = Isolation::named(value).unwrap_or_default()
+            }
             "default_transaction_read_only" => self.default_modes.read_only = value == "on",
             "default_transaction_deferrable" => self.default_modes.deferrable = value == "on",
             "idle_session_timeout" => self.timeouts.idle = bound(value),
-            "idle_in_transaction_session_timeout" => self.timeouts.idle_in_transaction = bound(value),
+            "idle_in_transaction_session_timeout" => {
+                self.timeouts.idle_in_transaction = bound(value)
+            }
             _ if self.planning.set(name, value) => {}
             _ => return Ok(()),
         }
@@ -571,21 +631,34 @@ fn bound(value: &str) -> Option<Duration> {
 
 /// The same for a setting that counts seconds.
 fn seconds(name: &str, value: &str) -> Option<Duration> {
-    without_unit(definition(name)?, value).parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
+    without_unit(definition(name)?, value)
+        .parse()
+        .ok()
+        .filter(|seconds| *seconds > 0)
+        .map(Duration::from_secs)
 }
 
-/// Whether a value of `restrict_nonsystem_relation_kind` lists views. There are no foreign tables to restrict.
+/// Whether a value of `restrict_nonsystem_relation_kind` lists views. There are no foreign tables
+/// to restrict.
 fn restricts_views(value: &str) -> Result<bool, Report> {
-    let wrong = |detail: String| invalid("restrict_nonsystem_relation_kind", value).with_detail(detail);
-    let kinds = split_identifiers(value).ok_or_else(|| wrong("List syntax is invalid.".to_owned()))?;
-    match kinds.iter().find(|kind| !matches!(kind.to_ascii_lowercase().as_str(), "view" | "foreign-table")) {
+    let wrong =
+        |detail: String| invalid("restrict_nonsystem_relation_kind", value).with_detail(detail);
+    let kinds =
+        split_identifiers(value).ok_or_else(|| wrong("List syntax is invalid.".to_owned()))?;
+    match kinds
+        .iter()
+        .find(|kind| !matches!(kind.to_ascii_lowercase().as_str(), "view" | "foreign-table"))
+    {
         Some(unknown) => Err(wrong(format!("Unrecognized key word: \"{unknown}\"."))),
         None => Ok(kinds.iter().any(|kind| kind.eq_ignore_ascii_case("view"))),
     }
 }
 
 fn unknown(name: &str) -> Report {
-    Report::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+    Report::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("unrecognized configuration parameter \"{name}\""),
+    )
 }
 
 fn parse_freshness(text: &str) -> Option<FreshnessSetting> {
@@ -593,7 +666,9 @@ fn parse_freshness(text: &str) -> Option<FreshnessSetting> {
         "strong" => Some(FreshnessSetting::Strong),
         "session" => Some(FreshnessSetting::Session),
         "any" => Some(FreshnessSetting::Any),
-        other => parse_duration(other).map(|ms| FreshnessSetting::Within(Duration::from_millis(ms))),
+        other => {
+            parse_duration(other).map(|ms| FreshnessSetting::Within(Duration::from_millis(ms)))
+        }
     }
 }
 
@@ -629,7 +704,11 @@ mod tests {
 
     #[test]
     fn the_registry_is_sorted_and_its_defaults_are_valid() {
-        assert!(REGISTRY.windows(2).all(|w| w[0].name.to_ascii_lowercase() < w[1].name.to_ascii_lowercase()));
+        assert!(
+            REGISTRY
+                .windows(2)
+                .all(|w| w[0].name.to_ascii_lowercase() < w[1].name.to_ascii_lowercase())
+        );
         let mut settings = Settings::new("u", "d");
         for d in REGISTRY.iter().filter(|d| !cluster::has(d.name)) {
             settings.set(d.name, &d.default).unwrap();
@@ -639,7 +718,10 @@ mod tests {
 
     #[test]
     fn lists() {
-        assert_eq!(split_identifiers("\"$user\", Public , \"A b\"").unwrap(), ["$user", "public", "A b"]);
+        assert_eq!(
+            split_identifiers("\"$user\", Public , \"A b\"").unwrap(),
+            ["$user", "public", "A b"]
+        );
         assert_eq!(split_identifiers("\"a"), None);
     }
 

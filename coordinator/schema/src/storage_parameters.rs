@@ -1,8 +1,10 @@
 //! Partitioning as storage parameters.
 //!
-//! pg_dump knows nothing of Partita's clauses, but it copies `pg_class.reloptions` into `WITH (…)`. So everything that decides where rows and index entries are
-//! stored can also be written as a parameter. [`shown`] derives the parameters from the catalog's objects, so that they are right after any rename or schema
-//! change; [`colocation`] names the groups of co-located tables. docs/backup.md lists the parameters.
+//! pg_dump knows nothing of Partita's clauses, but it copies `pg_class.reloptions` into `WITH (…)`.
+//! So everything that decides where rows and index entries are stored can also be written as a
+//! parameter. [`shown`] derives the parameters from the catalog's objects, so that they are right
+//! after any rename or schema change; [`colocation`] names the groups of co-located tables.
+//! docs/backup.md lists the parameters.
 
 pub mod colocation;
 pub mod shown;
@@ -47,11 +49,30 @@ pub const SCOPE: &str = "scope";
 pub const MAINTENANCE: &str = "maintenance";
 
 /// The parameters of tables that PostgreSQL does not have.
-pub const OF_TABLES: [&str; 10] =
-    [PARTITION_BY, SPLIT_AT, KEY_COLUMNS, PARTITIONS, BUCKETS, POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE, COLOCATE_WITH, COLOCATION_GROUP];
+pub const OF_TABLES: [&str; 10] = [
+    PARTITION_BY,
+    SPLIT_AT,
+    KEY_COLUMNS,
+    PARTITIONS,
+    BUCKETS,
+    POLICY,
+    SPLIT_SIZE,
+    PARTITIONS_PER_NODE,
+    COLOCATE_WITH,
+    COLOCATION_GROUP,
+];
 
 /// The parameters of indexes that PostgreSQL does not have.
-pub const OF_INDEXES: [&str; 8] = [SCOPE, MAINTENANCE, PARTITION_BY, SPLIT_AT, PARTITIONS, POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE];
+pub const OF_INDEXES: [&str; 8] = [
+    SCOPE,
+    MAINTENANCE,
+    PARTITION_BY,
+    SPLIT_AT,
+    PARTITIONS,
+    POLICY,
+    SPLIT_SIZE,
+    PARTITIONS_PER_NODE,
+];
 /// The parameters of a policy, which can be changed without moving a row.
 pub const OF_POLICIES: [&str; 3] = [POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE];
 /// The parameters of an index whose change makes its entries again.
@@ -76,6 +97,11 @@ pub struct IndexShape<'a> {
 impl IndexShape<'_> {
     /// A local unique index is sound only if equal keys are in the same partition.
     pub fn can_be_local(self, table: &Table) -> bool {
-        !self.unique || table.partitioning.routing_columns().iter().all(|attnum| self.columns.iter().any(|column| column.attnum == *attnum))
+        !self.unique
+            || table
+                .partitioning
+                .routing_columns()
+                .iter()
+                .all(|attnum| self.columns.iter().any(|column| column.attnum == *attnum))
     }
 }

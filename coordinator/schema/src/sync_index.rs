@@ -48,14 +48,30 @@ impl IndexEntry {
 
 impl SyncIndex {
     /// All of a table.
-    pub(crate) fn all_of(state: &CatalogState, table: &Table, settings: &SessionSettings) -> Result<Vec<Self>, Report> {
-        let is_one = |index: &&Arc<Index>| matches!(index.scope, IndexScope::Global { maintenance: Maintenance::Sync, .. });
-        state.indexes_of(table).filter(is_one).map(|index| Self::new(state, index, table, settings)).collect()
+    pub(crate) fn all_of(
+        state: &CatalogState,
+        table: &Table,
+        settings: &SessionSettings,
+    ) -> Result<Vec<Self>, Report> {
+        let is_one = |index: &&Arc<Index>| {
+            matches!(index.scope, IndexScope::Global { maintenance: Maintenance::Sync, .. })
+        };
+        state
+            .indexes_of(table)
+            .filter(is_one)
+            .map(|index| Self::new(state, index, table, settings))
+            .collect()
     }
 
     /// Collects what writing entries needs.
-    pub fn new(state: &CatalogState, index: &Arc<Index>, table: &Table, settings: &SessionSettings) -> Result<Self, Report> {
-        let missing_map = || Report::internal(format!("index \"{}\" has no partition map", index.name));
+    pub fn new(
+        state: &CatalogState,
+        index: &Arc<Index>,
+        table: &Table,
+        settings: &SessionSettings,
+    ) -> Result<Self, Report> {
+        let missing_map =
+            || Report::internal(format!("index \"{}\" has no partition map", index.name));
         let include: Vec<usize> = index.include.iter().map(|a| place(*a)).collect();
         let mut value_types = vec![Scalar::Bytea.into()];
         value_types.extend(include.iter().map(|&at| table.columns[at].ty));
@@ -71,7 +87,12 @@ impl SyncIndex {
 
     /// Where the index's entries go.
     pub fn destination(&self) -> Destination<'_> {
-        Destination { relation: self.index.storage, map: &self.map, bounds: &self.bounds, constraint: Some(self.index.oid) }
+        Destination {
+            relation: self.index.storage,
+            map: &self.map,
+            bounds: &self.bounds,
+            constraint: Some(self.index.oid),
+        }
     }
 
     /// The entry of a stored row; `None` for a row that a partial index does not have.
@@ -101,22 +122,42 @@ impl SyncIndex {
 /// The columns of a stored row as the expressions of indexes name them.
 pub fn stored_columns(columns: &[Column]) -> Vec<binder::NamedColumn> {
     // What has no name cannot be named.
-    let name = |column: &Column| if column.dropped || column.hidden { format!("\u{1}{}", column.attnum) } else { column.name.clone() };
+    let name = |column: &Column| {
+        if column.dropped || column.hidden {
+            format!("\u{1}{}", column.attnum)
+        } else {
+            column.name.clone()
+        }
+    };
     columns.iter().map(|column| (name(column), column.ty, column.collation)).collect()
 }
 
 /// What an index takes from rows, also where it calls user-defined functions.
-pub fn indexed_values(table: &Table, index: &Index, settings: &SessionSettings) -> Result<IndexedValues, Report> {
+pub fn indexed_values(
+    table: &Table,
+    index: &Index,
+    settings: &SessionSettings,
+) -> Result<IndexedValues, Report> {
     IndexedValues::bound_by(table, index, |computation| {
         let (columns, reader) = (stored_columns(&table.columns), settings.for_definition());
-        let bound = binder::bind_expression(&computation.text, &columns, computation.ty, &reader).map_err(|e| e.report())?;
-        RowExpression::compile(&bound.expr, &[("t", &table.row_types())], &[], computation.ty, settings)
+        let bound = binder::bind_expression(&computation.text, &columns, computation.ty, &reader)
+            .map_err(|e| e.report())?;
+        RowExpression::compile(
+            &bound.expr,
+            &[("t", &table.row_types())],
+            &[],
+            computation.ty,
+            settings,
+        )
     })
 }
 
 /// The table key in the value of an index entry.
 pub fn table_key(value: &[u8]) -> Result<Bytes, Report> {
-    match RowReader::new(value).and_then(|mut reader| reader.next_field(Scalar::Bytea.into())).map_err(|e| e.report())? {
+    match RowReader::new(value)
+        .and_then(|mut reader| reader.next_field(Scalar::Bytea.into()))
+        .map_err(|e| e.report())?
+    {
         Some(Field::Bytea(key)) => Ok(Bytes::copy_from_slice(key)),
         _ => Err(Report::internal("an index entry has no table key")),
     }

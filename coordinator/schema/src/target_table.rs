@@ -1,8 +1,9 @@
-//! All that writing to a table needs, computed once for each catalog version: where columns stand in the stored row, how the key is made, which
-//! constraints are checked, which synchronous index entries go along.
+//! All that writing to a table needs, computed once for each catalog version: where columns stand
+//! in the stored row, how the key is made, which constraints are checked, which synchronous index
+//! entries go along.
 //!
-//! A *visible row* has one value for each column that `*` shows; a *stored row* has one for each column that the table ever had, plus the hidden
-//! row id of a table without a primary key.
+//! A *visible row* has one value for each column that `*` shows; a *stored row* has one for each
+//! column that the table ever had, plus the hidden row id of a table without a primary key.
 
 use functions::routines::has_call;
 use std::cell::LazyCell;
@@ -13,7 +14,9 @@ use telemetry::tally::{self, Use};
 use binder::bound::ViewCheck;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{Enforcement, Generated, Index, IndexColumn, IndexScope, PartitionMap, Table};
+use catalog::objects::{
+    Enforcement, Generated, Index, IndexColumn, IndexScope, PartitionMap, Table,
+};
 use catalog::state::CatalogState;
 use catalog::state::pending::own_name;
 use common::datum::Datum;
@@ -44,7 +47,11 @@ pub struct CompiledCheck {
 }
 
 /// What a type's domains want of its values, ready to run; `None`: nothing.
-pub fn guard(ty: SqlType, domain: Option<Oid>, settings: &SessionSettings) -> Result<Option<Guard>, Report> {
+pub fn guard(
+    ty: SqlType,
+    domain: Option<Oid>,
+    settings: &SessionSettings,
+) -> Result<Option<Guard>, Report> {
     let conditions = binder::domain_conditions(ty, domain, settings).map_err(|e| e.report())?;
     Ok(conditions.map(|conditions| Guard::new(Arc::new(conditions), settings)))
 }
@@ -55,7 +62,11 @@ pub fn check_domain(guard: &Guard, value: &Datum) -> Result<(), Report> {
 }
 
 /// What the domains of parameters' types want of their values.
-pub fn check_parameters(types: &[SqlType], values: &[Datum], settings: impl FnOnce() -> SessionSettings) -> Result<(), Report> {
+pub fn check_parameters(
+    types: &[SqlType],
+    values: &[Datum],
+    settings: impl FnOnce() -> SessionSettings,
+) -> Result<(), Report> {
     let may_refuse = |ty: &SqlType| ty.alias.is_some() || ty.scalar.is_row();
     if !types.iter().any(may_refuse) {
         return Ok(());
@@ -98,7 +109,8 @@ pub struct TargetTable {
     pub row_id: Option<usize>,
     /// The constraint that the table's own key enforces.
     pub key_constraint: Option<Oid>,
-    /// Columns of some unique key: who changes one of them locks the row against those who look at its keys.
+    /// Columns of some unique key: who changes one of them locks the row against those who look at
+    /// its keys.
     key_columns: BTreeSet<i16>,
     /// Which rows it may have, as a partition.
     membership: Membership,
@@ -106,15 +118,21 @@ pub struct TargetTable {
     pub is_watched: bool,
     /// Its foreign keys and those to it, if there are any.
     pub foreign_keys: Option<TableKeys>,
-    /// Its checks, generated columns or unique indexes call user-defined functions: see `functions::answers`.
+    /// Its checks, generated columns or unique indexes call user-defined functions: see
+    /// `functions::answers`.
     pub calls_routines: bool,
     pub unique_indexes: Vec<Arc<Index>>,
 }
 
 impl TargetTable {
     /// Collects it.
-    pub fn new(state: &CatalogState, table: &Arc<Table>, settings: &SessionSettings) -> Result<Self, Report> {
-        let missing_map = || Report::internal(format!("table \"{}\" has no partition map", table.name));
+    pub fn new(
+        state: &CatalogState,
+        table: &Arc<Table>,
+        settings: &SessionSettings,
+    ) -> Result<Self, Report> {
+        let missing_map =
+            || Report::internal(format!("table \"{}\" has no partition map", table.name));
         let map = state.partition_map(table.storage).ok_or_else(missing_map)?;
         let bounds = state.bounds(table.storage).ok_or_else(missing_map)?;
         let visible: Arc<[usize]> = table.visible_columns().map(|c| place(c.attnum)).collect();
@@ -123,12 +141,20 @@ impl TargetTable {
         let reader = LazyCell::new(|| settings.for_definition());
         let mut calls_routines = false;
         for check in &table.checks {
-            let expr = binder::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader).map_err(|e| e.report())?;
+            let expr =
+                binder::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader)
+                    .map_err(|e| e.report())?;
             let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
             calls_routines |= has_call(&expr.expr);
             checks.push(CompiledCheck {
                 name: check.name.clone(),
-                condition: RowExpression::compile(&expr.expr, &[("t", &types)], &[], Scalar::Bool.into(), settings)?,
+                condition: RowExpression::compile(
+                    &expr.expr,
+                    &[("t", &types)],
+                    &[],
+                    Scalar::Bool.into(),
+                    settings,
+                )?,
             });
         }
         let mut domains = Vec::new();
@@ -137,16 +163,26 @@ impl TargetTable {
         }
         let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
         let mut generated = Vec::new();
-        for (at, column) in table.visible_columns().enumerate().filter(|(_, c)| c.generated == Some(Generated::Stored)) {
+        for (at, column) in table
+            .visible_columns()
+            .enumerate()
+            .filter(|(_, c)| c.generated == Some(Generated::Stored))
+        {
             let text = column.default.as_deref().unwrap_or("NULL");
-            let bound = binder::bind_expression(text, &names, column.ty, &reader).map_err(|e| e.report())?;
+            let bound = binder::bind_expression(text, &names, column.ty, &reader)
+                .map_err(|e| e.report())?;
             calls_routines |= has_call(&bound.expr);
-            generated.push((at, RowExpression::compile(&bound.expr, &[("t", &types)], &[], column.ty, settings)?));
+            generated.push((
+                at,
+                RowExpression::compile(&bound.expr, &[("t", &types)], &[], column.ty, settings)?,
+            ));
         }
-        let key_constraint = table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
-        let unique_indexes: Vec<Arc<Index>> = state.indexes_of(table).filter(|index| index.unique).cloned().collect();
-        calls_routines |=
-            domains.iter().any(|(_, guard)| guard.calls_routines()) || unique_indexes.iter().any(|index| index.calls_routines());
+        let key_constraint =
+            table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
+        let unique_indexes: Vec<Arc<Index>> =
+            state.indexes_of(table).filter(|index| index.unique).cloned().collect();
+        calls_routines |= domains.iter().any(|(_, guard)| guard.calls_routines())
+            || unique_indexes.iter().any(|index| index.calls_routines());
         Ok(Self {
             key_columns: key_columns(table, &unique_indexes),
             calls_routines,
@@ -176,26 +212,47 @@ impl TargetTable {
     }
 
     /// The same for rows that are written through views.
-    pub(crate) fn through_views(mut self, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Self, Report> {
+    pub(crate) fn through_views(
+        mut self,
+        checks: &[ViewCheck],
+        settings: &SessionSettings,
+    ) -> Result<Self, Report> {
         let types: Vec<SqlType> = self.visible.iter().map(|&at| self.row_types[at]).collect();
         for check in checks {
-            let condition = RowExpression::compile(&check.condition, &[("t", &types)], &[], Scalar::Bool.into(), settings)?;
+            let condition = RowExpression::compile(
+                &check.condition,
+                &[("t", &types)],
+                &[],
+                Scalar::Bool.into(),
+                settings,
+            )?;
             self.view_checks.push(CompiledCheck { name: check.view.clone(), condition });
         }
         Ok(self)
     }
 
     /// Of visible columns that an UPDATE assigns, by place, those that belong to a unique key.
-    pub fn assigned_keys(&self, assigned: impl Iterator<Item = usize>) -> impl Iterator<Item = usize> {
+    pub fn assigned_keys(
+        &self,
+        assigned: impl Iterator<Item = usize>,
+    ) -> impl Iterator<Item = usize> {
         assigned.filter(|at| {
-            let attnum = self.visible.get(*at).and_then(|stored| self.table.columns.get(*stored)).map(|column| column.attnum);
+            let attnum = self
+                .visible
+                .get(*at)
+                .and_then(|stored| self.table.columns.get(*stored))
+                .map(|column| column.attnum);
             attnum.is_some_and(|attnum| self.key_columns.contains(&attnum))
         })
     }
 
     /// How an UPDATE locks rows whose visible columns at these places it changes.
     pub fn lock_mode(&self, changed: impl Iterator<Item = usize>) -> LockMode {
-        if self.assigned_keys(changed).next().is_some() { LockMode::ForUpdate } else { LockMode::ForNoKeyUpdate }
+        if self.assigned_keys(changed).next().is_some() {
+            LockMode::ForUpdate
+        } else {
+            LockMode::ForNoKeyUpdate
+        }
     }
 
     /// Whether two forms of a stored row have the same values in all unique keys.
@@ -216,7 +273,12 @@ impl TargetTable {
 
     /// Where the table's rows go.
     pub fn destination(&self) -> Destination<'_> {
-        Destination { relation: self.table.storage, map: &self.map, bounds: &self.bounds, constraint: self.key_constraint }
+        Destination {
+            relation: self.table.storage,
+            map: &self.map,
+            bounds: &self.bounds,
+            constraint: self.key_constraint,
+        }
     }
 
     /// The types of a visible row.
@@ -296,7 +358,11 @@ impl TargetTable {
             if column.not_null && value.is_null() {
                 let mut report = Report::new(
                     SqlState::NOT_NULL_VIOLATION,
-                    format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, self.table.name),
+                    format!(
+                        "null value in column \"{}\" of relation \"{}\" violates not-null \
+                         constraint",
+                        column.name, self.table.name
+                    ),
                 )
                 .with_detail(self.failing_row(visible, format));
                 report.column = Some(column.name.clone());
@@ -307,20 +373,31 @@ impl TargetTable {
             if check.condition.evaluate(&[visible], &[])? == Datum::Bool(false) {
                 let report = Report::new(
                     SqlState::CHECK_VIOLATION,
-                    format!("new row for relation \"{}\" violates check constraint \"{}\"", self.table.name, check.name),
+                    format!(
+                        "new row for relation \"{}\" violates check constraint \"{}\"",
+                        self.table.name, check.name
+                    ),
                 )
                 .with_detail(self.failing_row(visible, format));
                 return Err(self.named(report, Some(&check.name)));
             }
         }
         if !self.is_home_of(visible)? {
-            let message = format!("new row for relation \"{}\" violates partition constraint", self.table.name);
-            return Err(self.named(Report::new(SqlState::CHECK_VIOLATION, message).with_detail(self.failing_row(visible, format)), None));
+            let message = format!(
+                "new row for relation \"{}\" violates partition constraint",
+                self.table.name
+            );
+            return Err(self.named(
+                Report::new(SqlState::CHECK_VIOLATION, message)
+                    .with_detail(self.failing_row(visible, format)),
+                None,
+            ));
         }
         for check in &self.view_checks {
             if !check.condition.holds(&[visible], &[])? {
                 let message = format!("new row violates check option for view \"{}\"", check.name);
-                return Err(Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message).with_detail(self.failing_row(visible, format)));
+                return Err(Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
+                    .with_detail(self.failing_row(visible, format)));
             }
         }
         Ok(())
@@ -356,21 +433,46 @@ impl TargetTable {
     }
 
     /// Leaves an event with a write, if a foreign key or a trigger is concerned.
-    fn note(&self, writes: &mut WriteSet, key: &Bytes, old: Option<&[Datum]>, new: Option<&[Datum]>, moves: bool) {
-        if self.foreign_keys.as_ref().is_some_and(|keys| keys.concern(old, new, moves)) || self.fires_after_rows() {
+    fn note(
+        &self,
+        writes: &mut WriteSet,
+        key: &Bytes,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        moves: bool,
+    ) {
+        if self.foreign_keys.as_ref().is_some_and(|keys| keys.concern(old, new, moves))
+            || self.fires_after_rows()
+        {
             let (old, new) = (old.map(<[Datum]>::to_vec), new.map(<[Datum]>::to_vec));
-            writes.add_event(RowEvent { table: self.table.oid, key: key.clone(), old, new, moved_to: None });
+            writes.add_event(RowEvent {
+                table: self.table.oid,
+                key: key.clone(),
+                old,
+                new,
+                moved_to: None,
+            });
         }
     }
 
-    /// Fails for a missing result of a user-defined function before anything is added, so that the step can be repeated.
+    /// Fails for a missing result of a user-defined function before anything is added, so that the
+    /// step can be repeated.
     fn ask_functions(&self, key: &Bytes, rows: &[&[Datum]]) -> Result<(), Report> {
-        let mut calling = self.sync_indexes.iter().filter(|sync| self.calls_routines && sync.index.calls_routines());
-        calling.try_for_each(|index| rows.iter().try_for_each(|row| index.entry(row, key).map(drop)))
+        let mut calling = self
+            .sync_indexes
+            .iter()
+            .filter(|sync| self.calls_routines && sync.index.calls_routines());
+        calling
+            .try_for_each(|index| rows.iter().try_for_each(|row| index.entry(row, key).map(drop)))
     }
 
     /// Adds a new row and its synchronous index entries.
-    pub fn add_insert(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
+    pub fn add_insert(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        stored: &[Datum],
+    ) -> Result<(), Report> {
         self.ask_functions(&key, &[stored])?;
         self.note(writes, &key, None, Some(stored), false);
         tally::count(self.table.oid.0, Use::Insert, 0, 1);
@@ -391,14 +493,26 @@ impl TargetTable {
     }
 
     /// Adds the removal of a row and of its synchronous index entries.
-    pub fn add_delete(&self, writes: &mut WriteSet, key: Bytes, old: &[Datum], precondition: Precondition) -> Result<(), Report> {
+    pub fn add_delete(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        old: &[Datum],
+        precondition: Precondition,
+    ) -> Result<(), Report> {
         self.ask_functions(&key, &[old])?;
         self.note(writes, &key, Some(old), None, false);
         tally::count(self.table.oid.0, Use::Delete, 0, 1);
         self.remove(writes, key, old, precondition)
     }
 
-    fn remove(&self, writes: &mut WriteSet, key: Bytes, old: &[Datum], precondition: Precondition) -> Result<(), Report> {
+    fn remove(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        old: &[Datum],
+        precondition: Precondition,
+    ) -> Result<(), Report> {
         for index in &self.sync_indexes {
             if let Some(entry) = index.entry(old, &key)? {
                 writes.add(index.destination(), entry.key, None, Precondition::None);
@@ -428,7 +542,8 @@ impl TargetTable {
         }
         for index in &self.sync_indexes {
             let (before, after) = (index.entry(old, &key)?, index.entry(new, &key)?);
-            let stays = matches!((&before, &after), (Some(before), Some(after)) if before.key == after.key);
+            let stays =
+                matches!((&before, &after), (Some(before), Some(after)) if before.key == after.key);
             if before == after || common::fail_point::is_due("index.entry_lost") {
                 continue;
             }
@@ -446,20 +561,41 @@ impl TargetTable {
         Ok(())
     }
 
-    /// The error of a refused write that is a duplicate; `None` when the row merely changed. `state` names indexes without a constraint.
-    pub fn duplicate_error(&self, refusal: &Refusal, state: &CatalogState, format: &FormatSettings) -> Option<Report> {
+    /// The error of a refused write that is a duplicate; `None` when the row merely changed.
+    /// `state` names indexes without a constraint.
+    pub fn duplicate_error(
+        &self,
+        refusal: &Refusal,
+        state: &CatalogState,
+        format: &FormatSettings,
+    ) -> Option<Report> {
         let RefusalKind::Duplicate { constraint, .. } = &refusal.kind else { return None };
-        let by_index = self.sync_indexes.iter().find(|i| i.index.storage == refusal.relation).map(|i| i.index.oid);
+        let by_index = self
+            .sync_indexes
+            .iter()
+            .find(|i| i.index.storage == refusal.relation)
+            .map(|i| i.index.oid);
         let named = by_index.or(*constraint);
-        let unique = named.and_then(|oid| self.table.uniques.iter().find(|u| u.oid == oid || u.enforced_by == Enforcement::Index(oid)));
+        let unique = named.and_then(|oid| {
+            self.table
+                .uniques
+                .iter()
+                .find(|u| u.oid == oid || u.enforced_by == Enforcement::Index(oid))
+        });
         let index = named.and_then(|oid| state.index(oid));
         let name = match (unique, &index) {
             (Some(unique), _) => unique.name.clone(),
             (None, Some(index)) => own_name(&index.name).to_owned(),
             (None, None) => format!("{}_pkey", self.table.name),
         };
-        let columns = unique.map_or_else(|| self.table.partitioning.key_columns.clone(), |unique| unique.columns.clone());
-        let report = Report::new(SqlState::UNIQUE_VIOLATION, format!("duplicate key value violates unique constraint \"{name}\""));
+        let columns = unique.map_or_else(
+            || self.table.partitioning.key_columns.clone(),
+            |unique| unique.columns.clone(),
+        );
+        let report = Report::new(
+            SqlState::UNIQUE_VIOLATION,
+            format!("duplicate key value violates unique constraint \"{name}\""),
+        );
         let report = match self.key_detail(refusal, &columns, index.as_deref(), format) {
             Some(detail) => report.with_detail(detail),
             None => report,
@@ -467,27 +603,47 @@ impl TargetTable {
         Some(self.named(report, Some(&name)))
     }
 
-    /// `Key (a, b)=(1, x) already exists.`: the values of a global index's entry, of the refused row in a local index, or of the table's key.
-    fn key_detail(&self, refusal: &Refusal, columns: &[i16], index: Option<&Index>, format: &FormatSettings) -> Option<String> {
-        let of_table = |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
+    /// `Key (a, b)=(1, x) already exists.`: the values of a global index's entry, of the refused
+    /// row in a local index, or of the table's key.
+    fn key_detail(
+        &self,
+        refusal: &Refusal,
+        columns: &[i16],
+        index: Option<&Index>,
+        format: &FormatSettings,
+    ) -> Option<String> {
+        let of_table =
+            |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
         let of_index = |column: &IndexColumn| match &column.expression {
-            Some(expression) => Some((names::index_expression_text(&expression.text), expression.ty)),
+            Some(expression) => {
+                Some((names::index_expression_text(&expression.text), expression.ty))
+            }
             None => of_table(column.attnum),
         };
         let (shown, values): (Option<Vec<(String, SqlType)>>, _) = match (index, &refusal.row) {
             (Some(index), _) if index.storage == refusal.relation => {
                 let IndexScope::Global { partitioning, .. } = &index.scope else { return None };
-                (index.columns.iter().map(of_index).collect(), partitioning.key.decode(&refusal.key).0)
+                (
+                    index.columns.iter().map(of_index).collect(),
+                    partitioning.key.decode(&refusal.key).0,
+                )
             }
             (Some(index), Some(row)) => {
                 let indexed = IndexedValues::new(&self.table, index).ok()?;
-                (index.columns.iter().map(of_index).collect(), indexed.of(&self.decode(row).ok()?).ok()?)
+                (
+                    index.columns.iter().map(of_index).collect(),
+                    indexed.of(&self.decode(row).ok()?).ok()?,
+                )
             }
             _ if refusal.relation == self.table.storage => {
                 let keyed = &self.table.partitioning.key_columns;
                 let (all, _) = self.table.partitioning.key.decode(&refusal.key);
-                let value = |attnum: &i16| all.get(keyed.iter().position(|a| a == attnum)?).cloned();
-                (columns.iter().map(|attnum| of_table(*attnum)).collect(), columns.iter().map(value).collect::<Option<_>>()?)
+                let value =
+                    |attnum: &i16| all.get(keyed.iter().position(|a| a == attnum)?).cloned();
+                (
+                    columns.iter().map(|attnum| of_table(*attnum)).collect(),
+                    columns.iter().map(value).collect::<Option<_>>()?,
+                )
             }
             _ => return None,
         };
@@ -509,7 +665,11 @@ fn key_columns(table: &Table, unique_indexes: &[Arc<Index>]) -> BTreeSet<i16> {
     // Foreign keys cannot point to what is computed, or to some of the rows.
     let whole = unique_indexes.iter().filter(|index| index.computations().next().is_none());
     let of_indexes = whole.flat_map(|index| index.columns.iter().map(|column| &column.attnum));
-    of_indexes.chain(table.keys().flat_map(|unique| &unique.columns)).chain(&table.partitioning.key_columns).copied().collect()
+    of_indexes
+        .chain(table.keys().flat_map(|unique| &unique.columns))
+        .chain(&table.partitioning.key_columns)
+        .copied()
+        .collect()
 }
 
 fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
@@ -517,7 +677,9 @@ fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
     if indexes.iter().any(|index| index.computations().next().is_some()) {
         return (0..table.columns.len()).collect();
     }
-    let attnums = indexes.iter().flat_map(|index| index.columns.iter().map(|column| column.attnum).chain(index.include.iter().copied()));
+    let attnums = indexes.iter().flat_map(|index| {
+        index.columns.iter().map(|column| column.attnum).chain(index.include.iter().copied())
+    });
     attnums.map(place).collect()
 }
 
@@ -526,13 +688,19 @@ pub fn place(attnum: i16) -> usize {
     usize::try_from(attnum).unwrap_or(1).saturating_sub(1)
 }
 
-/// The tables from which one inherits, directly or not, whose triggers read changed rows as tables: these have the rows of all.
+/// The tables from which one inherits, directly or not, whose triggers read changed rows as tables:
+/// these have the rows of all.
 pub fn watchers(state: &CatalogState, table: &Table) -> impl Iterator<Item = Arc<Table>> + use<> {
-    let mut found: Vec<Arc<Table>> = table.parents.iter().filter_map(|parent| state.table(*parent)).collect();
+    let mut found: Vec<Arc<Table>> =
+        table.parents.iter().filter_map(|parent| state.table(*parent)).collect();
     let mut at = 0;
     while let Some(parents) = found.get(at).map(|table| table.parents.clone()) {
         let new = |parent: &Oid| !found.iter().any(|known| known.oid == *parent);
-        let above: Vec<Arc<Table>> = parents.iter().filter(|parent| new(parent)).filter_map(|parent| state.table(*parent)).collect();
+        let above: Vec<Arc<Table>> = parents
+            .iter()
+            .filter(|parent| new(parent))
+            .filter_map(|parent| state.table(*parent))
+            .collect();
         found.extend(above);
         at += 1;
     }
@@ -543,6 +711,11 @@ impl TargetTable {
     /// Whether triggers must know of rows once they are written.
     pub fn fires_after_rows(&self) -> bool {
         let needs_rows = |trigger: &Trigger| trigger.is_row || trigger.has_transition_tables();
-        self.is_watched || self.table.triggers.iter().any(|trigger| needs_rows(trigger) && trigger.is_after() && trigger.is_enabled)
+        self.is_watched
+            || self
+                .table
+                .triggers
+                .iter()
+                .any(|trigger| needs_rows(trigger) && trigger.is_after() && trigger.is_enabled)
     }
 }

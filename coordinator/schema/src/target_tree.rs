@@ -1,7 +1,9 @@
-//! The tables whose rows a statement changes when it names one: that table, and those that inherit from it.
+//! The tables whose rows a statement changes when it names one: that table, and those that inherit
+//! from it.
 //!
-//! A plan gives the named table's columns of each row, and the oid of the row's own table ([`binder::bound::ROW_IDENTITY`]). The row is then changed as one
-//! of that table, with its own constraints, indexes and triggers; its other columns stay.
+//! A plan gives the named table's columns of each row, and the oid of the row's own table
+//! ([`binder::bound::ROW_IDENTITY`]). The row is then changed as one of that table, with its own
+//! constraints, indexes and triggers; its other columns stay.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,28 +38,52 @@ pub struct TargetTree {
 /// One of the tables.
 pub struct Member {
     pub target: Arc<TargetTable>,
-    /// For each visible column of the named table, its place among the visible columns of this one; `None`: they are the same.
+    /// For each visible column of the named table, its place among the visible columns of this one;
+    /// `None`: they are the same.
     places: Option<Vec<usize>>,
 }
 
 impl TargetTree {
-    /// The tables that changing the rows of one changes; new rows fulfil `checks`, which are over the columns of the named one.
-    pub fn new(view: &SchemaView, named: Oid, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Self, Report> {
+    /// The tables that changing the rows of one changes; new rows fulfil `checks`, which are over
+    /// the columns of the named one.
+    pub fn new(
+        view: &SchemaView,
+        named: Oid,
+        checks: &[ViewCheck],
+        settings: &SessionSettings,
+    ) -> Result<Self, Report> {
         let gone = || Report::internal("the target of a change has gone");
         let root = view.target_through(named, checks, settings)?.ok_or_else(gone)?;
-        let mut tree = Self { members: vec![Member { target: root, places: None }], by_oid: HashMap::new(), division: None };
+        let mut tree = Self {
+            members: vec![Member { target: root, places: None }],
+            by_oid: HashMap::new(),
+            division: None,
+        };
         tree.division = view.division(&tree.root().table);
         if view.state().children(named).next().is_none() {
             return Ok(tree);
         }
         for heir in view.state().descendants(named) {
-            let place = |name: &String| heir.visible_columns().position(|column| column.name == *name).ok_or_else(gone);
-            let places = tree.root().table.visible_columns().map(|column| place(&column.name)).collect::<Result<Vec<usize>, _>>()?;
-            let checks = checks.iter().map(|check| moved(check, &places)).collect::<Result<Vec<_>, _>>()?;
+            let place = |name: &String| {
+                heir.visible_columns().position(|column| column.name == *name).ok_or_else(gone)
+            };
+            let places = tree
+                .root()
+                .table
+                .visible_columns()
+                .map(|column| place(&column.name))
+                .collect::<Result<Vec<usize>, _>>()?;
+            let checks =
+                checks.iter().map(|check| moved(check, &places)).collect::<Result<Vec<_>, _>>()?;
             let target = view.target_through(heir.oid, &checks, settings)?.ok_or_else(gone)?;
             tree.members.push(Member { target, places: Some(places) });
         }
-        tree.by_oid = tree.members.iter().enumerate().map(|(at, member)| (member.target.table.oid, at)).collect();
+        tree.by_oid = tree
+            .members
+            .iter()
+            .enumerate()
+            .map(|(at, member)| (member.target.table.oid, at))
+            .collect();
         Ok(tree)
     }
 
@@ -81,7 +107,10 @@ impl TargetTree {
         if self.root().table.oid == table {
             return Ok(0);
         }
-        self.by_oid.get(&table).copied().ok_or_else(|| Report::internal("a row is of a table that is not changed"))
+        self.by_oid
+            .get(&table)
+            .copied()
+            .ok_or_else(|| Report::internal("a row is of a table that is not changed"))
     }
 
     /// The member whose rows are in a table.
@@ -103,10 +132,17 @@ impl TargetTree {
     }
 
     /// As [`TargetTable::duplicate_error`], of the table that it happened in.
-    pub fn duplicate_error(&self, refusal: &Refusal, state: &CatalogState, format: &FormatSettings) -> Option<Report> {
+    pub fn duplicate_error(
+        &self,
+        refusal: &Refusal,
+        state: &CatalogState,
+        format: &FormatSettings,
+    ) -> Option<Report> {
         let table = state.table_of_storage(refusal.relation).map(|table| table.oid);
         let member = table.and_then(|table| self.member(table).ok());
-        member.map_or_else(|| self.root(), |member| &member.target).duplicate_error(refusal, state, format)
+        member
+            .map_or_else(|| self.root(), |member| &member.target)
+            .duplicate_error(refusal, state, format)
     }
 }
 
@@ -137,27 +173,59 @@ impl Member {
     }
 
     /// ON CONFLICT of the named table, said of this partition's keys and columns.
-    pub fn conflict(&self, named: &TargetTable, on_conflict: &OnConflict) -> Result<OnConflict, Report> {
+    pub fn conflict(
+        &self,
+        named: &TargetTable,
+        on_conflict: &OnConflict,
+    ) -> Result<OnConflict, Report> {
         let Some(places) = &self.places else { return Ok(on_conflict.clone()) };
-        let in_order = places.iter().enumerate().all(|(at, place)| at == *place) && places.len() == self.target.visible.len();
+        let in_order = places.iter().enumerate().all(|(at, place)| at == *place)
+            && places.len() == self.target.visible.len();
         if !in_order && matches!(on_conflict.action, ConflictAction::Update { .. }) {
-            return Err(Report::unsupported("ON CONFLICT DO UPDATE where a partition has its columns in another order"));
+            return Err(Report::unsupported(
+                "ON CONFLICT DO UPDATE where a partition has its columns in another order",
+            ));
         }
         let arbiter = on_conflict.arbiter.map(|arbiter| {
             let names = |target: &TargetTable, unique: &UniqueConstraint| -> Vec<String> {
-                unique.columns.iter().filter_map(|attnum| target.table.column(*attnum)).map(|column| column.name.clone()).collect()
+                unique
+                    .columns
+                    .iter()
+                    .filter_map(|attnum| target.table.column(*attnum))
+                    .map(|column| column.name.clone())
+                    .collect()
             };
             let oid = |unique: &UniqueConstraint| match unique.enforced_by {
                 Enforcement::TableKey => unique.oid,
                 Enforcement::Index(index) => index,
             };
-            let wanted = named.table.uniques.iter().find(|unique| oid(unique) == arbiter).map(|unique| names(named, unique));
-            let own = self.target.table.uniques.iter().find(|unique| Some(names(&self.target, unique)) == wanted);
+            let wanted = named
+                .table
+                .uniques
+                .iter()
+                .find(|unique| oid(unique) == arbiter)
+                .map(|unique| names(named, unique));
+            let own = self
+                .target
+                .table
+                .uniques
+                .iter()
+                .find(|unique| Some(names(&self.target, unique)) == wanted);
             let by_index = || {
-                let wanted = named.unique_indexes.iter().find(|index| index.oid == arbiter)?.definition(&named.table);
-                self.target.unique_indexes.iter().find(|index| index.definition(&self.target.table) == wanted).map(|index| index.oid)
+                let wanted = named
+                    .unique_indexes
+                    .iter()
+                    .find(|index| index.oid == arbiter)?
+                    .definition(&named.table);
+                self.target
+                    .unique_indexes
+                    .iter()
+                    .find(|index| index.definition(&self.target.table) == wanted)
+                    .map(|index| index.oid)
             };
-            own.map(oid).or_else(by_index).ok_or_else(|| Report::unsupported("ON CONFLICT on a unique index that a partition lacks"))
+            own.map(oid).or_else(by_index).ok_or_else(|| {
+                Report::unsupported("ON CONFLICT on a unique index that a partition lacks")
+            })
         });
         Ok(OnConflict { arbiter: arbiter.transpose()?, action: on_conflict.action.clone() })
     }
@@ -176,7 +244,8 @@ fn moved(check: &ViewCheck, places: &[usize]) -> Result<ViewCheck, Report> {
     let condition = check.condition.clone().transform(|part| {
         let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
         let place = column.name.parse().ok().and_then(|at: usize| places.get(at));
-        let moved = place.map(|place| Expr::Column(Column::new(column.relation.clone(), place.to_string())));
+        let moved = place
+            .map(|place| Expr::Column(Column::new(column.relation.clone(), place.to_string())));
         Ok(moved.map_or_else(|| Transformed::no(part.clone()), Transformed::yes))
     });
     let condition = condition.map_err(|e| query::errors::report(&e))?.data;

@@ -28,7 +28,10 @@ impl<'a> Destination<'a> {
     /// The owner of a key.
     pub fn route(&self, key: &[u8]) -> (GroupId, PartitionRef) {
         let partition = &self.map.partitions[self.bounds.route(key)];
-        (partition.group, PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard })
+        (
+            partition.group,
+            PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard },
+        )
     }
 }
 
@@ -50,7 +53,13 @@ pub struct WriteSet {
 
 impl WriteSet {
     /// Adds one row's change.
-    pub fn add(&mut self, to: Destination<'_>, key: Bytes, row: Option<Bytes>, precondition: Precondition) {
+    pub fn add(
+        &mut self,
+        to: Destination<'_>,
+        key: Bytes,
+        row: Option<Bytes>,
+        precondition: Precondition,
+    ) {
         let (group, partition) = to.route(&key);
         let write = RowWrite { key, row, precondition };
         self.bytes += bytes_of(&write);
@@ -61,13 +70,19 @@ impl WriteSet {
             .entry((to.relation, partition.id))
             .or_insert_with(|| {
                 telemetry::tally::touch([partition.id.0]);
-                PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint }
+                PartitionWrites {
+                    relation: to.relation,
+                    partition,
+                    writes: Vec::new(),
+                    constraint: to.constraint,
+                }
             })
             .writes
             .push(write);
     }
 
-    /// Adds a change to a mirror. Of these the removals are made first, so a key that passes from one row to another stays.
+    /// Adds a change to a mirror. Of these the removals are made first, so a key that passes from
+    /// one row to another stays.
     pub(crate) fn add_copy(&mut self, to: Destination<'_>, key: Bytes, row: Option<Bytes>) {
         if !self.copied.contains(&to.relation) {
             self.copied.push(to.relation);
@@ -76,30 +91,49 @@ impl WriteSet {
     }
 
     fn order_copies(&mut self) {
-        let parts = self.by_group.values_mut().flat_map(BTreeMap::values_mut).filter(|part| self.copied.contains(&part.relation));
+        let parts = self
+            .by_group
+            .values_mut()
+            .flat_map(BTreeMap::values_mut)
+            .filter(|part| self.copied.contains(&part.relation));
         parts.for_each(|part| part.writes.sort_by_key(|write| write.row.is_some()));
     }
 
-    /// Sends the writes of partitions that have moved, split or merged to the owners in a newer state. Those of a relation that has changed in
-    /// another way stay as they are, and will be refused.
+    /// Sends the writes of partitions that have moved, split or merged to the owners in a newer
+    /// state. Those of a relation that has changed in another way stay as they are, and will be
+    /// refused.
     pub fn reroute(&mut self, state: &CatalogState) {
         let mut moved = Vec::new();
         for parts in self.by_group.values_mut() {
-            moved.extend(parts.extract_if(.., |_, part| has_moved(state, part.relation, part.partition)).map(|(_, part)| part));
+            moved.extend(
+                parts
+                    .extract_if(.., |_, part| has_moved(state, part.relation, part.partition))
+                    .map(|(_, part)| part),
+            );
         }
         self.by_group.retain(|_, parts| !parts.is_empty());
         for PartitionWrites { relation, writes, constraint, .. } in moved {
-            let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation)) else { continue };
+            let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation))
+            else {
+                continue;
+            };
             for write in writes {
                 (self.bytes, self.rows) = (self.bytes - bytes_of(&write), self.rows - 1);
-                self.add(Destination { relation, map: &map, bounds: &bounds, constraint }, write.key, write.row, write.precondition);
+                self.add(
+                    Destination { relation, map: &map, bounds: &bounds, constraint },
+                    write.key,
+                    write.row,
+                    write.precondition,
+                );
             }
         }
     }
 
     /// The partitions that it writes.
     pub fn partitions(&self) -> impl Iterator<Item = (GroupId, RelationId, PartitionRef)> + '_ {
-        self.by_group.iter().flat_map(|(group, parts)| parts.values().map(|part| (*group, part.relation, part.partition)))
+        self.by_group.iter().flat_map(|(group, parts)| {
+            parts.values().map(|part| (*group, part.relation, part.partition))
+        })
     }
 
     /// Notes a row that foreign keys must know of.
@@ -109,7 +143,9 @@ impl WriteSet {
 
     /// Says that the row whose removal was added last lives on in another partition.
     pub fn note_move(&mut self, table: Oid, key: &Bytes, new: impl FnOnce() -> Vec<Datum>) {
-        if let Some(event) = self.events.last_mut().filter(|event| event.table == table && event.key == key) {
+        if let Some(event) =
+            self.events.last_mut().filter(|event| event.table == table && event.key == key)
+        {
             event.moved_to = Some(new());
         }
     }
@@ -132,7 +168,8 @@ impl WriteSet {
         self.memory.get_or_insert_with(|| Reservation::new("the rows to write")).resize(self.bytes)
     }
 
-    /// Takes out the first writes of a set that is too large for one request; `None`: what is left fits. The events go with the last writes.
+    /// Takes out the first writes of a set that is too large for one request; `None`: what is left
+    /// fits. The events go with the last writes.
     pub fn take_piece(&mut self) -> Option<Self> {
         if self.bytes <= REQUEST_BYTES_MAX {
             return None;
@@ -148,7 +185,11 @@ impl WriteSet {
                 }
                 if count > 0 {
                     let writes = part.writes.drain(..count).collect();
-                    piece.by_group.entry(*group).or_default().insert(*id, PartitionWrites { writes, ..*part });
+                    piece
+                        .by_group
+                        .entry(*group)
+                        .or_default()
+                        .insert(*id, PartitionWrites { writes, ..*part });
                     piece.rows += count;
                 }
             }
@@ -178,7 +219,8 @@ impl WriteSet {
         self.by_group.keys().copied()
     }
 
-    /// Takes everything out, as requests carry it: many rows in the order of their keys, so that the group finds each place near the last.
+    /// Takes everything out, as requests carry it: many rows in the order of their keys, so that
+    /// the group finds each place near the last.
     pub fn take(&mut self) -> Vec<(GroupId, Vec<PartitionWrites>)> {
         self.order_copies();
         self.bytes = 0;
@@ -191,7 +233,9 @@ impl WriteSet {
             part
         };
         let by_group = std::mem::take(&mut self.by_group).into_iter();
-        by_group.map(|(group, parts)| (group, parts.into_values().map(in_order).collect())).collect()
+        by_group
+            .map(|(group, parts)| (group, parts.into_values().map(in_order).collect()))
+            .collect()
     }
 }
 
@@ -201,7 +245,8 @@ const SORTED_FROM: usize = 64;
 const PER_WRITE_BYTES: usize = 96;
 /// A smaller set is not worth a reservation.
 const UNRESERVED_BYTES_MAX: usize = 256 << 10;
-/// What one request carries, but for its last row: well below the largest message between nodes, and the largest frame of the log.
+/// What one request carries, but for its last row: well below the largest message between nodes,
+/// and the largest frame of the log.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 fn bytes_of(write: &RowWrite) -> usize {
@@ -229,17 +274,24 @@ pub enum RefusalKind {
 
 impl Refusal {
     /// Names the refused write of a request.
-    pub fn find(request: &[PartitionWrites], outcome: &rpc::worker_api::WriteOutcome) -> Result<Option<Self>, Report> {
+    pub fn find(
+        request: &[PartitionWrites],
+        outcome: &rpc::worker_api::WriteOutcome,
+    ) -> Result<Option<Self>, Report> {
         use rpc::worker_api::WriteOutcome;
         let (at, kind) = match outcome {
             WriteOutcome::Done => return Ok(None),
-            WriteOutcome::Duplicate { at, constraint, existing } => {
-                (*at, RefusalKind::Duplicate { constraint: *constraint, existing: existing.clone() })
-            }
+            WriteOutcome::Duplicate { at, constraint, existing } => (
+                *at,
+                RefusalKind::Duplicate { constraint: *constraint, existing: existing.clone() },
+            ),
             WriteOutcome::Changed { at } => (*at, RefusalKind::Changed),
         };
-        let found = request.get(at.0 as usize).and_then(|p| Some((p.relation, p.writes.get(at.1 as usize)?)));
-        let (relation, write) = found.ok_or_else(|| Report::internal("a worker refused a write that was not sent"))?;
+        let found = request
+            .get(at.0 as usize)
+            .and_then(|p| Some((p.relation, p.writes.get(at.1 as usize)?)));
+        let (relation, write) =
+            found.ok_or_else(|| Report::internal("a worker refused a write that was not sent"))?;
         Ok(Some(Self { relation, key: write.key.clone(), row: write.row.clone(), kind }))
     }
 }
@@ -254,6 +306,7 @@ pub struct RowEvent {
     pub old: Option<Vec<Datum>>,
     /// The stored row after; `None` for a deleted one.
     pub new: Option<Vec<Datum>>,
-    /// Of a row that an UPDATE has moved to another partition: what it has become, as a stored row of this table.
+    /// Of a row that an UPDATE has moved to another partition: what it has become, as a stored row
+    /// of this table.
     pub moved_to: Option<Vec<Datum>>,
 }

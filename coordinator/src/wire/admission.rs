@@ -1,5 +1,5 @@
-//! From an authenticated client to a session: whether its role may log in and connect to the database, the limits on connections, and the
-//! settings that it begins with.
+//! From an authenticated client to a session: whether its role may log in and connect to the
+//! database, the limits on connections, and the settings that it begins with.
 
 use catalog::backup::RESTORE_APPLICATION;
 use std::sync::Arc;
@@ -32,8 +32,13 @@ impl Drop for Registration {
     }
 }
 
-/// Opens the session, unless something forbids it. `ends` are the addresses of the client and of the server.
-pub(super) async fn admit(dispatcher: &Arc<Dispatcher>, login: Login, ends: [String; 2]) -> Result<(Session, Registration), Report> {
+/// Opens the session, unless something forbids it. `ends` are the addresses of the client and of
+/// the server.
+pub(super) async fn admit(
+    dispatcher: &Arc<Dispatcher>,
+    login: Login,
+    ends: [String; 2],
+) -> Result<(Session, Registration), Report> {
     let coordinator = &dispatcher.coordinator;
     let role = &login.role;
     if !role.attributes.login {
@@ -41,24 +46,42 @@ pub(super) async fn admit(dispatcher: &Arc<Dispatcher>, login: Login, ends: [Str
         return Err(Report::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
     }
     if let Some(restore) = coordinator.cache.current().restore()
-        && !(role.attributes.superuser && login.parameters.get("application_name").is_some_and(|name| name == RESTORE_APPLICATION))
+        && !(role.attributes.superuser
+            && login
+                .parameters
+                .get("application_name")
+                .is_some_and(|name| name == RESTORE_APPLICATION))
     {
-        let report = Report::new(SqlState::CANNOT_CONNECT_NOW, format!("the cluster is being restored from {}", restore.name));
+        let report = Report::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            format!("the cluster is being restored from {}", restore.name),
+        );
         return Err(report.with_hint("If \"partita restore\" was interrupted, run it again."));
     }
     coordinator.await_database(&login.database).await?;
     let pid = coordinator.next_pid().await?;
-    let connected = coordinator.connect(pid, role.name.clone(), login.database.clone(), String::new(), ends)?;
-    let registration = Registration { coordinator: Arc::clone(coordinator), connected: Arc::clone(&connected) };
+    let connected =
+        coordinator.connect(pid, role.name.clone(), login.database.clone(), String::new(), ends)?;
+    let registration =
+        Registration { coordinator: Arc::clone(coordinator), connected: Arc::clone(&connected) };
     // The database's own state: its owner is a member of pg_database_owner there.
     let state = Arc::clone(connected.open_database.view(coordinator).state());
-    if privileges::allowed(&state, role.oid, ObjectClass::Database, connected.database_oid(), Privileges::CONNECT).is_empty() {
+    if privileges::allowed(
+        &state,
+        role.oid,
+        ObjectClass::Database,
+        connected.database_oid(),
+        Privileges::CONNECT,
+    )
+    .is_empty()
+    {
         let report = privileges::denied("database", &format!("\"{}\"", login.database));
         return Err(report.with_detail("User does not have CONNECT privilege."));
     }
     let mut settings = settings(&state, &login, connected.database_oid())?;
     settings.set_fixed("max_connections", coordinator.options.connections_max.to_string());
-    let database_limit = state.database(connected.database_oid()).map_or(-1, |database| database.connection_limit);
+    let database_limit =
+        state.database(connected.database_oid()).map_or(-1, |database| database.connection_limit);
     check_connection_limits(coordinator, &login, database_limit).await?;
     if let Some(tls) = login.tls {
         connected.tls.get_or_init(|| tls);
@@ -66,24 +89,46 @@ pub(super) async fn admit(dispatcher: &Arc<Dispatcher>, login: Login, ends: [Str
     Ok((Session::new(dispatcher, connected, settings), registration))
 }
 
-/// Counts the sessions of all coordinators. The new one is listed already, so that two logins at once cannot both take the last place.
-async fn check_connection_limits(coordinator: &Coordinator, login: &Login, database_limit: i32) -> Result<(), Report> {
+/// Counts the sessions of all coordinators. The new one is listed already, so that two logins at
+/// once cannot both take the last place.
+async fn check_connection_limits(
+    coordinator: &Coordinator,
+    login: &Login,
+    database_limit: i32,
+) -> Result<(), Report> {
     let Login { role, database, .. } = login;
     if role.attributes.superuser || (role.connection_limit < 0 && database_limit < 0) {
         return Ok(());
     }
     let sessions = coordinator.all_sessions().await;
     let counts = [
-        ("role", &role.name, role.connection_limit, sessions.iter().filter(|session| session.user == role.name).count()),
-        ("database", database, database_limit, sessions.iter().filter(|session| session.database == *database).count()),
+        (
+            "role",
+            &role.name,
+            role.connection_limit,
+            sessions.iter().filter(|session| session.user == role.name).count(),
+        ),
+        (
+            "database",
+            database,
+            database_limit,
+            sessions.iter().filter(|session| session.database == *database).count(),
+        ),
     ];
-    match counts.into_iter().find(|(_, _, limit, count)| usize::try_from(*limit).is_ok_and(|limit| *count > limit)) {
-        Some((kind, name, ..)) => Err(Report::new(SqlState::TOO_MANY_CONNECTIONS, format!("too many connections for {kind} \"{name}\""))),
+    match counts
+        .into_iter()
+        .find(|(_, _, limit, count)| usize::try_from(*limit).is_ok_and(|limit| *count > limit))
+    {
+        Some((kind, name, ..)) => Err(Report::new(
+            SqlState::TOO_MANY_CONNECTIONS,
+            format!("too many connections for {kind} \"{name}\""),
+        )),
         None => Ok(()),
     }
 }
 
-/// The stored settings, then those that the startup packet asks for, `options` (`-c name=value`) included.
+/// The stored settings, then those that the startup packet asks for, `options` (`-c name=value`)
+/// included.
 fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settings, Report> {
     // Stored settings are applied as a superuser: privileges were checked when they were stored.
     let mut settings = Settings::new(&login.role.name, &login.database);
@@ -102,7 +147,9 @@ fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settin
         }
     }
     settings.set_roles(SessionRoles::of_login(Identity::of(&login.role)));
-    for (name, value) in login.parameters.get("options").map(|text| options(text)).unwrap_or_default() {
+    for (name, value) in
+        login.parameters.get("options").map(|text| options(text)).unwrap_or_default()
+    {
         set(&mut settings, &name, &value)?;
     }
     for (name, value) in &login.parameters {
@@ -114,14 +161,29 @@ fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settin
     Ok(settings)
 }
 
-/// What ALTER ROLE … SET and ALTER DATABASE … SET have stored: for all, for the database, for the role, and for both.
+/// What ALTER ROLE … SET and ALTER DATABASE … SET have stored: for all, for the database, for the
+/// role, and for both.
 fn stored_settings(state: &CatalogState, role: &Role, database: Oid) -> Vec<(String, String)> {
-    let of = |database, role| state.login_settings_of(database, role).map(|stored| stored.values.clone()).unwrap_or_default();
-    let of_database = state.database(database).map(|database| database.settings.clone()).unwrap_or_default();
-    [of(Oid(0), Oid(0)), of_database, of(database, Oid(0)), of(Oid(0), role.oid), of(database, role.oid)].concat()
+    let of = |database, role| {
+        state
+            .login_settings_of(database, role)
+            .map(|stored| stored.values.clone())
+            .unwrap_or_default()
+    };
+    let of_database =
+        state.database(database).map(|database| database.settings.clone()).unwrap_or_default();
+    [
+        of(Oid(0), Oid(0)),
+        of_database,
+        of(database, Oid(0)),
+        of(Oid(0), role.oid),
+        of(database, role.oid),
+    ]
+    .concat()
 }
 
-/// `-c name=value`, `-cname=value` and `--name=value`, separated by blanks; a backslash takes the next character as it is.
+/// `-c name=value`, `-cname=value` and `--name=value`, separated by blanks; a backslash takes the
+/// next character as it is.
 fn options(text: &str) -> Vec<(String, String)> {
     let (mut words, mut word, mut escaped) = (Vec::new(), String::new(), false);
     for c in text.chars() {
@@ -156,7 +218,8 @@ mod tests {
     #[test]
     fn startup_options_are_assignments() {
         let found = options("-c geqo=off -csearch_path=a\\ b  --statement-timeout=5s -d");
-        let pairs: Vec<(&str, &str)> = found.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
+        let pairs: Vec<(&str, &str)> =
+            found.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
         assert_eq!(pairs, [("geqo", "off"), ("search_path", "a b"), ("statement_timeout", "5s")]);
     }
 }

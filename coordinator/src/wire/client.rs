@@ -8,7 +8,9 @@ use common::error::Report;
 use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use executor::transaction_control::end_implicit;
-use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
+use pgwire::messages::response::{
+    CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus,
+};
 use pgwire::messages::startup::{BackendKeyData, SecretKey};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use rpc::coordinator_api::ActivityState;
@@ -43,7 +45,8 @@ pub(super) struct Client {
 impl Client {
     /// Welcomes a client that was admitted.
     pub(super) fn new(connection: Connection, session: Session) -> Self {
-        let key = BackendKeyData::new(session.connected.pid, SecretKey::I32(session.connected.secret));
+        let key =
+            BackendKeyData::new(session.connected.pid, SecretKey::I32(session.connected.secret));
         let mut client = Self {
             connection,
             session,
@@ -57,7 +60,9 @@ impl Client {
         };
         client.publish_settings();
         client.connection.put(&PgWireBackendMessage::BackendKeyData(key));
-        client.connection.put(&PgWireBackendMessage::ReadyForQuery(ReadyForQuery::new(TransactionStatus::Idle)));
+        client
+            .connection
+            .put(&PgWireBackendMessage::ReadyForQuery(ReadyForQuery::new(TransactionStatus::Idle)));
         client.connection.flush_soon();
         client
     }
@@ -86,7 +91,9 @@ impl Client {
                 Incoming::Message(PgWireFrontendMessage::Terminate(_)) => return Ok(()),
                 Incoming::Message(PgWireFrontendMessage::Sync(_)) => self.sync().await?,
                 _ if self.skipping => {}
-                Incoming::Message(PgWireFrontendMessage::Query(query)) => self.simple_query(&query.query).await?,
+                Incoming::Message(PgWireFrontendMessage::Query(query)) => {
+                    self.simple_query(&query.query).await?
+                }
                 Incoming::Message(message) => {
                     let result = without_panic(self.extended(message)).await;
                     self.or_skip(result)?;
@@ -109,9 +116,12 @@ impl Client {
     async fn extended(&mut self, message: PgWireFrontendMessage) -> Result<(), Failure> {
         match message {
             PgWireFrontendMessage::Parse(parse) => {
-                let (guard, version) = (self.guard(), self.session.coordinator.cache.current().version());
+                let (guard, version) =
+                    (self.guard(), self.session.coordinator.cache.current().version());
                 match guard.compute(|| self.parse(&parse)) {
-                    Err(failure) if self.has_caught_up(&failure, version).await => guard.compute(|| self.parse(&parse))?,
+                    Err(failure) if self.has_caught_up(&failure, version).await => {
+                        guard.compute(|| self.parse(&parse))?
+                    }
                     parsed => parsed?,
                 }
             }
@@ -120,10 +130,14 @@ impl Client {
                 self.describe(describe.target_type, describe.name.as_deref().unwrap_or_default())?
             }
             PgWireFrontendMessage::Execute(execute) => self.execute(execute).await?,
-            PgWireFrontendMessage::Close(close) => self.close(close.target_type, close.name.as_deref().unwrap_or_default())?,
+            PgWireFrontendMessage::Close(close) => {
+                self.close(close.target_type, close.name.as_deref().unwrap_or_default())?
+            }
             PgWireFrontendMessage::Flush(_) => self.connection.flush().await?,
             // What is left of a COPY that has failed.
-            PgWireFrontendMessage::CopyData(_) | PgWireFrontendMessage::CopyDone(_) | PgWireFrontendMessage::CopyFail(_) => {}
+            PgWireFrontendMessage::CopyData(_)
+            | PgWireFrontendMessage::CopyDone(_)
+            | PgWireFrontendMessage::CopyFail(_) => {}
             PgWireFrontendMessage::Query(_)
             | PgWireFrontendMessage::Sync(_)
             | PgWireFrontendMessage::Terminate(_)
@@ -131,15 +145,20 @@ impl Client {
             | PgWireFrontendMessage::Startup(_)
             | PgWireFrontendMessage::CancelRequest(_)
             | PgWireFrontendMessage::PasswordMessageFamily(_)
-            | PgWireFrontendMessage::PortalSuspended(_) => return Err(ConnectionError::violation("unexpected message type").into()),
+            | PgWireFrontendMessage::PortalSuspended(_) => {
+                return Err(ConnectionError::violation("unexpected message type").into());
+            }
         }
         Ok(())
     }
 
     /// The next message, unless the client is idle for too long or its connection is ended.
     async fn next_message(&mut self) -> Result<Option<Incoming>, ConnectionError> {
-        // Messages that have arrived already do not outlive the session; only a Sync that acknowledges finished work does.
-        if self.session.connected.connection.is_cancelled() && (self.session.transaction.is_begun() || !self.connection.next_is(SYNC)) {
+        // Messages that have arrived already do not outlive the session; only a Sync that
+        // acknowledges finished work does.
+        if self.session.connected.connection.is_cancelled()
+            && (self.session.transaction.is_begun() || !self.connection.next_is(SYNC))
+        {
             return Err(shut_down().into());
         }
         let timeouts = self.session.settings.timeouts();
@@ -152,8 +171,10 @@ impl Client {
             }
         };
         tokio::pin!(too_long);
-        let listens = self.session.notifications.has_listened() && !self.session.transaction.is_begun();
-        let (coordinator, pid) = (Arc::clone(&self.session.coordinator), self.session.connected.pid);
+        let listens =
+            self.session.notifications.has_listened() && !self.session.transaction.is_begun();
+        let (coordinator, pid) =
+            (Arc::clone(&self.session.coordinator), self.session.connected.pid);
         let report = loop {
             tokio::select! {
                 biased;
@@ -177,7 +198,11 @@ impl Client {
             return;
         }
         for message in self.session.coordinator.notifications.take(self.session.connected.pid) {
-            self.connection.put_texts(b'A', &message.pid.to_be_bytes(), [&message.channel, &message.payload]);
+            self.connection.put_texts(
+                b'A',
+                &message.pid.to_be_bytes(),
+                [&message.channel, &message.payload],
+            );
         }
     }
 
@@ -196,13 +221,15 @@ impl Client {
         }
     }
 
-    /// A statement failed: the client is told, and an open block takes nothing more. `Err` if that ends the session.
+    /// A statement failed: the client is told, and an open block takes nothing more. `Err` if that
+    /// ends the session.
     pub(super) fn failed(&mut self, report: &Report) -> Result<(), ConnectionError> {
         self.session.statement_failed();
         self.session.coordinator.count_error(report.sqlstate);
         self.connection.cut_unfinished();
         self.put_notices();
-        let is_terminated = report.sqlstate == SqlState::ADMIN_SHUTDOWN && self.session.connected.connection.is_cancelled();
+        let is_terminated = report.sqlstate == SqlState::ADMIN_SHUTDOWN
+            && self.session.connected.connection.is_cancelled();
         if is_terminated || self.session.settings.exits_on_error() {
             return Err(report.clone().into());
         }
@@ -215,7 +242,8 @@ impl Client {
         self.end_statements(succeeded).await
     }
 
-    /// The end of a simple query or of a pipeline: what they did together commits, and the client may send the next.
+    /// The end of a simple query or of a pipeline: what they did together commits, and the client
+    /// may send the next.
     pub(super) async fn end_statements(&mut self, succeeded: bool) -> Result<(), ConnectionError> {
         if self.session.transaction.is_begun()
             && !self.session.transaction.is_explicit()
@@ -238,18 +266,23 @@ impl Client {
         self.put_notices();
         self.publish_settings();
         self.session.asked_micros = None;
-        let status = match (self.session.transaction.is_explicit(), self.session.transaction.is_failed()) {
-            (true, true) => TransactionStatus::Error,
-            (true, false) => TransactionStatus::Transaction,
-            (false, _) => TransactionStatus::Idle,
-        };
+        let status =
+            match (self.session.transaction.is_explicit(), self.session.transaction.is_failed()) {
+                (true, true) => TransactionStatus::Error,
+                (true, false) => TransactionStatus::Transaction,
+                (false, _) => TransactionStatus::Idle,
+            };
         let began = self.session.transaction.began_micros();
         let state = match status {
             TransactionStatus::Idle => ActivityState::Idle,
             TransactionStatus::Transaction => ActivityState::IdleInTransaction,
             TransactionStatus::Error => ActivityState::IdleInFailedTransaction,
         };
-        self.session.connected.activity.lock().rest(state, began, self.session.coordinator.clock.unix_micros());
+        self.session.connected.activity.lock().rest(
+            state,
+            began,
+            self.session.coordinator.clock.unix_micros(),
+        );
         if status == TransactionStatus::Idle {
             self.put_notifications();
         }
@@ -258,12 +291,18 @@ impl Client {
         Ok(())
     }
 
-    /// Commits or rolls back an implicit block. Its deferred triggers can be interrupted like a statement.
+    /// Commits or rolls back an implicit block. Its deferred triggers can be interrupted like a
+    /// statement.
     pub(super) async fn end_implicit_block(&mut self, succeeded: bool) -> Result<(), Report> {
         if !succeeded {
             return end_implicit(&mut self.session, succeeded).await;
         }
-        let report = match self.guard().writing(true).run(&mut self.connection, end_implicit(&mut self.session, true)).await {
+        let report = match self
+            .guard()
+            .writing(true)
+            .run(&mut self.connection, end_implicit(&mut self.session, true))
+            .await
+        {
             Ok(()) => return Ok(()),
             Err(Failure::Statement(report)) => *report,
             // The next read finds that the connection has ended.
@@ -299,14 +338,16 @@ impl Client {
         });
     }
 
-    /// Tells the client and the socket of the settings that have changed, by whatever means: SET, `set_config`, the end of a transaction.
+    /// Tells the client and the socket of the settings that have changed, by whatever means: SET,
+    /// `set_config`, the end of a transaction.
     fn publish_settings(&mut self) {
         self.publish_routes();
         let settings = &self.session.settings;
         if self.revision.replace(settings.revision()) == Some(settings.revision()) {
             return;
         }
-        let reports_routes = settings.show("partita.report_routes").is_ok_and(|value| value == "on");
+        let reports_routes =
+            settings.show("partita.report_routes").is_ok_and(|value| value == "on");
         self.routes = reports_routes.then(|| self.routes.unwrap_or_default());
         self.connection.set_encoding(settings.client_encoding());
         self.connection.set_keepalive(settings.keepalive());
@@ -324,9 +365,16 @@ impl Client {
     /// Tells a partition-aware client that partitions or leaders may have changed.
     fn publish_routes(&mut self) {
         let Some(reported) = &mut self.routes else { return };
-        let now = (self.session.coordinator.cache.current().schema_version(), rpc::route::leader_changes());
+        let now = (
+            self.session.coordinator.cache.current().schema_version(),
+            rpc::route::leader_changes(),
+        );
         if std::mem::replace(reported, now) != now {
-            self.connection.put_texts(b'S', &[], ["partita.routes_version", &format!("{}.{}", now.0, now.1)]);
+            self.connection.put_texts(
+                b'S',
+                &[],
+                ["partita.routes_version", &format!("{}.{}", now.0, now.1)],
+            );
         }
     }
 }

@@ -24,8 +24,9 @@ pub(super) const FLUSH_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 8 << 10;
 /// Capacity of the output that is kept.
 const KEPT_BYTES: usize = 2 * FLUSH_BYTES;
-/// What is read ahead while a statement runs, to notice a client that goes. More would open the socket's window, and a client with a long pipeline
-/// would send all of it before it learns of an error.
+/// What is read ahead while a statement runs, to notice a client that goes. More would open the
+/// socket's window, and a client with a long pipeline would send all of it before it learns of an
+/// error.
 const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
 /// The longest message of the kinds that carry statements or data, as in PostgreSQL.
 const LONG_MESSAGE_BYTES_MAX: usize = 0x3fff_ffff;
@@ -140,7 +141,8 @@ impl Connection {
 
     /// Accepts an SSLRequest, and shakes hands.
     pub(super) async fn start_tls(&mut self, tls: &Tls) -> Result<Handshake, ConnectionError> {
-        // These bytes came in the clear, perhaps from somebody else, and would later pass for encrypted ones.
+        // These bytes came in the clear, perhaps from somebody else, and would later pass for
+        // encrypted ones.
         if !self.input.is_empty() {
             return Err(ConnectionError::violation("received unencrypted data after SSL request"));
         }
@@ -169,7 +171,8 @@ impl Connection {
         }
     }
 
-    /// The next message; `None` when the client has closed the connection. What is due is flushed before it waits. May be dropped and called again.
+    /// The next message; `None` when the client has closed the connection. What is due is flushed
+    /// before it waits. May be dropped and called again.
     pub(super) async fn receive(&mut self) -> Result<Option<Incoming>, ConnectionError> {
         loop {
             if let Some(frame) = self.next_frame()? {
@@ -179,7 +182,11 @@ impl Connection {
                 self.flush().await?;
             }
             if self.ended || !self.read().await? {
-                return if self.input.is_empty() { Ok(None) } else { Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()) };
+                return if self.input.is_empty() {
+                    Ok(None)
+                } else {
+                    Err(io::Error::from(io::ErrorKind::UnexpectedEof).into())
+                };
             }
         }
     }
@@ -187,7 +194,9 @@ impl Connection {
     /// The first packet of a connection, which has no kind: its bytes behind the length.
     pub(super) async fn receive_startup(&mut self) -> Result<Option<BytesMut>, ConnectionError> {
         loop {
-            if let Some(length) = self.input.first_chunk().map(|bytes| u32::from_be_bytes(*bytes) as usize) {
+            if let Some(length) =
+                self.input.first_chunk().map(|bytes| u32::from_be_bytes(*bytes) as usize)
+            {
                 if !(8..=SHORT_MESSAGE_BYTES_MAX).contains(&length) {
                     return Err(ConnectionError::violation("invalid length of startup packet"));
                 }
@@ -201,13 +210,18 @@ impl Connection {
         }
     }
 
-    /// The body of the answer to an authentication request. Any other kind is refused at its first byte, so no long message is ever buffered.
+    /// The body of the answer to an authentication request. Any other kind is refused at its first
+    /// byte, so no long message is ever buffered.
     pub(super) async fn receive_password(&mut self) -> Result<BytesMut, ConnectionError> {
         loop {
             match self.input.first() {
                 None | Some(b'p') => {}
                 Some(b'X') => break,
-                Some(other) => return Err(ConnectionError::violation(format!("expected password response, got message type {other}"))),
+                Some(other) => {
+                    return Err(ConnectionError::violation(format!(
+                        "expected password response, got message type {other}"
+                    )));
+                }
             }
             if let Some(mut frame) = self.next_frame()? {
                 return Ok(frame.split_off(HEADER_BYTES));
@@ -246,7 +260,11 @@ impl Connection {
         let longest = match kind {
             b'Q' | b'P' | b'B' | b'd' | b'F' => LONG_MESSAGE_BYTES_MAX,
             b'D' | b'E' | b'C' | b'H' | b'S' | b'X' | b'c' | b'f' | b'p' => SHORT_MESSAGE_BYTES_MAX,
-            other => return Err(ConnectionError::violation(format!("invalid frontend message type {other}"))),
+            other => {
+                return Err(ConnectionError::violation(format!(
+                    "invalid frontend message type {other}"
+                )));
+            }
         };
         if !(4..=longest).contains(&length) {
             return Err(ConnectionError::violation("invalid message length"));
@@ -271,10 +289,13 @@ impl Connection {
         }
     }
 
-    /// Adds an error. As in PostgreSQL, one that the client's encoding cannot express becomes the error of that.
+    /// Adds an error. As in PostgreSQL, one that the client's encoding cannot express becomes the
+    /// error of that.
     pub(super) fn put_error(&mut self, report: &Report) {
         let own = fields(report, "ERROR");
-        let lost = own.iter().find_map(|(_, text)| self.encoding.encode(text.as_bytes(), &mut Vec::new()).err());
+        let lost = own
+            .iter()
+            .find_map(|(_, text)| self.encoding.encode(text.as_bytes(), &mut Vec::new()).err());
         self.put_fields(b'E', &lost.map_or(own, |lost| fields(&lost.into(), "ERROR")));
     }
 
@@ -319,7 +340,11 @@ impl Connection {
     }
 
     /// As [`Self::put_raw`], but a message whose body fails is left out.
-    pub(super) fn try_put_raw(&mut self, kind: u8, body: impl FnOnce(&mut Vec<u8>) -> Result<(), Report>) -> Result<(), Report> {
+    pub(super) fn try_put_raw(
+        &mut self,
+        kind: u8,
+        body: impl FnOnce(&mut Vec<u8>) -> Result<(), Report>,
+    ) -> Result<(), Report> {
         let start = self.output.len();
         let mut result = Ok(());
         self.put_raw(kind, |out| result = body(out));
@@ -391,7 +416,8 @@ impl Connection {
     }
 }
 
-/// Appends a text and its end. A character that the client's encoding lacks becomes a question mark.
+/// Appends a text and its end. A character that the client's encoding lacks becomes a question
+/// mark.
 fn put_text(encoding: Charset, text: &str, out: &mut Vec<u8>) {
     encoding.encode_lossy(text, out);
     out.push(0);

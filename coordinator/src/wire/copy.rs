@@ -1,4 +1,5 @@
-//! The data of COPY: chunks from the client or a file into a table, rows of a query to the client or a file.
+//! The data of COPY: chunks from the client or a file into a table, rows of a query to the client
+//! or a file.
 
 use std::ops::Range;
 use std::path::Path;
@@ -29,7 +30,8 @@ use crate::wire::rows::ValueWriter;
 /// What is read from a file or written to one at a time.
 const FILE_CHUNK_BYTES: usize = 256 << 10;
 
-/// Overall format, number of columns and their formats, as the messages that begin a COPY tell them.
+/// Overall format, number of columns and their formats, as the messages that begin a COPY tell
+/// them.
 fn shape(format: CopyFormat, columns: usize) -> (i8, i16, Vec<i16>) {
     let code = i8::from(format == CopyFormat::Binary);
     let count = i16::try_from(columns).unwrap_or(i16::MAX);
@@ -49,9 +51,19 @@ struct Data {
 impl Data {
     fn new(options: CopyOptions, columns: &[OutputColumn], session: &SessionState) -> Self {
         let is_binary = options.format == CopyFormat::Binary;
-        let values = ValueWriter::new(columns.iter().map(|c| c.ty).collect(), vec![is_binary; columns.len()], session);
+        let values = ValueWriter::new(
+            columns.iter().map(|c| c.ty).collect(),
+            vec![is_binary; columns.len()],
+            session,
+        );
         let encoding = if is_binary { Charset::UTF8 } else { options.encoding };
-        Self { values, writer: CopyWriter::new(options), encoding, scratch: Vec::new(), spans: Vec::new() }
+        Self {
+            values,
+            writer: CopyWriter::new(options),
+            encoding,
+            scratch: Vec::new(),
+            spans: Vec::new(),
+        }
     }
 
     fn header(&mut self, columns: &[OutputColumn]) -> Result<Vec<u8>, Report> {
@@ -96,23 +108,37 @@ impl Client {
             return Box::pin(self.copy_from_file(copy, &path)).await;
         }
         let (format, count, formats) = shape(copy.format(), copy.columns());
-        self.connection.put(&PgWireBackendMessage::CopyInResponse(CopyInResponse::new(format, count, formats)));
+        self.connection.put(&PgWireBackendMessage::CopyInResponse(CopyInResponse::new(
+            format, count, formats,
+        )));
         self.connection.flush().await?;
         let guard = Guard::new(&self.session, true);
         loop {
             match self.next_of_copy().await? {
                 PgWireFrontendMessage::CopyData(data) => {
-                    guard.run(&mut self.connection, copy.push(&mut self.session, &data.data)).await?;
+                    guard
+                        .run(&mut self.connection, copy.push(&mut self.session, &data.data))
+                        .await?;
                 }
                 PgWireFrontendMessage::CopyDone(_) => break,
                 PgWireFrontendMessage::CopyFail(failure) => {
-                    return Err(Report::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {}", failure.message)).into());
+                    return Err(Report::new(
+                        SqlState::QUERY_CANCELED,
+                        format!("COPY from stdin failed: {}", failure.message),
+                    )
+                    .into());
                 }
                 PgWireFrontendMessage::Flush(_) | PgWireFrontendMessage::Sync(_) => {}
-                _ => return Err(ConnectionError::violation("unexpected message type during COPY from stdin").into()),
+                _ => {
+                    return Err(ConnectionError::violation(
+                        "unexpected message type during COPY from stdin",
+                    )
+                    .into());
+                }
             }
         }
-        let count = guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
+        let count =
+            guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
         self.complete(Some(format!("COPY {count}")));
         Ok(())
     }
@@ -122,13 +148,20 @@ impl Client {
         let guard = Guard::new(&self.session, true);
         let mut chunk = vec![0; FILE_CHUNK_BYTES];
         loop {
-            let failed = |error: std::io::Error| files::failed(&error, &format!("could not read file \"{}\"", path.display()));
+            let failed = |error: std::io::Error| {
+                files::failed(&error, &format!("could not read file \"{}\"", path.display()))
+            };
             match file.read(&mut chunk).await.map_err(failed)? {
                 0 => break,
-                length => guard.run(&mut self.connection, copy.push(&mut self.session, &chunk[..length])).await?,
+                length => {
+                    guard
+                        .run(&mut self.connection, copy.push(&mut self.session, &chunk[..length]))
+                        .await?
+                }
             }
         }
-        let count = guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
+        let count =
+            guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
         self.complete(Some(format!("COPY {count}")));
         Ok(())
     }
@@ -159,7 +192,9 @@ impl Client {
             return self.copy_to_file((options, columns, rows), &path).await;
         }
         let (format, count, formats) = shape(options.format, columns.len());
-        self.connection.put(&PgWireBackendMessage::CopyOutResponse(CopyOutResponse::new(format, count, formats)));
+        self.connection.put(&PgWireBackendMessage::CopyOutResponse(CopyOutResponse::new(
+            format, count, formats,
+        )));
         let guard = Guard::new(&self.session, false);
         let is_binary = options.format == CopyFormat::Binary;
         let mut data = Data::new(options, &columns, &self.session);
@@ -168,9 +203,12 @@ impl Client {
             self.connection.put_raw(b'd', |out| out.append(&mut header));
         }
         let mut count = 0_u64;
-        while let Some(batch) = guard.run(&mut self.connection, async { rows.next().await.transpose() }).await? {
+        while let Some(batch) =
+            guard.run(&mut self.connection, async { rows.next().await.transpose() }).await?
+        {
             for row in 0..batch.num_rows() {
-                // The binary header goes out with the first row, as PostgreSQL's does: drivers read each message as one row.
+                // The binary header goes out with the first row, as PostgreSQL's does: drivers read
+                // each message as one row.
                 self.connection.try_put_raw(b'd', |out| {
                     out.append(&mut header);
                     data.row(&batch, row, out)
@@ -197,12 +235,16 @@ impl Client {
         (options, columns, mut rows): (CopyOptions, Arc<[OutputColumn]>, ResultStream),
         path: &Path,
     ) -> Result<(), Failure> {
-        let failed = |error: std::io::Error| files::failed(&error, &format!("could not write to file \"{}\"", path.display()));
+        let failed = |error: std::io::Error| {
+            files::failed(&error, &format!("could not write to file \"{}\"", path.display()))
+        };
         let mut file = files::create(path).await?;
         let guard = Guard::new(&self.session, false);
         let mut data = Data::new(options, &columns, &self.session);
         let (mut count, mut out) = (0_u64, data.header(&columns)?);
-        while let Some(batch) = guard.run(&mut self.connection, async { rows.next().await.transpose() }).await? {
+        while let Some(batch) =
+            guard.run(&mut self.connection, async { rows.next().await.transpose() }).await?
+        {
             for row in 0..batch.num_rows() {
                 data.row(&batch, row, &mut out)?;
                 if out.len() >= FILE_CHUNK_BYTES {

@@ -1,4 +1,5 @@
-//! The extended protocol: Parse, Bind, Describe, Execute, Close. Errors let everything up to the next Sync be passed over.
+//! The extended protocol: Parse, Bind, Describe, Execute, Close. Errors let everything up to the
+//! next Sync be passed over.
 
 use std::sync::Arc;
 
@@ -15,7 +16,9 @@ use executor::session::prepared_statements::{PREPARED_MAX, PreparedStatement};
 use executor::transcoder::Transcoder;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{NoData, ParameterDescription};
-use pgwire::messages::extendedquery::{Bind, BindComplete, CloseComplete, Execute, Parse, ParseComplete};
+use pgwire::messages::extendedquery::{
+    Bind, BindComplete, CloseComplete, Execute, Parse, ParseComplete,
+};
 use schema::target_table::check_parameters;
 use syntax::parse::ParsedStatement;
 use types::error::ValueError;
@@ -39,12 +42,22 @@ impl Client {
     pub(super) fn parse(&mut self, parse: &Parse) -> Result<(), Report> {
         let name = parse.name.clone().unwrap_or_default();
         if !name.is_empty() && self.session.prepared.contains(&name) {
-            return Err(Report::new(SqlState::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists")));
+            return Err(Report::new(
+                SqlState::DUPLICATE_PREPARED_STATEMENT,
+                format!("prepared statement \"{name}\" already exists"),
+            ));
         }
         if self.session.prepared.count() >= PREPARED_MAX {
-            return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many prepared statements"));
+            return Err(Report::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "too many prepared statements",
+            ));
         }
-        let statements = self.session.dispatcher.statements.get_or_parse(&self.session.settings.statement_text(&parse.query))?;
+        let statements = self
+            .session
+            .dispatcher
+            .statements
+            .get_or_parse(&self.session.settings.statement_text(&parse.query))?;
         let empty;
         let statement = match statements.as_ref() {
             [] => {
@@ -52,14 +65,25 @@ impl Client {
                 &empty
             }
             [one] => one,
-            _ => return Err(Report::new(SqlState::SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")),
+            _ => {
+                return Err(Report::new(
+                    SqlState::SYNTAX_ERROR,
+                    "cannot insert multiple commands into a prepared statement",
+                ));
+            }
         };
         let types = Arc::clone(self.session.state().user_types());
-        let declared = parse.type_oids.iter().map(|oid| declared_type(*oid, &types)).collect::<Result<_, _>>()?;
+        let declared = parse
+            .type_oids
+            .iter()
+            .map(|oid| declared_type(*oid, &types))
+            .collect::<Result<_, _>>()?;
         self.session.notices.extend(statement.notices.iter().cloned());
         let prepared = self.session.prepare(statement, declared)?;
         let created_micros = self.session.expression_settings().statement_micros;
-        self.session.prepared.insert(name, PreparedStatement { prepared, created_micros, from_sql: false });
+        self.session
+            .prepared
+            .insert(name, PreparedStatement { prepared, created_micros, from_sql: false });
         self.put_notices();
         self.connection.put(&PgWireBackendMessage::ParseComplete(ParseComplete::new()));
         Ok(())
@@ -79,7 +103,9 @@ impl Client {
         let prepared = self.statement(bind.statement_name.as_deref().unwrap_or_default())?;
         self.session.refuse_in_failed_block(&prepared.statement)?;
         let portal = bind.portal_name.unwrap_or_default();
-        if !portal.is_empty() && (self.portals.contains_key(&portal) || self.session.cursors.get(&portal).is_some()) {
+        if !portal.is_empty()
+            && (self.portals.contains_key(&portal) || self.session.cursors.get(&portal).is_some())
+        {
             return Err(duplicate(&portal));
         }
         if self.portals.len() >= PORTALS_MAX {
@@ -87,21 +113,29 @@ impl Client {
         }
         let violation = |message: String| Report::new(SqlState::PROTOCOL_VIOLATION, message);
         let formats = Formats::new(bind.parameter_format_codes)?;
-        let (given, types) = (bind.parameters.len(), self.session.current_types(&prepared.bound.parameters));
+        let (given, types) =
+            (bind.parameters.len(), self.session.current_types(&prepared.bound.parameters));
         if formats.len() > 1 && formats.len() != given {
-            return Err(violation(format!("bind message has {} parameter formats but {given} parameters", formats.len())));
+            return Err(violation(format!(
+                "bind message has {} parameter formats but {given} parameters",
+                formats.len()
+            )));
         }
         if given != types.len() {
             let name = bind.statement_name.unwrap_or_default();
             let needed = types.len();
             return Err(violation(format!(
-                "bind message supplies {given} parameters, but prepared statement \"{name}\" requires {needed}"
+                "bind message supplies {given} parameters, but prepared statement \"{name}\" \
+                 requires {needed}"
             )));
         }
         let result_formats = Formats::new(bind.result_column_format_codes)?;
         let columns = prepared.columns().len();
         if result_formats.len() > 1 && result_formats.len() != columns {
-            return Err(violation(format!("bind message has {} result formats but query has {columns} columns", result_formats.len())));
+            return Err(violation(format!(
+                "bind message has {} result formats but query has {columns} columns",
+                result_formats.len()
+            )));
         }
         let mut values = Vec::with_capacity(given);
         for (at, (bytes, ty)) in bind.parameters.iter().zip(&types).enumerate() {
@@ -113,7 +147,13 @@ impl Client {
         Ok(())
     }
 
-    fn parameter(&self, at: usize, bytes: Option<&Bytes>, ty: SqlType, is_binary: bool) -> Result<Datum, Report> {
+    fn parameter(
+        &self,
+        at: usize,
+        bytes: Option<&Bytes>,
+        ty: SqlType,
+        is_binary: bool,
+    ) -> Result<Datum, Report> {
         let Some(bytes) = bytes else { return Ok(Datum::Null) };
         let parse = |bytes: &[u8]| {
             if is_binary {
@@ -123,7 +163,9 @@ impl Client {
             }
         };
         let value = match Transcoder::of(&self.session) {
-            Some(transcoder) => transcoder.decode(bytes, ty, is_binary).and_then(|bytes| parse(&bytes)),
+            Some(transcoder) => {
+                transcoder.decode(bytes, ty, is_binary).and_then(|bytes| parse(&bytes))
+            }
             None => parse(bytes),
         };
         value.map_err(|error| {
@@ -143,17 +185,28 @@ impl Client {
             b'S' => {
                 let prepared = self.statement(name)?;
                 let types = prepared.bound.parameters.iter().map(|ty| ty.oid().0).collect();
-                self.connection.put(&PgWireBackendMessage::ParameterDescription(ParameterDescription::new(types)));
+                self.connection.put(&PgWireBackendMessage::ParameterDescription(
+                    ParameterDescription::new(types),
+                ));
                 (prepared, Formats::default())
             }
             b'P' => {
                 if let Some(cursor) = self.session.cursors.get(name) {
-                    return describe(&mut self.connection, &cursor.columns, &Formats::of_cursor(&cursor));
+                    return describe(
+                        &mut self.connection,
+                        &cursor.columns,
+                        &Formats::of_cursor(&cursor),
+                    );
                 }
                 let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
                 (Arc::clone(&portal.prepared), portal.formats.clone())
             }
-            other => return Err(Report::new(SqlState::PROTOCOL_VIOLATION, format!("invalid DESCRIBE message subtype {other}"))),
+            other => {
+                return Err(Report::new(
+                    SqlState::PROTOCOL_VIOLATION,
+                    format!("invalid DESCRIBE message subtype {other}"),
+                ));
+            }
         };
         let columns = utility::described_columns(&self.session, &prepared);
         if columns.is_empty() && !prepared.returns_rows() {
@@ -191,7 +244,12 @@ impl Client {
                 self.portals.remove(name);
                 self.session.cursors.close(name);
             }
-            other => return Err(Report::new(SqlState::PROTOCOL_VIOLATION, format!("invalid CLOSE message subtype {other}"))),
+            other => {
+                return Err(Report::new(
+                    SqlState::PROTOCOL_VIOLATION,
+                    format!("invalid CLOSE message subtype {other}"),
+                ));
+            }
         }
         self.connection.put(&PgWireBackendMessage::CloseComplete(CloseComplete::new()));
         Ok(())
@@ -207,8 +265,10 @@ fn declared_type(oid: u32, types: &UserTypes) -> Result<Option<SqlType>, Report>
     if oid == 0 || oid == UNKNOWN {
         return Ok(None);
     }
-    SqlType::from_oid(Oid(oid))
-        .or_else(|| types.value_type(Oid(oid)))
-        .map(Some)
-        .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} is not supported for a parameter")))
+    SqlType::from_oid(Oid(oid)).or_else(|| types.value_type(Oid(oid))).map(Some).ok_or_else(|| {
+        Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("type with OID {oid} is not supported for a parameter"),
+        )
+    })
 }

@@ -1,6 +1,8 @@
-//! What may end a statement before its time: a cancel request, a time limit, the end of the connection or of the node.
+//! What may end a statement before its time: a cancel request, a time limit, the end of the
+//! connection or of the node.
 //!
-//! A statement that waits is dropped; one that computes is ended at its next interruption point ([`common::interrupt`]).
+//! A statement that waits is dropped; one that computes is ended at its next interruption point
+//! ([`common::interrupt`]).
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -24,7 +26,8 @@ use txn::coordinator::Coordinator;
 use crate::wire::connection::{Connection, ConnectionError};
 use crate::wire::socket::Hangup;
 
-/// A statement that writes is given this long to end by itself. One that has begun to commit is waited for: its client must be told what became of it.
+/// A statement that writes is given this long to end by itself. One that has begun to commit is
+/// waited for: its client must be told what became of it.
 const WRITE_GRACE: Duration = Duration::from_millis(50);
 /// How long a worker that does not answer may delay the end of a statement.
 const CANCEL_WAITS_TIME_MAX: Duration = Duration::from_millis(150);
@@ -65,7 +68,8 @@ pub(super) struct Guard {
     steps: Mutex<Steps>,
 }
 
-/// The steps of a statement that has many (batches of a result, pieces of COPY), none of which may have to wait.
+/// The steps of a statement that has many (batches of a result, pieces of COPY), none of which may
+/// have to wait.
 #[derive(Default)]
 struct Steps {
     has_begun: bool,
@@ -98,7 +102,8 @@ struct Limits {
 
 impl Signal for Limits {
     fn is_raised(&self) -> bool {
-        !self.phase.has_begun() && (self.reached().is_some() || self.hangup.get().is_some_and(Hangup::has_happened))
+        !self.phase.has_begun()
+            && (self.reached().is_some() || self.hangup.get().is_some_and(Hangup::has_happened))
     }
 }
 
@@ -129,7 +134,8 @@ impl Limits {
 }
 
 impl Guard {
-    /// For a statement that begins now. A cancel request that came before has no effect, as in PostgreSQL.
+    /// For a statement that begins now. A cancel request that came before has no effect, as in
+    /// PostgreSQL.
     pub(super) fn new(session: &SessionState, writes: bool) -> Self {
         let cancel = {
             let mut token = session.connected.statement.lock();
@@ -140,14 +146,32 @@ impl Guard {
         };
         let deadline = session.settings.timeouts().statement.map(|limit| Instant::now() + limit);
         let end = session.connected.connection.clone();
-        let limits = Arc::new(Limits { cancel, end, deadline, hangup: OnceLock::new(), phase: CommitPhase::default() });
-        Self { limits, writes, coordinator: Arc::clone(&session.coordinator), session: session.connected.pid, steps: Mutex::default() }
+        let limits = Arc::new(Limits {
+            cancel,
+            end,
+            deadline,
+            hangup: OnceLock::new(),
+            phase: CommitPhase::default(),
+        });
+        Self {
+            limits,
+            writes,
+            coordinator: Arc::clone(&session.coordinator),
+            session: session.connected.pid,
+            steps: Mutex::default(),
+        }
     }
 
     /// The same limits, for one attempt at the statement.
     pub(super) fn again(&self) -> Self {
         let (limits, coordinator) = (Arc::clone(&self.limits), Arc::clone(&self.coordinator));
-        Self { limits, writes: self.writes, coordinator, session: self.session, steps: Mutex::default() }
+        Self {
+            limits,
+            writes: self.writes,
+            coordinator,
+            session: self.session,
+            steps: Mutex::default(),
+        }
     }
 
     /// The same limits, once it is known whether the statement writes.
@@ -161,13 +185,22 @@ impl Guard {
         self
     }
 
-    /// Runs a step that does not wait, such as parsing or binding, to its end or to the first thing that ends it.
-    pub(super) fn compute<T>(&self, work: impl FnOnce() -> Result<T, Report>) -> Result<T, Failure> {
+    /// Runs a step that does not wait, such as parsing or binding, to its end or to the first thing
+    /// that ends it.
+    pub(super) fn compute<T>(
+        &self,
+        work: impl FnOnce() -> Result<T, Report>,
+    ) -> Result<T, Failure> {
         self.outcome(interrupt::run(self.signal(), work))
     }
 
-    /// Runs a step of the statement to its end, or to the first thing that ends it. The connection is watched meanwhile.
-    pub(super) async fn run<T>(&self, connection: &mut Connection, work: impl Future<Output = Result<T, Report>>) -> Result<T, Failure> {
+    /// Runs a step of the statement to its end, or to the first thing that ends it. The connection
+    /// is watched meanwhile.
+    pub(super) async fn run<T>(
+        &self,
+        connection: &mut Connection,
+        work: impl Future<Output = Result<T, Report>>,
+    ) -> Result<T, Failure> {
         self.watch(connection);
         if self.steps.lock().should_yield() {
             tokio::task::yield_now().await;
@@ -176,14 +209,17 @@ impl Guard {
             }
         }
         let mut work = pin!(self.limits.phase.watch(work));
-        let mut work = poll_fn(|context| match interrupt::run(self.signal(), || work.as_mut().poll(context)) {
-            Ok(polled) => polled.map(Ok),
-            Err(interrupted) => Poll::Ready(Err(interrupted)),
+        let mut work = poll_fn(|context| {
+            match interrupt::run(self.signal(), || work.as_mut().poll(context)) {
+                Ok(polled) => polled.map(Ok),
+                Err(interrupted) => Poll::Ready(Err(interrupted)),
+            }
         });
         let report = tokio::select! {
             biased;
             result = &mut work => return self.outcome(result),
-            // A statement that computes uses up what tokio lets a task do at a time; what ends it must be looked at all the same.
+            // A statement that computes uses up what tokio lets a task do at a time; what ends it
+            // must be looked at all the same.
             report = tokio::task::unconstrained(self.limits.ended()) => report,
             () = tokio::task::unconstrained(connection.closed()) => return Err(gone()),
         };
@@ -198,11 +234,16 @@ impl Guard {
         }
     }
 
-    /// Ends the lock waits of an interrupted statement that writes, and returns when its work may be dropped.
+    /// Ends the lock waits of an interrupted statement that writes, and returns when its work may
+    /// be dropped.
     async fn wind_down(&self) {
         loop {
-            // One that waits for a lock commits nothing, also in its commit. It may begin to wait after this call, so the call is repeated.
-            let waits_end = tokio::time::timeout(CANCEL_WAITS_TIME_MAX, self.coordinator.cancel_waits(self.session));
+            // One that waits for a lock commits nothing, also in its commit. It may begin to wait
+            // after this call, so the call is repeated.
+            let waits_end = tokio::time::timeout(
+                CANCEL_WAITS_TIME_MAX,
+                self.coordinator.cancel_waits(self.session),
+            );
             let _ended_or_not = tokio::join!(waits_end, tokio::time::sleep(WRITE_GRACE));
             if !self.limits.phase.has_begun() {
                 return;
@@ -240,8 +281,10 @@ impl Guard {
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
-        // An interrupted task can make others fail in any way; but the error of a commit tells what became of it.
-        let may_be_interrupt = error.sqlstate == SqlState::QUERY_CANCELED || !self.limits.phase.has_begun();
+        // An interrupted task can make others fail in any way; but the error of a commit tells what
+        // became of it.
+        let may_be_interrupt =
+            error.sqlstate == SqlState::QUERY_CANCELED || !self.limits.phase.has_begun();
         match self.limits.reached() {
             Some(report) if may_be_interrupt => Err(self.failure(report)),
             _ => Err(error.into()),
@@ -250,7 +293,11 @@ impl Guard {
 
     fn failure(&self, report: Report) -> Failure {
         // Who ends a connection ends its statement too.
-        if self.limits.end.is_cancelled() { ConnectionError::Fatal(Box::new(shut_down())).into() } else { report.into() }
+        if self.limits.end.is_cancelled() {
+            ConnectionError::Fatal(Box::new(shut_down())).into()
+        } else {
+            report.into()
+        }
     }
 }
 
@@ -258,10 +305,16 @@ fn timed_out() -> Report {
     Report::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
 }
 
-/// Runs a statement, or a part of one. A panic, which is a fault of ours, is its failure, and not the end of the connection.
-pub(super) async fn without_panic(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+/// Runs a statement, or a part of one. A panic, which is a fault of ours, is its failure, and not
+/// the end of the connection.
+pub(super) async fn without_panic(
+    work: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
     let result = AssertUnwindSafe(work).catch_unwind().await;
-    result.unwrap_or_else(|_| Err(Report::new(SqlState::INTERNAL_ERROR, "internal error: the server's log tells more").into()))
+    result.unwrap_or_else(|_| {
+        Err(Report::new(SqlState::INTERNAL_ERROR, "internal error: the server's log tells more")
+            .into())
+    })
 }
 
 /// What a client is told when its connection is ended from this side.
@@ -270,5 +323,6 @@ pub(super) fn shut_down() -> Report {
 }
 
 fn gone() -> Failure {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "the client has gone while its statement ran").into()
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the client has gone while its statement ran")
+        .into()
 }

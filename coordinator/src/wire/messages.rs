@@ -1,4 +1,5 @@
-//! The messages that carry text, in the client's encoding: reading a client's message, and writing errors and notices.
+//! The messages that carry text, in the client's encoding: reading a client's message, and writing
+//! errors and notices.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -22,23 +23,42 @@ pub(super) enum Incoming {
     },
 }
 
-/// Decodes one whole message. pgwire's decoders trust counts and lengths inside of a message; a message that lies is caught here.
-pub(super) fn decode(frame: BytesMut, context: &DecodeContext, encoding: Charset) -> Result<Incoming, ConnectionError> {
+/// Decodes one whole message. pgwire's decoders trust counts and lengths inside of a message; a
+/// message that lies is caught here.
+pub(super) fn decode(
+    frame: BytesMut,
+    context: &DecodeContext,
+    encoding: Charset,
+) -> Result<Incoming, ConnectionError> {
     let malformed = || ConnectionError::violation("invalid message format");
     let kind = frame[0];
     if kind == b'F' {
-        return Ok(Incoming::Refused { report: Box::new(Report::unsupported("the fast-path FunctionCall message")), stands_alone: true });
+        return Ok(Incoming::Refused {
+            report: Box::new(Report::unsupported("the fast-path FunctionCall message")),
+            stands_alone: true,
+        });
     }
     let texts = texts(&frame).ok_or_else(malformed)?;
     let mut frame = match in_utf8(frame, texts, encoding) {
         Ok(frame) => frame,
-        Err(error) => return Ok(Incoming::Refused { report: Box::new(error.into()), stands_alone: kind == b'Q' }),
+        Err(error) => {
+            return Ok(Incoming::Refused {
+                report: Box::new(error.into()),
+                stands_alone: kind == b'Q',
+            });
+        }
     };
-    let decoded = catch_unwind(AssertUnwindSafe(|| PgWireFrontendMessage::decode(&mut frame, context)));
-    decoded.map_err(|_| malformed())?.map_err(|_| malformed())?.map(Incoming::Message).ok_or_else(malformed)
+    let decoded =
+        catch_unwind(AssertUnwindSafe(|| PgWireFrontendMessage::decode(&mut frame, context)));
+    decoded
+        .map_err(|_| malformed())?
+        .map_err(|_| malformed())?
+        .map(Incoming::Message)
+        .ok_or_else(malformed)
 }
 
-/// Where the names and the statement of a message are, each with the zero byte that ends it; `None` if one has no end.
+/// Where the names and the statement of a message are, each with the zero byte that ends it; `None`
+/// if one has no end.
 fn texts(frame: &[u8]) -> Option<std::ops::Range<usize>> {
     let (start, count) = match frame[0] {
         b'Q' | b'E' | b'f' => (HEADER_BYTES, 1),
@@ -50,7 +70,11 @@ fn texts(frame: &[u8]) -> Option<std::ops::Range<usize>> {
 }
 
 /// pgwire would put replacement characters in place of anything that is not UTF-8.
-fn in_utf8(frame: BytesMut, texts: std::ops::Range<usize>, encoding: Charset) -> Result<BytesMut, ValueError> {
+fn in_utf8(
+    frame: BytesMut,
+    texts: std::ops::Range<usize>,
+    encoding: Charset,
+) -> Result<BytesMut, ValueError> {
     let bytes = &frame[texts.clone()];
     if bytes.is_ascii() {
         return Ok(frame);
@@ -71,7 +95,8 @@ fn in_utf8(frame: BytesMut, texts: std::ops::Range<usize>, encoding: Charset) ->
     Ok(converted.as_slice().into())
 }
 
-/// The fields of an ErrorResponse or NoticeResponse: the only place where a report takes the protocol's form.
+/// The fields of an ErrorResponse or NoticeResponse: the only place where a report takes the
+/// protocol's form.
 pub(super) fn fields(report: &Report, severity: &str) -> Vec<(u8, String)> {
     let mut fields = vec![
         (b'S', severity.to_owned()),
@@ -89,9 +114,18 @@ pub(super) fn fields(report: &Report, severity: &str) -> Vec<(u8, String)> {
         (b'd', &report.data_type),
         (b'n', &report.constraint),
     ];
-    fields.extend(optional.into_iter().filter_map(|(code, value)| value.as_ref().map(|v| (code, v.replace('\0', "")))));
+    fields.extend(
+        optional
+            .into_iter()
+            .filter_map(|(code, value)| value.as_ref().map(|v| (code, v.replace('\0', "")))),
+    );
     // Clients that read the routine expect its line too.
-    fields.extend(report.routine.into_iter().flat_map(|routine| [(b'L', "0".to_owned()), (b'R', routine.name().to_owned())]));
+    fields.extend(
+        report
+            .routine
+            .into_iter()
+            .flat_map(|routine| [(b'L', "0".to_owned()), (b'R', routine.name().to_owned())]),
+    );
     if let Some(position) = report.position {
         fields.push((b'P', position.to_string()));
     }

@@ -1,7 +1,9 @@
-//! Which proof of identity a client must give: one of three simple policies, or rules in the syntax of `pg_hba.conf`.
+//! Which proof of identity a client must give: one of three simple policies, or rules in the syntax
+//! of `pg_hba.conf`.
 //!
-//! The first rule that matches a connection decides; a connection that no rule matches is refused. A rule that uses anything not implemented
-//! here does not parse, so that none means less than it says.
+//! The first rule that matches a connection decides; a connection that no rule matches is refused.
+//! A rule that uses anything not implemented here does not parse, so that none means less than it
+//! says.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -13,7 +15,8 @@ use ipnet::IpNet;
 /// Who must prove what.
 #[derive(Clone, Debug, Default)]
 pub enum Policy {
-    /// Clients on this machine are trusted; the others too until the first superuser has a password.
+    /// Clients on this machine are trusted; the others too until the first superuser has a
+    /// password.
     #[default]
     Automatic,
     Trust,
@@ -93,10 +96,22 @@ impl Policy {
     }
 
     /// `None` when no rule matches.
-    pub(super) fn requirement(&self, state: &CatalogState, attempt: &Attempt<'_>) -> Option<Requirement> {
+    pub(super) fn requirement(
+        &self,
+        state: &CatalogState,
+        attempt: &Attempt<'_>,
+    ) -> Option<Requirement> {
         let method = match self {
-            Self::Rules(rules) => return rules.iter().find(|rule| rule.matches(state, attempt)).map(|rule| rule.requirement),
-            Self::Automatic if attempt.address.is_none_or(|address| address.is_loopback()) || !superuser_has_password(state) => {
+            Self::Rules(rules) => {
+                return rules
+                    .iter()
+                    .find(|rule| rule.matches(state, attempt))
+                    .map(|rule| rule.requirement);
+            }
+            Self::Automatic
+                if attempt.address.is_none_or(|address| address.is_loopback())
+                    || !superuser_has_password(state) =>
+            {
                 Method::Trust
             }
             Self::Automatic | Self::Password => Method::Password,
@@ -122,7 +137,9 @@ impl Rule {
         // A superuser is no member of a group for being a superuser.
         let is_member_of = |group: &str| {
             let roles = state.role_named(attempt.user).zip(state.role_named(group));
-            roles.is_some_and(|(user, group)| state.memberships(user.oid, false).contains(&group.oid))
+            roles.is_some_and(|(user, group)| {
+                state.memberships(user.oid, false).contains(&group.oid)
+            })
         };
         let is_listed = |patterns: &[Pattern], name: &str| {
             patterns.iter().any(|pattern| match pattern {
@@ -135,7 +152,9 @@ impl Rule {
             })
         };
         by_transport
-            && self.network.is_none_or(|network| attempt.address.is_some_and(|address| network.contains(&address)))
+            && self.network.is_none_or(|network| {
+                attempt.address.is_some_and(|address| network.contains(&address))
+            })
             && is_listed(&self.databases, attempt.database)
             && is_listed(&self.users, attempt.user)
     }
@@ -152,10 +171,19 @@ impl FromStr for Rule {
             "host" => Transport::Host,
             "hostssl" => Transport::HostSsl,
             "hostnossl" => Transport::HostNoSsl,
-            other => return Err(format!("connection type \"{other}\" is not supported: use local, host, hostssl or hostnossl")),
+            other => {
+                return Err(format!(
+                    "connection type \"{other}\" is not supported: use local, host, hostssl or \
+                     hostnossl"
+                ));
+            }
         };
-        let databases = next("database")?.into_iter().map(|word| pattern(word, true)).collect::<Result<_, _>>()?;
-        let users = next("user")?.into_iter().map(|word| pattern(word, false)).collect::<Result<_, _>>()?;
+        let databases = next("database")?
+            .into_iter()
+            .map(|word| pattern(word, true))
+            .collect::<Result<_, _>>()?;
+        let users =
+            next("user")?.into_iter().map(|word| pattern(word, false)).collect::<Result<_, _>>()?;
         let network = match transport {
             Transport::Local => None,
             _ => network(&single(next("address")?)?, || single(next("netmask")?))?,
@@ -164,7 +192,9 @@ impl FromStr for Rule {
         for option in fields {
             requirement.certificate = match single(option)?.as_str() {
                 "clientcert=verify-full" => Certificate::OfUser,
-                "clientcert=verify-ca" if requirement.certificate == Certificate::Optional => Certificate::Valid,
+                "clientcert=verify-ca" if requirement.certificate == Certificate::Optional => {
+                    Certificate::Valid
+                }
                 other => return Err(format!("option \"{other}\" is not supported here")),
             };
         }
@@ -188,8 +218,13 @@ fn fields(line: &str) -> Result<Vec<Vec<Word>>, String> {
     let mut rest = line.trim_start();
     let mut continues = false;
     while !rest.is_empty() && !rest.starts_with('#') {
-        let (mut word, mut in_quotes) = (Word { is_quoted: rest.starts_with('"'), ..Word::default() }, false);
-        while let Some(next) = rest.chars().next().filter(|next| in_quotes || !(next.is_whitespace() || matches!(next, ',' | '#'))) {
+        let (mut word, mut in_quotes) =
+            (Word { is_quoted: rest.starts_with('"'), ..Word::default() }, false);
+        while let Some(next) = rest
+            .chars()
+            .next()
+            .filter(|next| in_quotes || !(next.is_whitespace() || matches!(next, ',' | '#')))
+        {
             rest = &rest[next.len_utf8()..];
             match (next, rest.strip_prefix('"')) {
                 ('"', Some(after)) if in_quotes => {
@@ -201,7 +236,12 @@ fn fields(line: &str) -> Result<Vec<Vec<Word>>, String> {
             }
         }
         if in_quotes || word.text.is_empty() {
-            return Err(if in_quotes { "a quote is not closed" } else { "a list has an empty entry" }.to_owned());
+            return Err(if in_quotes {
+                "a quote is not closed"
+            } else {
+                "a list has an empty entry"
+            }
+            .to_owned());
         }
         match fields.last_mut().filter(|_| continues) {
             Some(list) => list.push(word),
@@ -215,7 +255,9 @@ fn fields(line: &str) -> Result<Vec<Vec<Word>>, String> {
 
 fn single(field: Vec<Word>) -> Result<String, String> {
     let texts: Vec<String> = field.into_iter().map(|word| word.text).collect();
-    <[String; 1]>::try_from(texts).map(|[only]| only).map_err(|texts| format!("\"{}\" cannot be a list", texts.join(",")))
+    <[String; 1]>::try_from(texts)
+        .map(|[only]| only)
+        .map_err(|texts| format!("\"{}\" cannot be a list", texts.join(",")))
 }
 
 fn pattern(word: Word, is_database: bool) -> Result<Pattern, String> {
@@ -225,19 +267,28 @@ fn pattern(word: Word, is_database: bool) -> Result<Pattern, String> {
         "sameuser" if is_database => Pattern::SameUser,
         "samerole" | "samegroup" if is_database => Pattern::SameRole,
         "replication" if is_database => Pattern::Replication,
-        text if text.starts_with(['@', '/']) => return Err(format!("\"{text}\": files and regular expressions are not supported")),
+        text if text.starts_with(['@', '/']) => {
+            return Err(format!("\"{text}\": files and regular expressions are not supported"));
+        }
         text if text.starts_with('+') && !is_database => Pattern::MemberOf(text[1..].to_owned()),
         _ => Pattern::Named(word.text),
     })
 }
 
 /// `all`, `10.0.0.0/8`, or an address whose netmask is the next field.
-fn network(address: &str, netmask: impl FnOnce() -> Result<String, String>) -> Result<Option<IpNet>, String> {
+fn network(
+    address: &str,
+    netmask: impl FnOnce() -> Result<String, String>,
+) -> Result<Option<IpNet>, String> {
     let wrong = || format!("\"{address}\" is no address range such as 10.0.0.0/8, ::1/128 or all");
     match address.parse::<IpAddr>() {
         _ if address == "all" => Ok(None),
         Ok(base) => {
-            let netmask = netmask()?.parse::<IpAddr>().ok().filter(|netmask| netmask.is_ipv4() == base.is_ipv4()).ok_or_else(wrong)?;
+            let netmask = netmask()?
+                .parse::<IpAddr>()
+                .ok()
+                .filter(|netmask| netmask.is_ipv4() == base.is_ipv4())
+                .ok_or_else(wrong)?;
             IpNet::with_netmask(base, netmask).map(Some).map_err(|_| wrong())
         }
         Err(_) => address.parse().map(Some).map_err(|_| wrong()),
@@ -251,7 +302,12 @@ fn method(name: &str) -> Result<Requirement, String> {
         "scram-sha-256" => (Method::Scram, Certificate::Optional),
         "md5" | "password" => (Method::Password, Certificate::Optional),
         "cert" => (Method::Trust, Certificate::OfUser),
-        _ => return Err(format!("method \"{name}\" is not supported: use trust, reject, scram-sha-256, md5, password or cert")),
+        _ => {
+            return Err(format!(
+                "method \"{name}\" is not supported: use trust, reject, scram-sha-256, md5, \
+                 password or cert"
+            ));
+        }
     };
     Ok(Requirement { method, certificate })
 }

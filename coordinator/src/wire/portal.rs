@@ -28,7 +28,10 @@ impl Formats {
     /// 22023 for a code that is neither text (0) nor binary (1).
     pub(super) fn new(codes: Vec<i16>) -> Result<Self, Report> {
         match codes.iter().find(|code| !matches!(code, 0 | 1)) {
-            Some(code) => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("unsupported format code: {code}"))),
+            Some(code) => Err(Report::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("unsupported format code: {code}"),
+            )),
             None => Ok(Self(codes)),
         }
     }
@@ -106,13 +109,19 @@ impl Portal {
 
 /// Whether a statement may change something that outlives it.
 fn writes(prepared: &Prepared) -> bool {
-    let reads =
-        matches!(prepared.bound.statement, BoundStatement::Query { .. } | BoundStatement::Explain { .. } | BoundStatement::Cursor(_));
+    let reads = matches!(
+        prepared.bound.statement,
+        BoundStatement::Query { .. } | BoundStatement::Explain { .. } | BoundStatement::Cursor(_)
+    );
     !prepared.bound.locking.is_empty() || !reads
 }
 
 /// Adds a RowDescription.
-pub(super) fn describe(connection: &mut Connection, columns: &[OutputColumn], formats: &Formats) -> Result<(), Report> {
+pub(super) fn describe(
+    connection: &mut Connection,
+    columns: &[OutputColumn],
+    formats: &Formats,
+) -> Result<(), Report> {
     let encoding = connection.encoding();
     connection.try_put_raw(b'T', |out| {
         out.put_u16(u16::try_from(columns.len()).unwrap_or(u16::MAX));
@@ -132,8 +141,13 @@ pub(super) fn describe(connection: &mut Connection, columns: &[OutputColumn], fo
 }
 
 impl Client {
-    /// Runs a portal's statement up to its first result, of which the client takes at most `max_rows` rows at a time (0: all).
-    pub(super) async fn start_portal(&mut self, portal: &mut Portal, max_rows: u64) -> Result<(), Failure> {
+    /// Runs a portal's statement up to its first result, of which the client takes at most
+    /// `max_rows` rows at a time (0: all).
+    pub(super) async fn start_portal(
+        &mut self,
+        portal: &mut Portal,
+        max_rows: u64,
+    ) -> Result<(), Failure> {
         let State::Ready(parameters) = &mut portal.state else { return Ok(()) };
         self.session.wants_batches = max_rows > 0;
         let parameters = std::mem::take(parameters);
@@ -145,9 +159,14 @@ impl Client {
         {
             return Err(duplicate(&declare.name).into());
         }
-        let guard = portal.guard.take().unwrap_or_else(|| self.guard()).writing(writes(&portal.prepared));
+        let guard =
+            portal.guard.take().unwrap_or_else(|| self.guard()).writing(writes(&portal.prepared));
         let (began, now) = (self.session.transaction.began_micros(), self.session.asked_at());
-        self.session.connected.activity.lock().begin(portal.prepared.statement.shared_text(), began, now);
+        self.session.connected.activity.lock().begin(
+            portal.prepared.statement.shared_text(),
+            began,
+            now,
+        );
         // It is large, and moved more than once.
         let work = Box::pin(self.session.execute(&portal.prepared, parameters));
         let result = guard.run(&mut self.connection, work).await?;
@@ -158,7 +177,12 @@ impl Client {
 
     /// Makes a cursor of the portal that a statement names, if it is a query's.
     async fn adopt(&mut self, name: &str) -> Result<(), Failure> {
-        let is_query = |portal: &Portal| matches!(portal.prepared.bound.statement, BoundStatement::Query { .. } | BoundStatement::Parts(_));
+        let is_query = |portal: &Portal| {
+            matches!(
+                portal.prepared.bound.statement,
+                BoundStatement::Query { .. } | BoundStatement::Parts(_)
+            )
+        };
         if !self.portals.get(name).is_some_and(is_query) {
             return Ok(());
         }
@@ -167,16 +191,25 @@ impl Client {
         let (rows, passed) = match portal.state {
             State::Ready(parameters) => {
                 let guard = Guard::new(&self.session, writes(&prepared));
-                let work = statements::rows_of(&mut self.session, &prepared, &prepared.bound.statement, &parameters);
+                let work = statements::rows_of(
+                    &mut self.session,
+                    &prepared,
+                    &prepared.bound.statement,
+                    &parameters,
+                );
                 (guard.run(&mut self.connection, Box::pin(work)).await?, 0)
             }
             State::Started(result) => match *result {
                 StatementResult::Rows { rows: Rows::Batches(rows), .. } => (rows, 0),
-                _ => return Err(Report::unsupported("FETCH from a portal that reads by key").into()),
+                _ => {
+                    return Err(Report::unsupported("FETCH from a portal that reads by key").into());
+                }
             },
             State::Rows { cursor, .. } => match cursor.into_batches() {
                 Some(left) => left,
-                None => return Err(Report::unsupported("FETCH from a portal that reads by key").into()),
+                None => {
+                    return Err(Report::unsupported("FETCH from a portal that reads by key").into());
+                }
             },
             State::Done { .. } => {
                 let none: ResultStream = Box::pin(futures::stream::empty());
@@ -199,10 +232,22 @@ impl Client {
     }
 
     /// Execute of a cursor: its next rows, at most so many (0: all).
-    pub(super) async fn run_cursor(&mut self, cursor: &Arc<Cursor>, max_rows: u64) -> Result<(), Failure> {
+    pub(super) async fn run_cursor(
+        &mut self,
+        cursor: &Arc<Cursor>,
+        max_rows: u64,
+    ) -> Result<(), Failure> {
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
-        let rows = Rows::Batches(statements::rows_on(Arc::clone(cursor), statements::Walk::forward(limit)));
-        let mut rows = RowCursor::new(rows, Arc::clone(&cursor.columns), &Formats::of_cursor(cursor), &self.session);
+        let rows = Rows::Batches(statements::rows_on(
+            Arc::clone(cursor),
+            statements::Walk::forward(limit),
+        ));
+        let mut rows = RowCursor::new(
+            rows,
+            Arc::clone(&cursor.columns),
+            &Formats::of_cursor(cursor),
+            &self.session,
+        );
         let guard = Guard::new(&self.session, false);
         let (sent, _) = rows.send(&mut self.connection, &guard, limit).await?;
         self.put_notices();
@@ -214,8 +259,13 @@ impl Client {
         Ok(())
     }
 
-    /// Sends what a started portal has: at most `max_rows` rows (0: all), then the end or the mark that there is more.
-    pub(super) async fn run_portal(&mut self, portal: &mut Portal, max_rows: u64) -> Result<(), Failure> {
+    /// Sends what a started portal has: at most `max_rows` rows (0: all), then the end or the mark
+    /// that there is more.
+    pub(super) async fn run_portal(
+        &mut self,
+        portal: &mut Portal,
+        max_rows: u64,
+    ) -> Result<(), Failure> {
         self.start_portal(portal, max_rows).await?;
         let state = std::mem::replace(&mut portal.state, State::Done { was_query: false });
         let (mut cursor, tag) = match state {
@@ -241,7 +291,11 @@ impl Client {
                 return Ok(());
             }
             State::Done { was_query: false } | State::Ready(_) => {
-                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "portal cannot be run anymore").into());
+                return Err(Report::new(
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    "portal cannot be run anymore",
+                )
+                .into());
             }
         };
         let guard = match portal.guard.take() {

@@ -1,8 +1,10 @@
 //! Runs a statement outside a block again when a failover has aborted it.
 //!
-//! A group that changes its leader loses its locks, and the transactions that held them fail with a `retryable` 40001. Nothing of such a transaction has
-//! committed or ever will, so a statement that was all of it can be run again and takes effect once. It is not run again if it has left something
-//! behind ([`txn::effects`]), or if a part of its answer has been sent; what is only in the output buffer is taken back.
+//! A group that changes its leader loses its locks, and the transactions that held them fail with a
+//! `retryable` 40001. Nothing of such a transaction has committed or ever will, so a statement that
+//! was all of it can be run again and takes effect once. It is not run again if it has left
+//! something behind ([`txn::effects`]), or if a part of its answer has been sent; what is only in
+//! the output buffer is taken back.
 
 use common::ids::CatalogVersion;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use crate::wire::portal::{Portal, describe};
 
 /// How often a statement is run at most.
 const ATTEMPTS_MAX: u32 = 10;
-/// The pause grows by this with each attempt. It is short because the route to a group waits for the new leader.
+/// The pause grows by this with each attempt. It is short because the route to a group waits for
+/// the new leader.
 const PAUSE_STEP: Duration = Duration::from_millis(5);
 
 /// Bytes of a slow statement that are logged.
@@ -32,7 +35,8 @@ const LOGGED_BYTES_MAX: usize = 16 << 10;
 pub(super) enum Request {
     /// By a simple query: its rows are described.
     Simple,
-    /// By Execute, for so many rows at most (0: all). Unless a Sync follows at once, it begins an implicit block.
+    /// By Execute, for so many rows at most (0: all). Unless a Sync follows at once, it begins an
+    /// implicit block.
     Extended { max_rows: u64, is_last: bool },
 }
 
@@ -40,9 +44,14 @@ pub(super) enum Request {
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Whether a statement that could not be bound on version `bound_on` is worth binding again: it names an object that this node did not know, and
-    /// another node has changed the catalog meanwhile.
-    pub(super) async fn has_caught_up(&mut self, failure: &Failure, bound_on: CatalogVersion) -> bool {
+    /// Whether a statement that could not be bound on version `bound_on` is worth binding again: it
+    /// names an object that this node did not know, and another node has changed the catalog
+    /// meanwhile.
+    pub(super) async fn has_caught_up(
+        &mut self,
+        failure: &Failure,
+        bound_on: CatalogVersion,
+    ) -> bool {
         let Failure::Statement(error) = failure else { return false };
         let is_unknown = matches!(
             error.sqlstate,
@@ -60,20 +69,35 @@ impl Client {
         coordinator.cache.current().version() > bound_on
     }
 
-    /// Runs a portal, sends its result, and counts it. `text` is what the client has sent, if the statement was bound without its literals.
-    pub(super) async fn answer(&mut self, portal: &mut Portal, request: Request, text: Option<&str>) -> Result<(), Failure> {
+    /// Runs a portal, sends its result, and counts it. `text` is what the client has sent, if the
+    /// statement was bound without its literals.
+    pub(super) async fn answer(
+        &mut self,
+        portal: &mut Portal,
+        request: Request,
+        text: Option<&str>,
+    ) -> Result<(), Failure> {
         if portal.parameters().is_none() {
             return self.attempt(portal, request).await;
         }
         let measurement = Measurement::begin(&self.session, &portal.prepared);
         self.rows = 0;
-        let result = if self.session.transaction.is_begun() || !self.session.coordinator.has_replicated_groups() {
+        let result = if self.session.transaction.is_begun()
+            || !self.session.coordinator.has_replicated_groups()
+        {
             self.attempt(portal, request).await
         } else {
             Box::pin(self.answer_with_retries(portal, request)).await
         };
-        let took = measurement.end(&self.session, &portal.prepared, result.is_ok().then_some(self.rows));
-        if took >= self.session.settings.log_min_duration().unwrap_or_else(|| self.session.coordinator.log_min_duration()) {
+        let took =
+            measurement.end(&self.session, &portal.prepared, result.is_ok().then_some(self.rows));
+        if took
+            >= self
+                .session
+                .settings
+                .log_min_duration()
+                .unwrap_or_else(|| self.session.coordinator.log_min_duration())
+        {
             self.log_slow(text.unwrap_or_else(|| portal.prepared.statement.text()), took);
         }
         result
@@ -87,10 +111,21 @@ impl Client {
             &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]
         };
         let ConnectedSession { pid, user, database, .. } = &*self.session.connected;
-        tracing::warn!(duration_ms = took.as_micros() as f64 / 1e3, pid, user, database, statement, "slow statement");
+        tracing::warn!(
+            duration_ms = took.as_micros() as f64 / 1e3,
+            pid,
+            user,
+            database,
+            statement,
+            "slow statement"
+        );
     }
 
-    async fn answer_with_retries(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {
+    async fn answer_with_retries(
+        &mut self,
+        portal: &mut Portal,
+        request: Request,
+    ) -> Result<(), Failure> {
         let parameters = portal.parameters().map(<[_]>::to_vec).unwrap_or_default();
         let guard = portal.take_guard().unwrap_or_else(|| self.guard());
         if !self.session.notices.is_empty() {
@@ -100,11 +135,21 @@ impl Client {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            *portal = Portal::new(Arc::clone(&portal.prepared), parameters.clone(), portal.formats.clone()).under(guard.again());
+            *portal = Portal::new(
+                Arc::clone(&portal.prepared),
+                parameters.clone(),
+                portal.formats.clone(),
+            )
+            .under(guard.again());
             let mut result = self.attempt(portal, request).await;
-            // The block that a statement has opened for its rows would commit next, when it is too late to run it again.
+            // The block that a statement has opened for its rows would commit next, when it is too
+            // late to run it again.
             let is_last = !matches!(request, Request::Extended { is_last: false, .. });
-            if result.is_ok() && is_last && portal.is_done() && self.connection.is_unsent_since(output) {
+            if result.is_ok()
+                && is_last
+                && portal.is_done()
+                && self.connection.is_unsent_since(output)
+            {
                 result = self.commit_implicit_block().await;
             }
             let may_repeat = matches!(&result, Err(Failure::Statement(report)) if is_failover(report))
@@ -130,7 +175,8 @@ impl Client {
                 self.run_portal(portal, 0).await
             }
             Request::Extended { max_rows, is_last } => {
-                // What is sent before the same Sync commits together; a statement that a Sync follows at once needs no block for that.
+                // What is sent before the same Sync commits together; a statement that a Sync
+                // follows at once needs no block for that.
                 if !is_last {
                     self.session.open_block(true);
                 }

@@ -50,14 +50,23 @@ pub(super) struct RowCursor {
 }
 
 impl RowCursor {
-    pub(super) fn new(rows: Rows, columns: Arc<[OutputColumn]>, formats: &Formats, session: &SessionState) -> Self {
+    pub(super) fn new(
+        rows: Rows,
+        columns: Arc<[OutputColumn]>,
+        formats: &Formats,
+        session: &SessionState,
+    ) -> Self {
         let source = match rows {
             Rows::Stored(rows) => Source::Stored { rows, next: 0 },
             Rows::Values(rows) => Source::Values(rows.into_iter()),
             Rows::Batches(stream) => Source::Batches { stream, batch: None, next: 0 },
         };
         let binary = (0..columns.len()).map(|at| formats.is_binary(at)).collect();
-        Self { source, writer: ValueWriter::new(columns.iter().map(|c| c.ty).collect(), binary, session), sent: 0 }
+        Self {
+            source,
+            writer: ValueWriter::new(columns.iter().map(|c| c.ty).collect(), binary, session),
+            sent: 0,
+        }
     }
 
     /// The batches that were not sent, and how many rows were; `None` for rows of another form.
@@ -68,7 +77,12 @@ impl RowCursor {
     }
 
     /// Sends at most `limit` rows; answers how many, and whether there may be more.
-    pub(super) async fn send(&mut self, connection: &mut Connection, guard: &Guard, limit: u64) -> Result<(u64, bool), Failure> {
+    pub(super) async fn send(
+        &mut self,
+        connection: &mut Connection,
+        guard: &Guard,
+        limit: u64,
+    ) -> Result<(u64, bool), Failure> {
         let mut sent = 0;
         while sent < limit {
             match &mut self.source {
@@ -85,14 +99,17 @@ impl RowCursor {
                 }
                 Source::Batches { stream, batch, next } => {
                     let Some(current) = batch else {
-                        let arrived = guard.run(connection, async { stream.next().await.transpose() }).await?;
+                        let arrived = guard
+                            .run(connection, async { stream.next().await.transpose() })
+                            .await?;
                         if arrived.is_none() {
                             return Ok((sent, false));
                         }
                         (*batch, *next) = (arrived, 0);
                         continue;
                     };
-                    let rows = (current.num_rows() - *next).min(usize::try_from(limit - sent).unwrap_or(usize::MAX));
+                    let rows = (current.num_rows() - *next)
+                        .min(usize::try_from(limit - sent).unwrap_or(usize::MAX));
                     let done = self.writer.put_batch(connection, current, *next, rows)?;
                     *next += done;
                     sent += done as u64;
@@ -117,27 +134,52 @@ impl RowCursor {
 impl ValueWriter {
     pub(super) fn new(types: Vec<SqlType>, binary: Vec<bool>, session: &SessionState) -> Self {
         let names = session.object_names(&types);
-        Self { types, binary, settings: *session.settings.format(), names, transcoder: Transcoder::of(session) }
+        Self {
+            types,
+            binary,
+            settings: *session.settings.format(),
+            names,
+            transcoder: Transcoder::of(session),
+        }
     }
 
-    fn put_row(&self, connection: &mut Connection, body: impl FnOnce(&mut Vec<u8>) -> Result<(), Report>) -> Result<(), Report> {
+    fn put_row(
+        &self,
+        connection: &mut Connection,
+        body: impl FnOnce(&mut Vec<u8>) -> Result<(), Report>,
+    ) -> Result<(), Report> {
         connection.try_put_raw(b'D', |out| {
-            out.extend_from_slice(&u16::try_from(self.types.len()).unwrap_or(u16::MAX).to_be_bytes());
+            out.extend_from_slice(
+                &u16::try_from(self.types.len()).unwrap_or(u16::MAX).to_be_bytes(),
+            );
             let start = out.len();
             body(out)?;
             let Some(transcoder) = &self.transcoder else { return Ok(()) };
-            let forms = self.types.iter().zip(&self.binary).map(|(ty, is_binary)| is_binary.then_some(*ty));
+            let forms =
+                self.types.iter().zip(&self.binary).map(|(ty, is_binary)| is_binary.then_some(*ty));
             Ok(transcoder.encode_row(&out.split_off(start), forms, out)?)
         })
     }
 
     /// Converts the binary value at the end of `out`, from `start` on, to the client's encoding.
-    pub(super) fn encode_binary(&self, column: usize, start: usize, out: &mut Vec<u8>) -> Result<(), Report> {
-        let Some(transcoder) = self.transcoder.as_ref().filter(|_| self.binary[column]) else { return Ok(()) };
+    pub(super) fn encode_binary(
+        &self,
+        column: usize,
+        start: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Report> {
+        let Some(transcoder) = self.transcoder.as_ref().filter(|_| self.binary[column]) else {
+            return Ok(());
+        };
         Ok(transcoder.encode(&out.split_off(start), self.types[column], out)?)
     }
 
-    fn put_stored(&self, connection: &mut Connection, rows: &StoredRows, row: &[u8]) -> Result<(), Report> {
+    fn put_stored(
+        &self,
+        connection: &mut Connection,
+        rows: &StoredRows,
+        row: &[u8],
+    ) -> Result<(), Report> {
         // A row's columns are read in their order in the row; the result may show them in another.
         let last = rows.outputs.iter().max().map_or(0, |c| c + 1);
         let mut reader = RowReader::new(row).map_err(|e| e.report())?;
@@ -149,7 +191,9 @@ impl ValueWriter {
             for (column, &stored) in rows.outputs.iter().enumerate() {
                 match &fields[stored] {
                     Some(field) => self.field(field, column, out),
-                    None => self.datum(rows.missing.get(stored).unwrap_or(&Datum::Null), column, out),
+                    None => {
+                        self.datum(rows.missing.get(stored).unwrap_or(&Datum::Null), column, out)
+                    }
                 }
             }
             Ok(())
@@ -166,7 +210,13 @@ impl ValueWriter {
     }
 
     /// Writes rows of a batch until there is much to send; answers how many.
-    fn put_batch(&self, connection: &mut Connection, batch: &RecordBatch, from: usize, rows: usize) -> Result<usize, Report> {
+    fn put_batch(
+        &self,
+        connection: &mut Connection,
+        batch: &RecordBatch,
+        from: usize,
+        rows: usize,
+    ) -> Result<usize, Report> {
         let mut bytes = 0;
         for done in 0..rows {
             self.put_row(connection, |out| {
@@ -226,7 +276,13 @@ impl ValueWriter {
         }
     }
 
-    fn cell(&self, array: &ArrayRef, row: usize, column: usize, out: &mut Vec<u8>) -> Result<(), Report> {
+    fn cell(
+        &self,
+        array: &ArrayRef,
+        row: usize,
+        column: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Report> {
         if array.is_null(row) {
             out.extend_from_slice(&NULL_LENGTH);
             return Ok(());
@@ -237,11 +293,18 @@ impl ValueWriter {
     }
 
     /// Appends the form of a value that is not NULL, without its length.
-    pub(super) fn write_cell(&self, array: &ArrayRef, row: usize, column: usize, out: &mut Vec<u8>) -> Result<(), Report> {
+    pub(super) fn write_cell(
+        &self,
+        array: &ArrayRef,
+        row: usize,
+        column: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Report> {
         match cell_field(array.as_ref(), row, self.types[column]) {
             Some((field, ty)) => self.write_field(&field, ty, column, out),
             None => {
-                let value = columns::cell(array.as_ref(), row, self.types[column]).map_err(|e| e.report())?;
+                let value = columns::cell(array.as_ref(), row, self.types[column])
+                    .map_err(|e| e.report())?;
                 self.write_datum(&value, column, out);
             }
         }

@@ -1,4 +1,5 @@
-//! The server's side of SCRAM-SHA-256 and SCRAM-SHA-256-PLUS (RFC 5802, RFC 7677): messages in, messages out, no I/O.
+//! The server's side of SCRAM-SHA-256 and SCRAM-SHA-256-PLUS (RFC 5802, RFC 7677): messages in,
+//! messages out, no I/O.
 //!
 //! ```text
 //! client   n,,n=,r=CLIENT                       the header says whether it binds the exchange to the TLS channel
@@ -35,12 +36,23 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    /// Reads the client's first message. The user name in it is ignored: the startup packet has named the role.
-    pub(super) fn start(verifier: ScramVerifier, mechanism: &[u8], message: &[u8], end_point: Option<&[u8]>) -> Result<Self, Report> {
+    /// Reads the client's first message. The user name in it is ignored: the startup packet has
+    /// named the role.
+    pub(super) fn start(
+        verifier: ScramVerifier,
+        mechanism: &[u8],
+        message: &[u8],
+        end_point: Option<&[u8]>,
+    ) -> Result<Self, Report> {
         let channel = match end_point {
             Some(end_point) if mechanism == PLUS.as_bytes() => Some(end_point),
             _ if mechanism == PLAIN.as_bytes() => None,
-            _ => return Err(Report::new(SqlState::PROTOCOL_VIOLATION, "client selected an invalid SASL authentication mechanism")),
+            _ => {
+                return Err(Report::new(
+                    SqlState::PROTOCOL_VIOLATION,
+                    "client selected an invalid SASL authentication mechanism",
+                ));
+            }
         };
         let message = text(message)?;
         let [flag, identity, bare] = message.splitn(3, ',').collect::<Vec<_>>()[..] else {
@@ -49,15 +61,23 @@ impl Exchange {
         match (flag, channel) {
             ("p=tls-server-end-point", Some(_)) | ("n", None) => {}
             ("y", None) if end_point.is_none() => {}
-            // The client could bind, and believes that the server cannot: somebody has removed the mechanism from the offer.
+            // The client could bind, and believes that the server cannot: somebody has removed the
+            // mechanism from the offer.
             ("y", None) => {
-                let report = Report::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, "SCRAM channel binding negotiation error");
-                return Err(report.with_detail("The client supports channel binding but thinks that the server does not."));
+                let report = Report::new(
+                    SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                    "SCRAM channel binding negotiation error",
+                );
+                return Err(report.with_detail(
+                    "The client supports channel binding but thinks that the server does not.",
+                ));
             }
             _ => return Err(malformed("The channel binding does not fit the selected mechanism.")),
         }
         if !identity.is_empty() || bare.starts_with("m=") {
-            return Err(Report::unsupported("a SCRAM authorization identity or mandatory extension"));
+            return Err(Report::unsupported(
+                "a SCRAM authorization identity or mandatory extension",
+            ));
         }
         let mut attributes = bare.split(',');
         attribute(attributes.next(), "n=")?;
@@ -66,7 +86,8 @@ impl Exchange {
             return Err(malformed("The nonce has characters that are not printable."));
         }
         let nonce = format!("{client_nonce}{}", BASE64.encode(rand::random::<[u8; NONCE_BYTES]>()));
-        let server_first = format!("r={nonce},s={},i={}", BASE64.encode(&verifier.salt), verifier.iterations);
+        let server_first =
+            format!("r={nonce},s={},i={}", BASE64.encode(&verifier.salt), verifier.iterations);
         let binding = BASE64.encode([flag.as_bytes(), b",,", channel.unwrap_or_default()].concat());
         Ok(Self { verifier, binding, nonce, client_first: bare.to_owned(), server_first })
     }
@@ -76,12 +97,17 @@ impl Exchange {
         &self.server_first
     }
 
-    /// Reads the client's last message. Returns the server's last one, or `None` for a wrong password.
+    /// Reads the client's last message. Returns the server's last one, or `None` for a wrong
+    /// password.
     pub(super) fn finish(&self, message: &[u8]) -> Result<Option<String>, Report> {
-        let (signed, proof) = text(message)?.rsplit_once(",p=").ok_or_else(|| malformed("The proof is missing."))?;
+        let (signed, proof) =
+            text(message)?.rsplit_once(",p=").ok_or_else(|| malformed("The proof is missing."))?;
         let mut attributes = signed.split(',');
         if attribute(attributes.next(), "c=")? != self.binding {
-            return Err(Report::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, "SCRAM channel binding check failed"));
+            return Err(Report::new(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                "SCRAM channel binding check failed",
+            ));
         }
         if attribute(attributes.next(), "r=")? != self.nonce {
             return Err(malformed("The nonce does not match."));
@@ -92,7 +118,9 @@ impl Exchange {
         let signature = sign(&self.verifier.stored_key, transcript.as_bytes());
         let client_key: Key = std::array::from_fn(|at| proof[at] ^ signature[at]);
         let is_proven = bool::from(hash(&client_key).ct_eq(&self.verifier.stored_key));
-        Ok(is_proven.then(|| format!("v={}", BASE64.encode(sign(&self.verifier.server_key, transcript.as_bytes())))))
+        Ok(is_proven.then(|| {
+            format!("v={}", BASE64.encode(sign(&self.verifier.server_key, transcript.as_bytes())))
+        }))
     }
 }
 
@@ -101,7 +129,9 @@ fn text(message: &[u8]) -> Result<&str, Report> {
 }
 
 fn attribute<'a>(found: Option<&'a str>, prefix: &str) -> Result<&'a str, Report> {
-    found.and_then(|found| found.strip_prefix(prefix)).ok_or_else(|| malformed(&format!("Expected attribute \"{prefix}\".")))
+    found
+        .and_then(|found| found.strip_prefix(prefix))
+        .ok_or_else(|| malformed(&format!("Expected attribute \"{prefix}\".")))
 }
 
 fn malformed(detail: &str) -> Report {

@@ -36,15 +36,17 @@ impl Client {
         let text = &*self.session.settings.statement_text(text);
         let guard = self.guard();
         if !self.session.transaction.is_failed()
-            && let Some((prepared, values)) =
-                guard.compute(|| Ok(self.session.dispatcher.statements.get_or_parameterise(&self.session, text)))?
+            && let Some((prepared, values)) = guard.compute(|| {
+                Ok(self.session.dispatcher.statements.get_or_parameterise(&self.session, text))
+            })?
         {
             return self.run_whole(prepared, values, guard, Some(text)).await;
         }
         let statements = guard.compute(|| self.session.dispatcher.statements.get_or_parse(text))?;
         let mut first = Some(guard);
         if statements.is_empty() {
-            self.connection.put(&PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new()));
+            self.connection
+                .put(&PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new()));
         }
         for statement in statements.iter() {
             if statements.len() > 1 {
@@ -61,7 +63,9 @@ impl Client {
                 prepared => prepared,
             }?;
             if !prepared.bound.parameters.is_empty() {
-                return Err(Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1").into());
+                return Err(
+                    Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1").into()
+                );
             }
             self.run_whole(prepared, Vec::new(), guard, None).await?;
         }
@@ -76,7 +80,8 @@ impl Client {
         text: Option<&str>,
     ) -> Result<(), Failure> {
         // Rows of a binary cursor are binary here too.
-        let fetched = statements::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
+        let fetched =
+            statements::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
         let formats = fetched.map(|cursor| Formats::of_cursor(&cursor)).unwrap_or_default();
         let mut portal = Portal::new(prepared, parameters, formats).under(guard);
         self.answer(&mut portal, Request::Simple, text).await

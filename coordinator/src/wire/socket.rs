@@ -16,12 +16,14 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio_util::either::Either;
 
-/// A client may send its messages and close its end at once. Their short statements still run; only one that computes this much longer is ended.
+/// A client may send its messages and close its end at once. Their short statements still run; only
+/// one that computes this much longer is ended.
 const HANGUP_GRACE: Duration = Duration::from_millis(100);
 
 type Stream = Either<TcpStream, UnixStream>;
 
-/// A socket. Its clones are the same socket: TLS takes one, and the connection keeps one to set options.
+/// A socket. Its clones are the same socket: TLS takes one, and the connection keeps one to set
+/// options.
 #[derive(Clone, Debug)]
 pub(super) struct Socket {
     stream: Arc<Mutex<Stream>>,
@@ -45,8 +47,12 @@ impl Hangup {
     pub(super) fn has_happened(&self) -> bool {
         let Some(stream) = self.stream.upgrade() else { return true };
         let ready = match &*stream.lock() {
-            Either::Left(tcp) => tokio::task::unconstrained(tcp.ready(Interest::READABLE)).now_or_never(),
-            Either::Right(unix) => tokio::task::unconstrained(unix.ready(Interest::READABLE)).now_or_never(),
+            Either::Left(tcp) => {
+                tokio::task::unconstrained(tcp.ready(Interest::READABLE)).now_or_never()
+            }
+            Either::Right(unix) => {
+                tokio::task::unconstrained(unix.ready(Interest::READABLE)).now_or_never()
+            }
         };
         ready.is_some_and(|ready| ready.map_or(true, |ready| ready.is_read_closed()))
             && *self.first_seen.get_or_init(Instant::now) + HANGUP_GRACE <= Instant::now()
@@ -54,16 +60,27 @@ impl Hangup {
 }
 
 impl Socket {
-    /// Switches keepalive on: without it a client that vanishes would keep its transaction and its locks for ever.
+    /// Switches keepalive on: without it a client that vanishes would keep its transaction and its
+    /// locks for ever.
     pub(super) fn tcp(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_keepalive(true)?;
         let ends = Some([stream.peer_addr()?, stream.local_addr()?]);
-        Ok(Self { stream: Arc::new(Mutex::new(Either::Left(stream))), ends, keepalive_defaults: None, is_encrypted: false })
+        Ok(Self {
+            stream: Arc::new(Mutex::new(Either::Left(stream))),
+            ends,
+            keepalive_defaults: None,
+            is_encrypted: false,
+        })
     }
 
     pub(super) fn unix(stream: UnixStream) -> Self {
-        Self { stream: Arc::new(Mutex::new(Either::Right(stream))), ends: None, keepalive_defaults: None, is_encrypted: false }
+        Self {
+            stream: Arc::new(Mutex::new(Either::Right(stream))),
+            ends: None,
+            keepalive_defaults: None,
+            is_encrypted: false,
+        }
     }
 
     /// See [`super::Relayed`].
@@ -71,7 +88,8 @@ impl Socket {
         Self { ends: Some(ends), is_encrypted, ..Self::unix(stream) }
     }
 
-    /// The client's address, an IPv4 address also where it came to an IPv6 socket; `None` for a Unix socket.
+    /// The client's address, an IPv4 address also where it came to an IPv6 socket; `None` for a
+    /// Unix socket.
     pub(super) fn client(&self) -> Option<IpAddr> {
         self.ends.map(|[client, _]| client.ip().to_canonical())
     }
@@ -92,24 +110,38 @@ impl Socket {
         let socket = SockRef::from(tcp);
         let (idle, interval, count) = match self.keepalive_defaults {
             Some(defaults) => defaults,
-            None => (socket.tcp_keepalive_time()?, socket.tcp_keepalive_interval()?, socket.tcp_keepalive_retries()?),
+            None => (
+                socket.tcp_keepalive_time()?,
+                socket.tcp_keepalive_interval()?,
+                socket.tcp_keepalive_retries()?,
+            ),
         };
         self.keepalive_defaults = Some((idle, interval, count));
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(wanted.user_timeout)?;
-        let keepalive = TcpKeepalive::new().with_time(wanted.idle.unwrap_or(idle)).with_interval(wanted.interval.unwrap_or(interval));
+        let keepalive = TcpKeepalive::new()
+            .with_time(wanted.idle.unwrap_or(idle))
+            .with_interval(wanted.interval.unwrap_or(interval));
         socket.set_tcp_keepalive(&keepalive.with_retries(wanted.count.unwrap_or(count)))
     }
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut *self.stream.lock()).poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut *self.stream.lock()).poll_write(context, bytes)
     }
 

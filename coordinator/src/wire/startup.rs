@@ -1,4 +1,5 @@
-//! The beginning of a connection: encryption, a cancel request or the startup packet, authentication.
+//! The beginning of a connection: encryption, a cancel request or the startup packet,
+//! authentication.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ pub(super) struct Login {
     pub(super) offers_tls: bool,
 }
 
-/// Takes a new connection to an authenticated client; `None` when it was a cancel request, or gave up.
+/// Takes a new connection to an authenticated client; `None` when it was a cancel request, or gave
+/// up.
 pub(super) async fn start(
     coordinator: &Coordinator,
     access: &Access,
@@ -56,7 +58,9 @@ pub(super) async fn start(
                 decline(connection).await?;
             }
             CANCEL_REQUEST => {
-                let number = |at: usize| packet.get(at..at + 4).and_then(|b| b.try_into().ok()).map(i32::from_be_bytes);
+                let number = |at: usize| {
+                    packet.get(at..at + 4).and_then(|b| b.try_into().ok()).map(i32::from_be_bytes)
+                };
                 if let (Some(pid), Some(secret), 16) = (number(8), number(12), packet.len()) {
                     coordinator.cancel_any(pid, secret).await;
                 }
@@ -65,15 +69,23 @@ pub(super) async fn start(
             version => break negotiate(connection, version, &packet[8..])?,
         }
     };
-    let given = |name: &str| parameters.get(name).map(|value| truncate_name(value)).filter(|value| !value.is_empty());
-    let user = given("user")
-        .ok_or_else(|| Report::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, "no PostgreSQL user name specified in startup packet"))?;
+    let given = |name: &str| {
+        parameters.get(name).map(|value| truncate_name(value)).filter(|value| !value.is_empty())
+    };
+    let user = given("user").ok_or_else(|| {
+        Report::new(
+            SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+            "no PostgreSQL user name specified in startup packet",
+        )
+    })?;
     let database = given("database").unwrap_or(user).to_owned();
     let is_encrypted = handshake.is_some() || connection.socket().is_encrypted;
-    let attempt = Attempt { address: connection.socket().client(), is_encrypted, user, database: &database };
+    let attempt =
+        Attempt { address: connection.socket().client(), is_encrypted, user, database: &database };
     let role = access.authenticate(coordinator, connection, &attempt, handshake.as_ref()).await?;
     connection.put(&PgWireBackendMessage::Authentication(Authentication::Ok));
-    let (tls, offers_tls) = (handshake.map(|handshake| handshake.shown), access.tls.load().is_some());
+    let (tls, offers_tls) =
+        (handshake.map(|handshake| handshake.shown), access.tls.load().is_some());
     Ok(Some(Login { role, database, parameters, tls, offers_tls }))
 }
 
@@ -82,16 +94,26 @@ async fn decline(connection: &mut Connection) -> std::io::Result<()> {
     connection.flush().await
 }
 
-/// Reads the startup packet. A client that asks for a later minor version, or for extensions, is told what there is.
-fn negotiate(connection: &mut Connection, version: u32, body: &[u8]) -> Result<BTreeMap<String, String>, ConnectionError> {
+/// Reads the startup packet. A client that asks for a later minor version, or for extensions, is
+/// told what there is.
+fn negotiate(
+    connection: &mut Connection,
+    version: u32,
+    body: &[u8],
+) -> Result<BTreeMap<String, String>, ConnectionError> {
     if version >> 16 != PROTOCOL >> 16 {
-        let message = format!("unsupported frontend protocol {}.{}: server supports 3.0 to 3.0", version >> 16, version & 0xffff);
+        let message = format!(
+            "unsupported frontend protocol {}.{}: server supports 3.0 to 3.0",
+            version >> 16,
+            version & 0xffff
+        );
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).into());
     }
     let (extensions, parameters): (BTreeMap<_, _>, BTreeMap<_, _>) =
         parameters(body)?.into_iter().partition(|(name, _)| name.starts_with("_pq_."));
     if version != PROTOCOL || !extensions.is_empty() {
-        let message = NegotiateProtocolVersion::new(PROTOCOL.cast_signed(), extensions.into_keys().collect());
+        let message =
+            NegotiateProtocolVersion::new(PROTOCOL.cast_signed(), extensions.into_keys().collect());
         connection.put(&PgWireBackendMessage::NegotiateProtocolVersion(message));
     }
     Ok(parameters)
@@ -99,7 +121,11 @@ fn negotiate(connection: &mut Connection, version: u32, body: &[u8]) -> Result<B
 
 /// Names and values up to an empty name. They have no declared encoding, and are read as UTF-8.
 fn parameters(body: &[u8]) -> Result<BTreeMap<String, String>, ConnectionError> {
-    let invalid = || ConnectionError::violation("invalid startup packet layout: expected terminator as last byte");
+    let invalid = || {
+        ConnectionError::violation(
+            "invalid startup packet layout: expected terminator as last byte",
+        )
+    };
     if body.last() != Some(&0) {
         return Err(invalid());
     }

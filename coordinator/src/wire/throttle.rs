@@ -1,4 +1,5 @@
-//! Limits on clients that have not proved who they are: how many connections they hold, and how fast they can guess passwords.
+//! Limits on clients that have not proved who they are: how many connections they hold, and how
+//! fast they can guess passwords.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -19,8 +20,8 @@ const FAILURES_AT_ONCE: usize = 8;
 /// Addresses and roles share this many queues, so that their number costs no memory.
 const QUEUES: usize = 256;
 
-/// The connections that have not authenticated. When there are too many the oldest is closed, not the newest: idle sockets cannot keep out a
-/// client that logs in promptly.
+/// The connections that have not authenticated. When there are too many the oldest is closed, not
+/// the newest: idle sockets cannot keep out a client that logs in promptly.
 #[derive(Default)]
 pub(super) struct Unauthenticated(Mutex<(u64, BTreeMap<u64, CancellationToken>)>);
 
@@ -55,8 +56,9 @@ impl Drop for Entry {
 
 /// Slows the guessing of passwords.
 ///
-/// A delay alone would not: a client could open many connections, and take silence for failure. So every outcome, success too, needs a place in
-/// the queue of its address and role, and a failure keeps its place for the delay even if its client leaves.
+/// A delay alone would not: a client could open many connections, and take silence for failure. So
+/// every outcome, success too, needs a place in the queue of its address and role, and a failure
+/// keeps its place for the delay even if its client leaves.
 pub(super) struct Throttle {
     queues: Vec<Arc<Semaphore>>,
     hasher: RandomState,
@@ -64,7 +66,10 @@ pub(super) struct Throttle {
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { queues: (0..QUEUES).map(|_| Arc::new(Semaphore::new(FAILURES_AT_ONCE))).collect(), hasher: RandomState::new() }
+        Self {
+            queues: (0..QUEUES).map(|_| Arc::new(Semaphore::new(FAILURES_AT_ONCE))).collect(),
+            hasher: RandomState::new(),
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! TLS for clients: the server's certificate, the authorities that sign client certificates, and what a handshake has established.
+//! TLS for clients: the server's certificate, the authorities that sign client certificates, and
+//! what a handshake has established.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,7 +40,8 @@ pub struct Tls {
 
 /// What a handshake has established.
 pub(super) struct Handshake {
-    /// The hash of the certificate that the server presented, for SCRAM's channel binding; `None` if its algorithm defines none.
+    /// The hash of the certificate that the server presented, for SCRAM's channel binding; `None`
+    /// if its algorithm defines none.
     pub(super) end_point: Option<Vec<u8>>,
     /// Whether the client presented a certificate. One that does not verify fails the handshake.
     pub(super) has_client_certificate: bool,
@@ -52,11 +54,20 @@ impl Tls {
     pub fn load(files: &TlsFiles) -> Result<Self, Report> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let chain = certificates(&files.certificate)?;
-        let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| unusable(&files.key, error))?;
-        let key = provider.key_provider.load_private_key(key).map_err(|error| unusable(&files.key, error))?;
-        // rustls' own check refuses X.509 version 1, which `openssl x509 -req` makes and clients accept.
-        if key.public_key().is_some_and(|public| memchr::memmem::find(&chain[0], &public).is_none()) {
-            return Err(unusable(&files.key, format!("it is not the key of {}", files.certificate.display())));
+        let key = PrivateKeyDer::from_pem_file(&files.key)
+            .map_err(|error| unusable(&files.key, error))?;
+        let key = provider
+            .key_provider
+            .load_private_key(key)
+            .map_err(|error| unusable(&files.key, error))?;
+        // rustls' own check refuses X.509 version 1, which `openssl x509 -req` makes and clients
+        // accept.
+        if key.public_key().is_some_and(|public| memchr::memmem::find(&chain[0], &public).is_none())
+        {
+            return Err(unusable(
+                &files.key,
+                format!("it is not the key of {}", files.certificate.display()),
+            ));
         }
         let end_point = end_point(&chain[0]);
         let verifier = client_verifier(files.client_authorities.as_deref(), &provider)?;
@@ -65,7 +76,8 @@ impl Tls {
             .map_err(|error| Report::internal(error.to_string()))?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))));
-        // PostgreSQL's clients do not resume sessions, and each login checks the client's certificate again.
+        // PostgreSQL's clients do not resume sessions, and each login checks the client's
+        // certificate again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Self { acceptor: Arc::new(config).into(), end_point })
@@ -76,12 +88,16 @@ impl Tls {
         self.acceptor.clone()
     }
 
-    pub(super) async fn accept(&self, socket: Socket) -> io::Result<(Box<TlsStream<Socket>>, Handshake)> {
+    pub(super) async fn accept(
+        &self,
+        socket: Socket,
+    ) -> io::Result<(Box<TlsStream<Socket>>, Handshake)> {
         let stream = Box::new(self.acceptor.accept(socket).await?);
         let connection = stream.get_ref().1;
         let presented = connection.peer_certificates().and_then(<[_]>::first);
         let client = presented.and_then(|certificate| X509Certificate::from_der(certificate).ok());
-        let client_dn = client.as_ref().and_then(|client| client.subject_name().user_friendly_str().ok());
+        let client_dn =
+            client.as_ref().and_then(|client| client.subject_name().user_friendly_str().ok());
         let handshake = Handshake {
             end_point: self.end_point.clone(),
             has_client_certificate: presented.is_some(),
@@ -100,24 +116,35 @@ fn unusable(path: &Path, cause: impl std::fmt::Display) -> Report {
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Report> {
     let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let read = read.map_err(|error| unusable(path, error))?;
-    if read.is_empty() { Err(unusable(path, "it has no certificate in PEM format")) } else { Ok(read) }
+    if read.is_empty() {
+        Err(unusable(path, "it has no certificate in PEM format"))
+    } else {
+        Ok(read)
+    }
 }
 
 /// A client may come without a certificate: the authentication rules decide who needs one.
-fn client_verifier(authorities: Option<&Path>, provider: &Arc<CryptoProvider>) -> Result<Arc<dyn ClientCertVerifier>, Report> {
+fn client_verifier(
+    authorities: Option<&Path>,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Arc<dyn ClientCertVerifier>, Report> {
     let Some(path) = authorities else { return Ok(WebPkiClientVerifier::no_client_auth()) };
     let mut roots = RootCertStore::empty();
     for certificate in certificates(path)? {
         roots.add(certificate).map_err(|error| unusable(path, error))?;
     }
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
+    let builder =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
     builder.allow_unauthenticated().build().map_err(|error| unusable(path, error))
 }
 
-/// `tls-server-end-point` of RFC 5929: the certificate hashed with the function of its signature, SHA-256 at least.
+/// `tls-server-end-point` of RFC 5929: the certificate hashed with the function of its signature,
+/// SHA-256 at least.
 fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
     let function = match X509Certificate::from_der(certificate).ok()?.signature_algorithm()? {
-        SignatureAlgorithm::RsaSha1 | SignatureAlgorithm::RsaSha256 | SignatureAlgorithm::EcdsaSha256 => &digest::SHA256,
+        SignatureAlgorithm::RsaSha1
+        | SignatureAlgorithm::RsaSha256
+        | SignatureAlgorithm::EcdsaSha256 => &digest::SHA256,
         SignatureAlgorithm::RsaSha384 | SignatureAlgorithm::EcdsaSha384 => &digest::SHA384,
         SignatureAlgorithm::RsaSha512 => &digest::SHA512,
         SignatureAlgorithm::Ed25519 | SignatureAlgorithm::NoSignature(_) => return None,
@@ -127,8 +154,20 @@ fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
 
 /// The row of pg_stat_ssl.
 fn shown(connection: &ServerConnection, client_dn: Option<String>) -> SessionTls {
-    let version = if connection.protocol_version() == Some(ProtocolVersion::TLSv1_3) { "TLSv1.3" } else { "TLSv1.2" };
-    let cipher = connection.negotiated_cipher_suite().and_then(|suite| suite.suite().as_str()).unwrap_or_default();
+    let version = if connection.protocol_version() == Some(ProtocolVersion::TLSv1_3) {
+        "TLSv1.3"
+    } else {
+        "TLSv1.2"
+    };
+    let cipher = connection
+        .negotiated_cipher_suite()
+        .and_then(|suite| suite.suite().as_str())
+        .unwrap_or_default();
     let bits = if cipher.contains("AES_128") { 128 } else { 256 };
-    SessionTls { version: version.to_owned(), cipher: cipher.replace("TLS13_", "TLS_"), bits, client_dn }
+    SessionTls {
+        version: version.to_owned(),
+        cipher: cipher.replace("TLS13_", "TLS_"),
+        bits,
+        client_dn,
+    }
 }

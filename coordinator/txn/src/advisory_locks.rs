@@ -1,13 +1,16 @@
 //! A session's advisory locks.
 //!
-//! The session counts: how often it has taken a key in a mode, for itself or until its transaction ends. The first time goes to the worker that
-//! keeps the lock, the last time to let go goes there too, and nothing in between.
+//! The session counts: how often it has taken a key in a mode, for itself or until its transaction
+//! ends. The first time goes to the worker that keeps the lock, the last time to let go goes there
+//! too, and nothing in between.
 //!
-//! All advisory locks of a cluster are kept by the leader of the group with the lowest id, so that no coordinator looks for one elsewhere and a new worker
-//! moves none. They go with the session; when its coordinator dies, the worker forgets them after some seconds.
+//! All advisory locks of a cluster are kept by the leader of the group with the lowest id, so that
+//! no coordinator looks for one elsewhere and a new worker moves none. They go with the session;
+//! when its coordinator dies, the worker forgets them after some seconds.
 //!
-//! No session goes on without a lock that it has taken. A new or restarted keeper collects the locks from the coordinators ([`AdvisorySessions::collect`]), and a
-//! holder is ended when the keeper has not confirmed it for [`LEASE`], which is before the keeper forgets it.
+//! No session goes on without a lock that it has taken. A new or restarted keeper collects the
+//! locks from the coordinators ([`AdvisorySessions::collect`]), and a holder is ended when the
+//! keeper has not confirmed it for [`LEASE`], which is before the keeper forgets it.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -95,9 +98,9 @@ impl AdvisorySessions {
         let mut held = Vec::new();
         for locks in self.all().iter().filter(|locks| !locks.connection.is_cancelled()) {
             let taken = locks.taken.lock();
-            held.extend(
-                taken.iter().filter_map(|(key, taken)| Some(SessionLock { session: locks.session, key: *key, mode: taken.mode()? })),
-            );
+            held.extend(taken.iter().filter_map(|(key, taken)| {
+                Some(SessionLock { session: locks.session, key: *key, mode: taken.mode()? })
+            }));
         }
         held
     }
@@ -167,7 +170,11 @@ impl SessionLocks {
         let key = match args {
             [Datum::Int8(key)] => AdvisoryKey::One(self.database, *key),
             [Datum::Int4(high), Datum::Int4(low)] => AdvisoryKey::Two(self.database, *high, *low),
-            _ => return Err(Report::internal(format!("{name} has other arguments than its signature"))),
+            _ => {
+                return Err(Report::internal(format!(
+                    "{name} has other arguments than its signature"
+                )));
+            }
         };
         let asked = Asked::of(name);
         if name.starts_with("pg_advisory_unlock") {
@@ -179,8 +186,9 @@ impl SessionLocks {
     }
 
     async fn lock(&self, key: AdvisoryKey, asked: &Asked, wait: LockWait) -> Result<bool, Report> {
-        let is_held =
-            self.taken.lock().get(&key).is_some_and(|taken| taken.by_session.get(asked.mode) + taken.by_transaction.get(asked.mode) > 0);
+        let is_held = self.taken.lock().get(&key).is_some_and(|taken| {
+            taken.by_session.get(asked.mode) + taken.by_transaction.get(asked.mode) > 0
+        });
         let all = &self.coordinator.advisory_sessions;
         let mut taken = loop {
             if is_held {
@@ -195,7 +203,8 @@ impl SessionLocks {
                 return Ok(false);
             }
             let taken = self.taken.lock();
-            // Otherwise the grant may be one of a keeper that has restarted since, and has not seen it.
+            // Otherwise the grant may be one of a keeper that has restarted since, and has not seen
+            // it.
             if collections == all.collections.load(Ordering::SeqCst) {
                 break taken;
             }
@@ -204,7 +213,8 @@ impl SessionLocks {
             *self.confirmed.lock() = self.coordinator.clock.monotonic();
         }
         let taken = taken.entry(key).or_default();
-        let counts = if asked.for_transaction { &mut taken.by_transaction } else { &mut taken.by_session };
+        let counts =
+            if asked.for_transaction { &mut taken.by_transaction } else { &mut taken.by_session };
         *counts.of(asked.mode) += 1;
         if asked.for_transaction {
             self.of_transaction.lock().taken.push((key, asked.mode));
@@ -217,7 +227,8 @@ impl SessionLocks {
     async fn unlock(&self, key: AdvisoryKey, mode: LockMode) -> Result<bool, Report> {
         let change = {
             let mut all = self.taken.lock();
-            let Some(taken) = all.get_mut(&key).filter(|taken| taken.by_session.get(mode) > 0) else {
+            let Some(taken) = all.get_mut(&key).filter(|taken| taken.by_session.get(mode) > 0)
+            else {
                 drop(all);
                 let message = format!("you don't own a lock of type {}", mode.name());
                 self.warnings.lock().push(Report::new(SqlState::WARNING, message));
@@ -240,8 +251,14 @@ impl SessionLocks {
 
     fn end_if_expired(&self, now: Duration) {
         let taken = self.taken.lock();
-        if !taken.is_empty() && now.saturating_sub(*self.confirmed.lock()) > LEASE && !self.connection.is_cancelled() {
-            tracing::warn!(session = self.session, "ending a session: the worker that keeps its advisory locks does not confirm them");
+        if !taken.is_empty()
+            && now.saturating_sub(*self.confirmed.lock()) > LEASE
+            && !self.connection.is_cancelled()
+        {
+            tracing::warn!(
+                session = self.session,
+                "ending a session: the worker that keeps its advisory locks does not confirm them"
+            );
             self.connection.cancel();
         }
     }
@@ -319,7 +336,8 @@ impl Drop for Unsure<'_> {
         if self.is_settled {
             return;
         }
-        let (coordinator, session, key) = (Arc::clone(&self.locks.coordinator), self.locks.session, self.key);
+        let (coordinator, session, key) =
+            (Arc::clone(&self.locks.coordinator), self.locks.session, self.key);
         let keep = self.locks.taken.lock().get(&key).and_then(Taken::mode);
         common::tasks::spawn("advisory_unlock", async move {
             if let Ok(leader) = keeper(&coordinator)
@@ -347,7 +365,8 @@ impl Drop for SessionLocks {
     }
 }
 
-/// Tells the keeper of advisory locks, until `stop`, which sessions live, and ends the holders whose lease has run out.
+/// Tells the keeper of advisory locks, until `stop`, which sessions live, and ends the holders
+/// whose lease has run out.
 pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let renew = async {
         loop {
@@ -369,14 +388,16 @@ pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToke
 
 async fn renew_leases(coordinator: &Coordinator) -> Result<(), Report> {
     let sent = coordinator.clock.monotonic();
-    let sessions: Vec<i32> = coordinator.advisory_sessions.sessions.lock().keys().copied().collect();
+    let sessions: Vec<i32> =
+        coordinator.advisory_sessions.sessions.lock().keys().copied().collect();
     if sessions.is_empty() {
         return Ok(());
     }
     keeper(coordinator)?.keep_sessions(sessions).await?;
     let now = coordinator.clock.monotonic();
     for locks in coordinator.advisory_sessions.all() {
-        // An answer that comes after the lease confirms nothing: the keeper may have forgotten the session meanwhile.
+        // An answer that comes after the lease confirms nothing: the keeper may have forgotten the
+        // session meanwhile.
         locks.end_if_expired(now);
         let mut confirmed = locks.confirmed.lock();
         *confirmed = sent.max(*confirmed);
@@ -392,5 +413,7 @@ pub(crate) fn keeper(coordinator: &Coordinator) -> Result<Arc<dyn WorkerApi>, Re
 /// The group that it leads.
 pub fn keeper_id(coordinator: &Coordinator) -> Result<GroupId, Report> {
     let first = coordinator.state().groups().map(|group| group.id).min();
-    first.ok_or_else(|| Report::new(SqlState::CONNECTION_FAILURE, "there is no worker to keep the lock"))
+    first.ok_or_else(|| {
+        Report::new(SqlState::CONNECTION_FAILURE, "there is no worker to keep the lock")
+    })
 }

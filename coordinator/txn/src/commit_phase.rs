@@ -1,4 +1,5 @@
-//! Whether a statement is committing: meanwhile nobody can cancel it, because nobody could tell its client what became of it.
+//! Whether a statement is committing: meanwhile nobody can cancel it, because nobody could tell its
+//! client what became of it.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,7 +31,8 @@ pub fn begin() {
     set(true);
 }
 
-/// The statement, a procedure or DO block, continues after a COMMIT of its own. An interrupt that came during the commit takes effect here.
+/// The statement, a procedure or DO block, continues after a COMMIT of its own. An interrupt that
+/// came during the commit takes effect here.
 pub fn end() {
     set(false);
     common::interrupt::check_now();

@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 use query::planner::Planner;
 use rpc::catalog_api::CatalogApi;
 use rpc::coordinator_api::{
-    ActivityState, CoordinatorApi, IndexBuild, Notified, SessionEnd, SessionInfo, SessionLock, SessionTls, StatementInfo,
+    ActivityState, CoordinatorApi, IndexBuild, Notified, SessionEnd, SessionInfo, SessionLock,
+    SessionTls, StatementInfo,
 };
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::statistics::{Statistics, StatisticsCall};
@@ -108,7 +109,12 @@ impl ConnectedSession {
             state_micros: activity.state_micros,
             tls: self.tls.get().cloned(),
             index_build: self.index_build.lock().clone(),
-            exported_snapshots: self.exported_snapshots.lock().iter().map(|(name, _)| name.clone()).collect(),
+            exported_snapshots: self
+                .exported_snapshots
+                .lock()
+                .iter()
+                .map(|(name, _)| name.clone())
+                .collect(),
         }
     }
 }
@@ -128,7 +134,13 @@ impl Activity {
     /// A statement begins.
     pub fn begin(&mut self, query: Arc<str>, transaction_micros: Option<i64>, now: i64) {
         let state = ActivityState::Active;
-        *self = Self { state, query, transaction_micros: transaction_micros.or(Some(now)), query_micros: Some(now), state_micros: now };
+        *self = Self {
+            state,
+            query,
+            transaction_micros: transaction_micros.or(Some(now)),
+            query_micros: Some(now),
+            state_micros: now,
+        };
     }
 
     /// Statements have ended.
@@ -151,7 +163,8 @@ pub struct Coordinator {
     pub row_cache: RowCache,
     pub frequent: FrequentStatements,
     pub counters: Counters,
-    /// The cluster's `log_min_duration_statement` in milliseconds, as of that state. Every statement asks.
+    /// The cluster's `log_min_duration_statement` in milliseconds, as of that state. Every
+    /// statement asks.
     log_min_duration: AtomicU64,
     /// The numbers of the temporary schemas that tasks keep.
     pub(crate) schema_leases: Mutex<HashSet<i32>>,
@@ -221,7 +234,8 @@ impl Coordinator {
         }))
     }
 
-    /// The newest catalog state that this coordinator knows, of all databases: what sessions see is [`OpenDatabase::view`].
+    /// The newest catalog state that this coordinator knows, of all databases: what sessions see is
+    /// [`OpenDatabase::view`].
     pub fn state(&self) -> Arc<CatalogState> {
         let current = self.cache.current();
         let public = self.public.load_full();
@@ -257,8 +271,13 @@ impl Coordinator {
     }
 
     /// Makes schema changes and waits until this coordinator sees them.
-    pub async fn propose(&self, base: CatalogVersion, changes: &[catalog::state::changes::Change]) -> Result<CatalogVersion, Report> {
-        let version = self.catalog.propose(base, catalog::state::changes::serialize(changes)).await?;
+    pub async fn propose(
+        &self,
+        base: CatalogVersion,
+        changes: &[catalog::state::changes::Change],
+    ) -> Result<CatalogVersion, Report> {
+        let version =
+            self.catalog.propose(base, catalog::state::changes::serialize(changes)).await?;
         self.cache.wait_for(version, CATALOG_WAIT).await?;
         Ok(version)
     }
@@ -269,19 +288,29 @@ impl Coordinator {
         self.propose(CatalogVersion(u64::MAX), &[]).await.map(drop)
     }
 
-    /// Waits until a proposal on `base` that has failed with a `retryable` error is worth making again. A replicated catalog that cannot be reached has been
-    /// waited for already, and the error says why.
-    pub async fn await_next_version(&self, base: CatalogVersion, failure: Report) -> Result<(), Report> {
-        let is_replicated = self.cache.current().group(GroupId::CATALOG).is_some_and(|group| group.is_replicated);
+    /// Waits until a proposal on `base` that has failed with a `retryable` error is worth making
+    /// again. A replicated catalog that cannot be reached has been waited for already, and the
+    /// error says why.
+    pub async fn await_next_version(
+        &self,
+        base: CatalogVersion,
+        failure: Report,
+    ) -> Result<(), Report> {
+        let is_replicated =
+            self.cache.current().group(GroupId::CATALOG).is_some_and(|group| group.is_replicated);
         if is_replicated && failure.sqlstate == SqlState::CONNECTION_FAILURE {
             return Err(failure);
         }
         self.cache.wait_for(CatalogVersion(base.0 + 1), CATALOG_WAIT).await.map(drop)
     }
 
-    /// Reserves session numbers before they run out, so that clients can connect while the catalog has no leader.
+    /// Reserves session numbers before they run out, so that clients can connect while the catalog
+    /// has no leader.
     pub(crate) async fn stock_pids(&self) -> Result<(), Report> {
-        let is_low = self.pids.try_lock().is_ok_and(|pids| pids.end - pids.start < u64::from(PIDS_AT_ONCE / 2));
+        let is_low = self
+            .pids
+            .try_lock()
+            .is_ok_and(|pids| pids.end - pids.start < u64::from(PIDS_AT_ONCE / 2));
         if is_low {
             let first = self.catalog.allocate_session_numbers(PIDS_AT_ONCE).await?;
             *self.pids.lock().await = first..first + u64::from(PIDS_AT_ONCE);
@@ -309,11 +338,13 @@ impl Coordinator {
     /// Ends the waits for locks of a session whose statement is to end.
     pub async fn cancel_waits(&self, session: i32) {
         let state = self.state();
-        let calls = state.groups().filter_map(|group| self.leader(group.id).ok()).map(|leader| async move {
-            if let Err(error) = leader.cancel_waits(session).await {
-                tracing::debug!(%error, "a wait could not be ended");
-            }
-        });
+        let calls = state.groups().filter_map(|group| self.leader(group.id).ok()).map(
+            |leader| async move {
+                if let Err(error) = leader.cancel_waits(session).await {
+                    tracing::debug!(%error, "a wait could not be ended");
+                }
+            },
+        );
         futures::future::join_all(calls).await;
     }
 
@@ -347,7 +378,10 @@ impl Coordinator {
         let open_database = self.open_database(&database)?;
         let mut sessions = self.sessions.lock();
         if sessions.len() >= self.options.connections_max {
-            return Err(Report::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
+            return Err(Report::new(
+                SqlState::TOO_MANY_CONNECTIONS,
+                "sorry, too many clients already",
+            ));
         }
         let session = Arc::new(ConnectedSession {
             pid,

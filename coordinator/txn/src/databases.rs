@@ -1,8 +1,10 @@
-//! Databases as their sessions use them: who may connect, what they see of the catalog, and who is connected anywhere.
+//! Databases as their sessions use them: who may connect, what they see of the catalog, and who is
+//! connected anywhere.
 //!
-//! Whoever drops a database must know that nobody is in it, nor comes in. So he marks it in the catalog first ([`BEING_DROPPED`]) and then asks each
-//! coordinator for its sessions as of a moment when it knows that mark ([`CoordinatorApi::sessions_at`]). A new session is listed before it looks for the
-//! mark: either it is seen, or it sees.
+//! Whoever drops a database must know that nobody is in it, nor comes in. So he marks it in the
+//! catalog first ([`BEING_DROPPED`]) and then asks each coordinator for its sessions as of a moment
+//! when it knows that mark ([`CoordinatorApi::sessions_at`]). A new session is listed before it
+//! looks for the mark: either it is seen, or it sees.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +24,8 @@ use crate::coordinator::Coordinator;
 
 /// How long a client waits for the outcome of a DROP DATABASE.
 const DROP_WAIT: Duration = Duration::from_secs(10);
-/// How long a coordinator that does not answer is asked for its sessions: before that the catalog forgets one that has gone.
+/// How long a coordinator that does not answer is asked for its sessions: before that the catalog
+/// forgets one that has gone.
 const SESSIONS_WAIT: Duration = Duration::from_secs(15);
 /// Before it is asked again.
 const SESSIONS_PAUSE: Duration = Duration::from_millis(200);
@@ -36,13 +39,19 @@ pub struct OpenDatabase {
 }
 
 impl OpenDatabase {
-    /// The newest state of the database, with everything that is computed once for each version of the catalog.
+    /// The newest state of the database, with everything that is computed once for each version of
+    /// the catalog.
     pub fn view(&self, coordinator: &Coordinator) -> Arc<SchemaView> {
         let version = coordinator.cache.current().version();
         let fresh = match self.view.load_full() {
             Some(view) if view.state().version() == version => return view,
-            Some(view) => view.successor(coordinator.state().of_database_after(view.state()), view.number()),
-            None => SchemaView::of_database(Arc::new(coordinator.state().of_database(self.oid)), coordinator.system_catalog),
+            Some(view) => {
+                view.successor(coordinator.state().of_database_after(view.state()), view.number())
+            }
+            None => SchemaView::of_database(
+                Arc::new(coordinator.state().of_database(self.oid)),
+                coordinator.system_catalog,
+            ),
         };
         let fresh = Arc::new(fresh);
         self.view.store(Some(Arc::clone(&fresh)));
@@ -66,7 +75,10 @@ impl OpenDatabases {
         if !all.contains_key(&oid) {
             all.retain(|known, _| state.database(*known).is_some());
         }
-        Arc::clone(all.entry(oid).or_insert_with(|| Arc::new(OpenDatabase { oid, ..OpenDatabase::default() })))
+        Arc::clone(
+            all.entry(oid)
+                .or_insert_with(|| Arc::new(OpenDatabase { oid, ..OpenDatabase::default() })),
+        )
     }
 }
 
@@ -78,12 +90,14 @@ pub fn missing(name: &str) -> Report {
 /// Why nobody may connect to a database.
 fn refusal(database: &Database) -> Option<Report> {
     let name = &database.name;
-    let refused = |message: String| Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    let refused =
+        |message: String| Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
     if database.connection_limit == BEING_DROPPED {
         let report = refused(format!("cannot connect to invalid database \"{name}\""));
         return Some(report.with_hint("Use DROP DATABASE to drop invalid databases."));
     }
-    (!database.allows_connections).then(|| refused(format!("database \"{name}\" is not currently accepting connections")))
+    (!database.allows_connections)
+        .then(|| refused(format!("database \"{name}\" is not currently accepting connections")))
 }
 
 impl Coordinator {
@@ -97,7 +111,9 @@ impl Coordinator {
         let mut versions = self.cache.subscribe();
         let is_settled = |_: &CatalogVersion| {
             let state = self.cache.current();
-            state.database_named(name).is_none_or(|database| database.connection_limit != BEING_DROPPED)
+            state
+                .database_named(name)
+                .is_none_or(|database| database.connection_limit != BEING_DROPPED)
         };
         // One whose end was begun and given up stays as it is.
         let _settled = tokio::time::timeout(DROP_WAIT, versions.wait_for(is_settled)).await;
@@ -116,8 +132,13 @@ impl Coordinator {
         }
     }
 
-    /// The sessions of a database on all coordinators, as of a moment when each knew this version of the catalog.
-    pub async fn sessions_of(&self, database: &str, version: CatalogVersion) -> Result<Vec<SessionInfo>, Report> {
+    /// The sessions of a database on all coordinators, as of a moment when each knew this version
+    /// of the catalog.
+    pub async fn sessions_of(
+        &self,
+        database: &str,
+        version: CatalogVersion,
+    ) -> Result<Vec<SessionInfo>, Report> {
         let mut sessions = self.sessions_at(version).await?;
         let asked = self.others().into_iter().map(|other| async move {
             let began = self.clock.monotonic();
@@ -126,7 +147,9 @@ impl Coordinator {
                 let failure = match answer {
                     Ok(Ok(sessions)) => return Ok(sessions),
                     Ok(Err(error)) => error,
-                    Err(_) => Report::new(SqlState::CONNECTION_FAILURE, "a coordinator does not answer"),
+                    Err(_) => {
+                        Report::new(SqlState::CONNECTION_FAILURE, "a coordinator does not answer")
+                    }
                 };
                 let is_gone = !self.others().iter().any(|known| known.address() == other.address());
                 if is_gone {

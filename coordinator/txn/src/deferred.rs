@@ -1,4 +1,5 @@
-//! Constraint checks and trigger firings that wait for the end of the transaction, and the modes that SET CONSTRAINTS gives them.
+//! Constraint checks and trigger firings that wait for the end of the transaction, and the modes
+//! that SET CONSTRAINTS gives them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ pub struct Task {
 pub enum What {
     /// The row at that key of the referencing table references these values.
     Referencing { row: Bytes, values: Vec<Datum> },
-    /// These values are no longer those of a referenced row; with the new ones, when it is still there.
+    /// These values are no longer those of a referenced row; with the new ones, when it is still
+    /// there.
     Gone { action: ReferentialAction, old: Vec<Datum>, new: Option<Vec<Datum>> },
     /// A constraint's trigger runs for this row.
     Fires(Box<RowEvent>),
@@ -78,7 +80,13 @@ impl Deferred {
     /// Whether tasks of that constraint wait, if they can ([`Task::can_wait`]).
     pub fn defers(&self, key: &CompiledKey) -> bool {
         let key = &key.definition;
-        self.defers_trigger(key.oid, ConstraintTiming { is_deferrable: key.is_deferrable, initially_deferred: key.initially_deferred })
+        self.defers_trigger(
+            key.oid,
+            ConstraintTiming {
+                is_deferrable: key.is_deferrable,
+                initially_deferred: key.initially_deferred,
+            },
+        )
     }
 
     /// Whether a constraint's trigger waits.
@@ -103,8 +111,9 @@ impl Deferred {
         }
         Arc::make_mut(&mut self.tasks).extend(tasks);
         if self.tasks.len() > DEFERRED_MAX {
-            return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-                .with_detail(format!("More than {DEFERRED_MAX} checks of foreign keys are deferred.")));
+            return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(
+                format!("More than {DEFERRED_MAX} checks of foreign keys are deferred."),
+            ));
         }
         Ok(())
     }
@@ -113,7 +122,8 @@ impl Deferred {
     pub fn take(&mut self, constraints: Option<&[Oid]>) -> Vec<Task> {
         let tasks = Arc::unwrap_or_clone(std::mem::take(&mut self.tasks));
         let Some(constraints) = constraints else { return tasks };
-        let (taken, left) = tasks.into_iter().partition(|task| constraints.contains(&task.constraint));
+        let (taken, left) =
+            tasks.into_iter().partition(|task| constraints.contains(&task.constraint));
         self.tasks = Arc::new(left);
         taken
     }
@@ -123,7 +133,8 @@ impl Deferred {
         DeferredMark { tasks: Arc::clone(&self.tasks), modes: self.modes.clone() }
     }
 
-    /// Forgets what came since, and has again what was taken since: what it was found to fulfil may be undone.
+    /// Forgets what came since, and has again what was taken since: what it was found to fulfil may
+    /// be undone.
     pub fn back_to(&mut self, mark: &DeferredMark) {
         self.tasks = Arc::clone(&mark.tasks);
         self.modes = mark.modes.clone();

@@ -1,7 +1,9 @@
 //! `pg_export_snapshot`.
 //!
-//! A snapshot is a timestamp of the oracle, so it means the same on every coordinator. Its identifier contains the timestamp. The exporting session lists
-//! the identifier and holds the snapshot until its transaction ends; an importer accepts only identifiers that a session of the cluster lists.
+//! A snapshot is a timestamp of the oracle, so it means the same on every coordinator. Its
+//! identifier contains the timestamp. The exporting session lists the identifier and holds the
+//! snapshot until its transaction ends; an importer accepts only identifiers that a session of the
+//! cluster lists.
 
 use common::error::Report;
 use common::ids::Timestamp;
@@ -28,22 +30,37 @@ pub struct Exporter {
 }
 
 /// Returns the identifier: `timestamp-session-number-modes`, all hexadecimal.
-pub async fn export(coordinator: &Coordinator, session: &ConnectedSession, exporter: Option<&Exporter>) -> Result<String, Report> {
+pub async fn export(
+    coordinator: &Coordinator,
+    session: &ConnectedSession,
+    exporter: Option<&Exporter>,
+) -> Result<String, Report> {
     if exporter.is_some_and(|exporter| exporter.is_nested) {
-        return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, "cannot export a snapshot from a subtransaction"));
+        return Err(Report::new(
+            SqlState::ACTIVE_SQL_TRANSACTION,
+            "cannot export a snapshot from a subtransaction",
+        ));
     }
-    let snapshot = coordinator.snapshots.keep(match exporter.and_then(|exporter| exporter.snapshot) {
-        Some(at) => at,
-        None => coordinator.timestamp().await?,
-    });
+    let snapshot =
+        coordinator.snapshots.keep(match exporter.and_then(|exporter| exporter.snapshot) {
+            Some(at) => at,
+            None => coordinator.timestamp().await?,
+        });
     let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
     let modes = exporter.map(|exporter| exporter.modes);
-    let modes = modes.map_or(0, |modes| bit(modes.isolation == Isolation::Serializable, SERIALIZABLE) | bit(modes.read_only, READ_ONLY));
+    let modes = modes.map_or(0, |modes| {
+        bit(modes.isolation == Isolation::Serializable, SERIALIZABLE)
+            | bit(modes.read_only, READ_ONLY)
+    });
     let mut exported = session.exported_snapshots.lock();
     if exported.len() >= EXPORTS_MAX {
-        return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("a transaction can export at most {EXPORTS_MAX} snapshots")));
+        return Err(Report::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!("a transaction can export at most {EXPORTS_MAX} snapshots"),
+        ));
     }
-    let identifier = format!("{:016X}-{:08X}-{:X}-{modes:X}", snapshot.at().0, session.pid, exported.len() + 1);
+    let identifier =
+        format!("{:016X}-{:08X}-{:X}-{modes:X}", snapshot.at().0, session.pid, exported.len() + 1);
     // Outside of a block the transaction ends with this statement.
     if exporter.is_some() {
         exported.push((identifier.clone(), snapshot));

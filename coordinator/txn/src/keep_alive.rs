@@ -38,7 +38,10 @@ impl LiveTransactions {
 }
 
 /// Tells participants, until `stop`, that their transactions live.
-pub async fn keep_transactions_alive(coordinator: Arc<Coordinator>, stop: tokio_util::sync::CancellationToken) {
+pub async fn keep_transactions_alive(
+    coordinator: Arc<Coordinator>,
+    stop: tokio_util::sync::CancellationToken,
+) {
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -47,7 +50,10 @@ pub async fn keep_transactions_alive(coordinator: Arc<Coordinator>, stop: tokio_
         let calls = coordinator.transactions.by_group().into_iter().map(|(group, transactions)| {
             let leader = coordinator.leader(group);
             // One that does not answer keeps no other from hearing.
-            async move { tokio::time::timeout(KEEP_ALIVE, async { leader?.keep_alive(transactions).await }).await }
+            async move {
+                tokio::time::timeout(KEEP_ALIVE, async { leader?.keep_alive(transactions).await })
+                    .await
+            }
         });
         for answer in join_all(calls).await {
             if !matches!(answer, Ok(Ok(()))) {

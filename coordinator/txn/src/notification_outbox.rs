@@ -15,7 +15,8 @@ use crate::coordinator::Coordinator;
 const OUTBOX_BYTES_MAX: usize = 64 << 20;
 /// What is sent at once, unless one transaction has more.
 const PARCEL_BYTES: usize = 1 << 20;
-/// How long a commit waits for the others to have its messages. It is less than a failover takes, since the other may be the node that was lost.
+/// How long a commit waits for the others to have its messages. It is less than a failover takes,
+/// since the other may be the node that was lost.
 const DELIVERY_WAIT: Duration = Duration::from_millis(500);
 /// How long another coordinator may take to answer before it is asked again.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -35,7 +36,12 @@ struct Waiting {
 
 impl Default for Waiting {
     fn default() -> Self {
-        Self { notified: VecDeque::new(), is_being_sent: false, is_late: false, taken: watch::channel(0).0 }
+        Self {
+            notified: VecDeque::new(),
+            is_being_sent: false,
+            is_late: false,
+            taken: watch::channel(0).0,
+        }
     }
 }
 
@@ -83,7 +89,12 @@ impl Outbox {
             size += bytes(notified).max(1);
             is_first || size <= PARCEL_BYTES
         };
-        let parcel: Vec<Notified> = waiting.notified.iter().take_while(fits).map(|notified| Notified::clone(notified)).collect();
+        let parcel: Vec<Notified> = waiting
+            .notified
+            .iter()
+            .take_while(fits)
+            .map(|notified| Notified::clone(notified))
+            .collect();
         waiting.is_being_sent = !parcel.is_empty();
         waiting.is_being_sent.then_some(parcel)
     }
@@ -108,38 +119,61 @@ impl Outbox {
     fn forget(&self, to: &str) {
         let mut contents = self.0.lock();
         if let Some(waiting) = contents.waiting.remove(to) {
-            contents.bytes -= waiting.notified.iter().map(|notified| bytes(notified)).sum::<usize>();
+            contents.bytes -=
+                waiting.notified.iter().map(|notified| bytes(notified)).sum::<usize>();
         }
     }
 
     /// Whether somebody must begin to send.
     fn begins(&self, to: &str) -> bool {
-        self.0.lock().waiting.get_mut(to).is_some_and(|waiting| !std::mem::replace(&mut waiting.is_being_sent, true))
+        self.0
+            .lock()
+            .waiting
+            .get_mut(to)
+            .is_some_and(|waiting| !std::mem::replace(&mut waiting.is_being_sent, true))
     }
 
     /// Tells what a coordinator has taken, unless it is late.
     fn taken(&self, by: &str) -> Option<watch::Receiver<u64>> {
-        self.0.lock().waiting.get(by).filter(|waiting| !waiting.is_late).map(|waiting| waiting.taken.subscribe())
+        self.0
+            .lock()
+            .waiting
+            .get(by)
+            .filter(|waiting| !waiting.is_late)
+            .map(|waiting| waiting.taken.subscribe())
     }
 }
 
-/// Hands the outbox over to the others, and waits a little until they have everything up to a number.
-pub(crate) async fn deliver(coordinator: &Arc<Coordinator>, others: Vec<Arc<CoordinatorClient>>, number: u64) {
+/// Hands the outbox over to the others, and waits a little until they have everything up to a
+/// number.
+pub(crate) async fn deliver(
+    coordinator: &Arc<Coordinator>,
+    others: Vec<Arc<CoordinatorClient>>,
+    number: u64,
+) {
     let outbox = &coordinator.notifications.outbox;
     let mut answers = Vec::new();
     for other in others {
         answers.extend(outbox.taken(other.name()).map(|taken| (other.name().to_owned(), taken)));
         if outbox.begins(other.name()) {
             let coordinator = Arc::clone(coordinator);
-            common::tasks::spawn("send_notifications", async move { send(&coordinator, &other).await });
+            common::tasks::spawn(
+                "send_notifications",
+                async move { send(&coordinator, &other).await },
+            );
         }
     }
     let all = answers.into_iter().map(|(name, mut taken)| async move {
         // Who goes meanwhile needs nothing.
-        let is_late = tokio::time::timeout(DELIVERY_WAIT, taken.wait_for(|taken| *taken >= number)).await.is_err();
+        let is_late = tokio::time::timeout(DELIVERY_WAIT, taken.wait_for(|taken| *taken >= number))
+            .await
+            .is_err();
         if is_late {
             outbox.failed(&name);
-            tracing::warn!("another coordinator has not taken notifications yet; they are sent again until it has");
+            tracing::warn!(
+                "another coordinator has not taken notifications yet; they are sent again until \
+                 it has"
+            );
         }
     });
     futures::future::join_all(all).await;
@@ -150,7 +184,9 @@ async fn send(coordinator: &Coordinator, to: &CoordinatorClient) {
     let outbox = &coordinator.notifications.outbox;
     while let Some(parcel) = outbox.next_parcel(to.name()) {
         let count = parcel.len();
-        let answer = tokio::time::timeout(ANSWER_WAIT, to.notify(coordinator.options.name.clone(), parcel)).await;
+        let answer =
+            tokio::time::timeout(ANSWER_WAIT, to.notify(coordinator.options.name.clone(), parcel))
+                .await;
         if matches!(answer, Ok(Ok(()))) {
             outbox.sent(to.name(), count);
             continue;

@@ -1,11 +1,14 @@
 //! LISTEN and NOTIFY.
 //!
-//! What a transaction notifies is kept with its session ([`crate::pending_notifications`]) and handed out when it has committed: to this coordinator's own
-//! listeners, and to all other coordinators (`notification_outbox`), which are waited for a little, so that who hears of the commit can rely on it. Each
-//! coordinator has one queue for its listeners, who read it at their own pace; a message that all have passed goes. Both are bounded: a transaction that would
-//! notify while one of them is full fails before it commits, as in PostgreSQL.
+//! What a transaction notifies is kept with its session ([`crate::pending_notifications`]) and
+//! handed out when it has committed: to this coordinator's own listeners, and to all other
+//! coordinators (`notification_outbox`), which are waited for a little, so that who hears of the
+//! commit can rely on it. Each coordinator has one queue for its listeners, who read it at their
+//! own pace; a message that all have passed goes. Both are bounded: a transaction that would notify
+//! while one of them is full fails before it commits, as in PostgreSQL.
 //!
-//! Coordinators know each other from the catalog. One whose first client listens makes sure before that all others know it.
+//! Coordinators know each other from the catalog. One whose first client listens makes sure before
+//! that all others know it.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -70,13 +73,16 @@ impl Queue {
 
     fn add(&mut self, notified: &Notified) {
         let mut is_heard = false;
-        for listener in self.listeners.values().filter(|listener| listener.database == notified.database) {
+        for listener in
+            self.listeners.values().filter(|listener| listener.database == notified.database)
+        {
             listener.wake.notify_one();
             is_heard = true;
         }
         for (channel, payload) in notified.messages.iter().filter(|_| is_heard) {
             let (channel, payload) = (channel.clone(), payload.clone());
-            let message = Message { database: notified.database, pid: notified.pid, channel, payload };
+            let message =
+                Message { database: notified.database, pid: notified.pid, channel, payload };
             self.bytes += message.bytes();
             self.messages.push_back(Arc::new(message));
         }
@@ -84,7 +90,12 @@ impl Queue {
 
     /// Forgets what every listener has passed.
     fn trim(&mut self) {
-        let read = self.listeners.values().map(|listener| listener.next).min().unwrap_or_else(|| self.end());
+        let read = self
+            .listeners
+            .values()
+            .map(|listener| listener.next)
+            .min()
+            .unwrap_or_else(|| self.end());
         while self.first < read {
             let Some(message) = self.messages.pop_front() else { break };
             self.bytes -= message.bytes();
@@ -103,14 +114,21 @@ pub struct Notifications {
 }
 
 impl Notifications {
-    /// A session that may listen once its transaction has committed: it hears what is notified from now on.
+    /// A session that may listen once its transaction has committed: it hears what is notified from
+    /// now on.
     pub fn prepare(&self, pid: i32, database: Oid) {
         let mut queue = self.queue.lock();
         let next = queue.end();
-        queue.listeners.entry(pid).or_insert_with(|| Listener { database, channels: BTreeSet::new(), next, wake: Arc::default() });
+        queue.listeners.entry(pid).or_insert_with(|| Listener {
+            database,
+            channels: BTreeSet::new(),
+            next,
+            wake: Arc::default(),
+        });
     }
 
-    /// Carries out what a transaction has said with LISTEN and UNLISTEN; nothing when it has not committed.
+    /// Carries out what a transaction has said with LISTEN and UNLISTEN; nothing when it has not
+    /// committed.
     pub fn settle(&self, pid: i32, changes: &[Listening]) {
         let mut queue = self.queue.lock();
         if let Some(listener) = queue.listeners.get_mut(&pid) {
@@ -130,17 +148,28 @@ impl Notifications {
 
     /// The channels that a session listens to.
     pub fn channels(&self, pid: i32) -> Vec<String> {
-        self.queue.lock().listeners.get(&pid).map(|listener| listener.channels.iter().cloned().collect()).unwrap_or_default()
+        self.queue
+            .lock()
+            .listeners
+            .get(&pid)
+            .map(|listener| listener.channels.iter().cloned().collect())
+            .unwrap_or_default()
     }
 
     /// What has come for a session since it asked last.
     pub fn take(&self, pid: i32) -> Vec<Arc<Message>> {
         let mut queue = self.queue.lock();
         let (first, end) = (queue.first, queue.end());
-        let Some(listener) = queue.listeners.get_mut(&pid).filter(|listener| listener.next < end) else { return Vec::new() };
-        let from = usize::try_from(std::mem::replace(&mut listener.next, end) - first).unwrap_or_default();
+        let Some(listener) = queue.listeners.get_mut(&pid).filter(|listener| listener.next < end)
+        else {
+            return Vec::new();
+        };
+        let from =
+            usize::try_from(std::mem::replace(&mut listener.next, end) - first).unwrap_or_default();
         let (database, channels) = (listener.database, listener.channels.clone());
-        let is_its = |message: &&Arc<Message>| message.database == database && channels.contains(&message.channel);
+        let is_its = |message: &&Arc<Message>| {
+            message.database == database && channels.contains(&message.channel)
+        };
         let found = queue.messages.range(from..).filter(is_its).cloned().collect();
         queue.trim();
         found
@@ -166,10 +195,14 @@ impl Notifications {
         if self.usage() < 1.0 {
             return Ok(());
         }
-        Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in the NOTIFY queue"))
+        Err(Report::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "too many notifications in the NOTIFY queue",
+        ))
     }
 
-    /// Takes what another coordinator's transactions have notified. What is missing before it is lost: answers whether there is such a gap.
+    /// Takes what another coordinator's transactions have notified. What is missing before it is
+    /// lost: answers whether there is such a gap.
     fn receive(&self, from: &str, notified: &[Notified]) -> bool {
         let mut queue = self.queue.lock();
         let mut has_gap = false;
@@ -193,30 +226,55 @@ impl Notifications {
 
 impl Coordinator {
     /// Hands out what a transaction has notified that has committed.
-    pub(crate) async fn publish(self: &Arc<Self>, database: Oid, pid: i32, messages: Vec<(String, String)>) {
+    pub(crate) async fn publish(
+        self: &Arc<Self>,
+        database: Oid,
+        pid: i32,
+        messages: Vec<(String, String)>,
+    ) {
         let (notified, others) = {
-            // Other coordinators get the messages in the order that this one's listeners read them in.
+            // Other coordinators get the messages in the order that this one's listeners read them
+            // in.
             let mut queue = self.notifications.queue.lock();
-            let notified = Arc::new(Notified { number: self.notifications.outbox.next_number(), database, pid, messages });
+            let notified = Arc::new(Notified {
+                number: self.notifications.outbox.next_number(),
+                database,
+                pid,
+                messages,
+            });
             queue.add(&notified);
             let others = self.others();
-            self.notifications.outbox.add(&notified, others.iter().map(|other| other.name().to_owned()));
+            self.notifications
+                .outbox
+                .add(&notified, others.iter().map(|other| other.name().to_owned()));
             (notified, others)
         };
         notification_outbox::deliver(self, others, notified.number).await;
     }
 
-    /// Takes what another coordinator hands over. A listener that may have missed something must hear of it: its connection ends.
+    /// Takes what another coordinator hands over. A listener that may have missed something must
+    /// hear of it: its connection ends.
     pub(crate) fn take_notified(&self, from: &str, notified: &[Notified]) -> Result<(), Report> {
         let state = self.cache.current();
-        self.notifications.queue.lock().received.retain(|name, _| name == from || state.coordinators().any(|known| known.name == *name));
+        self.notifications.queue.lock().received.retain(|name, _| {
+            name == from || state.coordinators().any(|known| known.name == *name)
+        });
         if self.notifications.queue.lock().bytes >= QUEUE_BYTES_MAX {
-            return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "the queue of notifications is full"));
+            return Err(Report::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "the queue of notifications is full",
+            ));
         }
         if self.notifications.receive(from, notified) {
-            tracing::warn!(from, "notifications of another coordinator were lost: the sessions that listen end");
+            tracing::warn!(
+                from,
+                "notifications of another coordinator were lost: the sessions that listen end"
+            );
             let listeners = self.notifications.listeners();
-            self.connected().iter().filter(|session| listeners.contains(&session.pid)).for_each(|session| session.connection.cancel());
+            self.connected()
+                .iter()
+                .filter(|session| listeners.contains(&session.pid))
+                .for_each(|session| session.connection.cancel());
         }
         Ok(())
     }
@@ -227,12 +285,16 @@ impl Coordinator {
             if self.options.address.is_empty() {
                 return Ok(());
             }
-            let is_listed = || self.cache.current().coordinators().any(|known| known.name == self.options.name);
+            let is_listed =
+                || self.cache.current().coordinators().any(|known| known.name == self.options.name);
             let mut versions = self.cache.subscribe();
             let listing = tokio::time::timeout(CATALOG_WAIT, versions.wait_for(|_| is_listed()));
             let listed = matches!(listing.await, Ok(Ok(_)));
             if !listed {
-                return Err(Report::new(SqlState::CONNECTION_FAILURE, "the catalog does not know this coordinator yet"));
+                return Err(Report::new(
+                    SqlState::CONNECTION_FAILURE,
+                    "the catalog does not know this coordinator yet",
+                ));
             }
             let version = self.cache.current().version();
             for other in self.others() {
@@ -250,7 +312,10 @@ mod tests {
     use super::*;
 
     fn notified(number: u64, messages: &[(&str, &str)]) -> Notified {
-        let messages = messages.iter().map(|(channel, payload)| ((*channel).to_owned(), (*payload).to_owned())).collect();
+        let messages = messages
+            .iter()
+            .map(|(channel, payload)| ((*channel).to_owned(), (*payload).to_owned()))
+            .collect();
         Notified { number, database: Oid(5), pid: 1, messages }
     }
 
@@ -269,7 +334,10 @@ mod tests {
         notifications.receive("other", &[notified(7, &[("a", "1"), ("b", "2")])]);
         listen(2, 5);
         listen(3, 6);
-        assert!(!notifications.receive("other", &[notified(7, &[("a", "1")]), notified(8, &[("a", "3")])]));
+        assert!(
+            !notifications
+                .receive("other", &[notified(7, &[("a", "1")]), notified(8, &[("a", "3")])])
+        );
         assert_eq!(payloads(&notifications, 1), ["1", "3"]);
         assert_eq!(payloads(&notifications, 2), ["3"]);
         assert!(payloads(&notifications, 3).is_empty() && payloads(&notifications, 1).is_empty());

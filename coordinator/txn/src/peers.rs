@@ -1,4 +1,5 @@
-//! The other coordinators of the cluster, as the catalog knows them: their sessions, and how to end one of these.
+//! The other coordinators of the cluster, as the catalog knows them: their sessions, and how to end
+//! one of these.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,10 +18,12 @@ const ALIVE: Duration = Duration::from_secs(2);
 /// How long another coordinator may take to answer; a slower one is left out.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
-/// Tells the catalog that this coordinator is there, and keeps session numbers in stock, until `stop`.
+/// Tells the catalog that this coordinator is there, and keeps session numbers in stock, until
+/// `stop`.
 pub async fn tell_alive(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     loop {
-        let (name, address) = (coordinator.options.name.clone(), coordinator.options.address.clone());
+        let (name, address) =
+            (coordinator.options.name.clone(), coordinator.options.address.clone());
         let telling = async {
             coordinator.catalog.coordinator_alive(name, address).await?;
             coordinator.stock_pids().await
@@ -28,7 +31,9 @@ pub async fn tell_alive(coordinator: Arc<Coordinator>, stop: CancellationToken) 
         match stop.run_until_cancelled(telling).await {
             None => return,
             Some(Ok(())) => {}
-            Some(Err(error)) => tracing::debug!(%error, "the catalog does not hear this coordinator"),
+            Some(Err(error)) => {
+                tracing::debug!(%error, "the catalog does not hear this coordinator")
+            }
         }
         if stop.run_until_cancelled(tokio::time::sleep(ALIVE)).await.is_none() {
             return;
@@ -46,22 +51,32 @@ impl Coordinator {
         sessions
     }
 
-    /// Ends a session's statement, or the session, wherever it is; answers whether there is such a session.
+    /// Ends a session's statement, or the session, wherever it is; answers whether there is such a
+    /// session.
     pub async fn end_any_session(&self, pid: i32, end: SessionEnd) -> bool {
         matches!(self.end_session(pid, end).await, Ok(true))
-            || self.ask_others(|other| async move { other.end_session(pid, end).await }).await.contains(&true)
+            || self
+                .ask_others(|other| async move { other.end_session(pid, end).await })
+                .await
+                .contains(&true)
     }
 
     /// A client's cancel request, which may come to any coordinator.
     pub async fn cancel_any(&self, pid: i32, secret: i32) {
         // Who is not found here may be elsewhere; the secret is checked where the session is.
-        if self.cancel(pid, secret).await.is_ok() && !self.connected().iter().any(|session| session.pid == pid) {
+        if self.cancel(pid, secret).await.is_ok()
+            && !self.connected().iter().any(|session| session.pid == pid)
+        {
             self.ask_others(|other| async move { other.cancel(pid, secret).await }).await;
         }
     }
 
-    pub(crate) async fn ask_others<T, F: Future<Output = Answer<T>>>(&self, ask: impl Fn(Arc<CoordinatorClient>) -> F) -> Vec<T> {
-        let calls = self.others().into_iter().map(|other| tokio::time::timeout(ANSWER_WAIT, ask(other)));
+    pub(crate) async fn ask_others<T, F: Future<Output = Answer<T>>>(
+        &self,
+        ask: impl Fn(Arc<CoordinatorClient>) -> F,
+    ) -> Vec<T> {
+        let calls =
+            self.others().into_iter().map(|other| tokio::time::timeout(ANSWER_WAIT, ask(other)));
         join_all(calls).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
     }
 

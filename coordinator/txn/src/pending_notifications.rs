@@ -1,4 +1,5 @@
-//! What a transaction notifies, and what it says of listening: nothing of it happens before the commit.
+//! What a transaction notifies, and what it says of listening: nothing of it happens before the
+//! commit.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -71,7 +72,10 @@ impl Pending {
         }
         work.bytes += channel.len() + payload.len();
         if work.bytes > TRANSACTION_BYTES_MAX {
-            return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in one transaction"));
+            return Err(Report::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "too many notifications in one transaction",
+            ));
         }
         work.known.insert(message.clone());
         work.messages.push(message);
@@ -132,7 +136,12 @@ impl Pending {
 
 impl Work {
     /// Before the commit: the session hears what is notified from now on, and there must be room.
-    pub fn prepare(&self, coordinator: &Coordinator, pid: i32, database: Oid) -> Result<(), Report> {
+    pub fn prepare(
+        &self,
+        coordinator: &Coordinator,
+        pid: i32,
+        database: Oid,
+    ) -> Result<(), Report> {
         if !self.messages.is_empty() {
             coordinator.notifications.check_room()?;
         }
@@ -143,7 +152,13 @@ impl Work {
     }
 
     /// Behind it.
-    pub async fn settle(self, coordinator: &Arc<Coordinator>, pid: i32, database: Oid, is_committed: bool) {
+    pub async fn settle(
+        self,
+        coordinator: &Arc<Coordinator>,
+        pid: i32,
+        database: Oid,
+        is_committed: bool,
+    ) {
         let listening = if is_committed { self.listening.as_slice() } else { &[] };
         if !self.listening.is_empty() {
             coordinator.notifications.settle(pid, listening);
@@ -171,9 +186,13 @@ mod tests {
         pending.roll_back_to(0);
         notify("3");
         notify("2");
-        let payloads: Vec<String> = pending.take().unwrap().messages.into_iter().map(|(_, payload)| payload).collect();
+        let payloads: Vec<String> =
+            pending.take().unwrap().messages.into_iter().map(|(_, payload)| payload).collect();
         assert_eq!(payloads, ["1", "3", "2"]);
         assert!(pending.take().is_none());
-        assert!(pending.notify(&"a".repeat(64), "").is_err() && pending.notify("a", &"a".repeat(8_000)).is_err());
+        assert!(
+            pending.notify(&"a".repeat(64), "").is_err()
+                && pending.notify("a", &"a".repeat(8_000)).is_err()
+        );
     }
 }

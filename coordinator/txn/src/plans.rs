@@ -1,4 +1,5 @@
-//! Stores, approves, cancels and awaits the plans that move partitions. The catalog's leader runs them: see [`catalog::rebalance`].
+//! Stores, approves, cancels and awaits the plans that move partitions. The catalog's leader runs
+//! them: see [`catalog::rebalance`].
 
 use std::sync::Arc;
 
@@ -25,23 +26,36 @@ impl Coordinator {
     }
 
     /// Proposes what `work_out` finds for the newest state, if anything.
-    async fn change_plans<T>(&self, work_out: impl Fn(&CatalogState) -> Result<(T, Option<Change>), Report>) -> Result<T, Report> {
+    async fn change_plans<T>(
+        &self,
+        work_out: impl Fn(&CatalogState) -> Result<(T, Option<Change>), Report>,
+    ) -> Result<T, Report> {
         let mut attempts = 1..ATTEMPTS_MAX;
         loop {
             self.catch_up().await?;
             let (result, change) = work_out(&self.cache.current())?;
             // It depends on no schema, so no version is too old for it.
             match self.propose(CatalogVersion(u64::MAX), change.as_slice()).await {
-                Err(error) if error.sqlstate == SqlState::SERIALIZATION_FAILURE && attempts.next().is_some() => {}
+                Err(error)
+                    if error.sqlstate == SqlState::SERIALIZATION_FAILURE
+                        && attempts.next().is_some() => {}
                 proposed => return proposed.map(|_| result),
             }
         }
     }
 
     /// Gives the group of a partition a read replica on a worker, or takes it away.
-    pub async fn set_read_replica(&self, partition: PartitionId, worker: WorkerId, is_wanted: bool) -> Result<(), Report> {
+    pub async fn set_read_replica(
+        &self,
+        partition: PartitionId,
+        worker: WorkerId,
+        is_wanted: bool,
+    ) -> Result<(), Report> {
         self.state_for_plans().await?;
-        self.change_plans(|state| Ok(((), catalog::rebalance::readers::change(state, partition, worker, is_wanted)?))).await
+        self.change_plans(|state| {
+            Ok(((), catalog::rebalance::readers::change(state, partition, worker, is_wanted)?))
+        })
+        .await
     }
 
     /// Stores a plan, as proposed or as running.
@@ -61,11 +75,21 @@ impl Coordinator {
                 PlanState::Proposed => {
                     let error = planning::outgrown(state, plan);
                     let to = if error.is_some() { PlanState::Outdated } else { PlanState::Running };
-                    let refusal = error.is_some().then(|| not_done(&Plan { state: to, error: error.clone(), ..Plan::clone(plan) }));
-                    Ok((refusal, Some(PlanChange::Advance { plan: id, from: PlanState::Proposed, to, error }.into())))
+                    let refusal = error.is_some().then(|| {
+                        not_done(&Plan { state: to, error: error.clone(), ..Plan::clone(plan) })
+                    });
+                    Ok((
+                        refusal,
+                        Some(
+                            PlanChange::Advance { plan: id, from: PlanState::Proposed, to, error }
+                                .into(),
+                        ),
+                    ))
                 }
                 PlanState::Running | PlanState::Done => Ok((None, None)),
-                PlanState::Failed | PlanState::Cancelled | PlanState::Outdated => Err(not_done(plan)),
+                PlanState::Failed | PlanState::Cancelled | PlanState::Outdated => {
+                    Err(not_done(plan))
+                }
             }
         });
         refusal.await?.map_or(Ok(()), Err)
@@ -75,7 +99,13 @@ impl Coordinator {
     pub async fn cancel_plan(&self, id: PlanId) -> Result<(), Report> {
         self.change_plans(|state| {
             let from = find(state, id)?.state;
-            Ok(((), from.is_open().then(|| PlanChange::Advance { plan: id, from, to: PlanState::Cancelled, error: None }.into())))
+            Ok((
+                (),
+                from.is_open().then(|| {
+                    PlanChange::Advance { plan: id, from, to: PlanState::Cancelled, error: None }
+                        .into()
+                }),
+            ))
         })
         .await
     }
@@ -98,16 +128,27 @@ impl Coordinator {
 }
 
 fn find(state: &CatalogState, id: PlanId) -> Result<&Arc<Plan>, Report> {
-    state.plan(id).ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("plan {id} does not exist")))
+    state
+        .plan(id)
+        .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("plan {id} does not exist")))
 }
 
 fn not_done(plan: &Plan) -> Report {
     let what = match plan.state {
         PlanState::Cancelled => "was cancelled",
         PlanState::Outdated => "is outdated",
-        PlanState::Failed | PlanState::Proposed | PlanState::Running | PlanState::Done => "has failed",
+        PlanState::Failed | PlanState::Proposed | PlanState::Running | PlanState::Done => {
+            "has failed"
+        }
     };
     let why = plan.error.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-    let report = Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("plan {} {what}{why}", plan.id));
-    if plan.state == PlanState::Outdated { report.with_hint("Make a new one with partita.plan_rebalance().") } else { report }
+    let report = Report::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("plan {} {what}{why}", plan.id),
+    );
+    if plan.state == PlanState::Outdated {
+        report.with_hint("Make a new one with partita.plan_rebalance().")
+    } else {
+        report
+    }
 }

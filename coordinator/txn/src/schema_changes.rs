@@ -1,11 +1,13 @@
 //! Schema changes inside a transaction.
 //!
-//! They are kept in the session, which binds its statements against the catalog with them applied. Workers learn what they must know of new tables and
-//! indexes through the transaction's shadow ([`catalog::state::pending`]). The end of the transaction publishes all of it in one step, together with the rows, or
-//! discards it.
+//! They are kept in the session, which binds its statements against the catalog with them applied.
+//! Workers learn what they must know of new tables and indexes through the transaction's shadow
+//! ([`catalog::state::pending`]). The end of the transaction publishes all of it in one step,
+//! together with the rows, or discards it.
 //!
-//! Who changes a table has it locked (see the crate `ddl`); others that write it, or change it too, wait. What two transactions could change all the same gives the
-//! second to commit 40001. What only one of them changes does not disturb the other.
+//! Who changes a table has it locked (see the crate `ddl`); others that write it, or change it too,
+//! wait. What two transactions could change all the same gives the second to commit 40001. What
+//! only one of them changes does not disturb the other.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -102,9 +104,15 @@ impl Bases {
 
     /// Whether the changes still go from what they were worked out for.
     fn hold(&self, before: &CatalogState) -> bool {
-        let same = |a: &Table, b: &Table| Table { indexes: Vec::new(), ..a.clone() } == Table { indexes: Vec::new(), ..b.clone() };
-        self.tables.iter().all(|(oid, base)| before.table(*oid).is_some_and(|now| Arc::ptr_eq(&now, base) || same(&now, base)))
-            && self.indexes.iter().all(|(oid, base)| before.index(*oid).is_some_and(|now| now == *base))
+        let same = |a: &Table, b: &Table| {
+            Table { indexes: Vec::new(), ..a.clone() } == Table { indexes: Vec::new(), ..b.clone() }
+        };
+        self.tables.iter().all(|(oid, base)| {
+            before.table(*oid).is_some_and(|now| Arc::ptr_eq(&now, base) || same(&now, base))
+        }) && self
+            .indexes
+            .iter()
+            .all(|(oid, base)| before.index(*oid).is_some_and(|now| now == *base))
     }
 }
 
@@ -113,9 +121,18 @@ static VIEWS: AtomicU64 = AtomicU64::new(1);
 
 impl SchemaChanges {
     /// None yet.
-    pub fn new(coordinator: &Arc<Coordinator>, database: &Arc<OpenDatabase>, transaction: TransactionId) -> Self {
+    pub fn new(
+        coordinator: &Arc<Coordinator>,
+        database: &Arc<OpenDatabase>,
+        transaction: TransactionId,
+    ) -> Self {
         coordinator.schema_changes.lock().insert(transaction);
-        Self { coordinator: Arc::clone(coordinator), database: Arc::clone(database), transaction, changes: Mutex::default() }
+        Self {
+            coordinator: Arc::clone(coordinator),
+            database: Arc::clone(database),
+            transaction,
+            changes: Mutex::default(),
+        }
     }
 
     /// The catalog as the transaction sees it.
@@ -129,7 +146,10 @@ impl SchemaChanges {
             (None, _) => self.database.view(&self.coordinator),
         };
         let Some(state) = state else { return previous };
-        let view = Arc::new(previous.successor(state.of_database_after(previous.state()), VIEWS.fetch_add(1, Ordering::Relaxed)));
+        let view = Arc::new(previous.successor(
+            state.of_database_after(previous.state()),
+            VIEWS.fetch_add(1, Ordering::Relaxed),
+        ));
         changes.view = Some((Arc::clone(&view), state));
         view
     }
@@ -139,27 +159,37 @@ impl SchemaChanges {
         Ok(self.state_on(self.coordinator.state())?.of_database(database))
     }
 
-    /// The changes on top of a public state; an error when they conflict with what others have changed.
+    /// The changes on top of a public state; an error when they conflict with what others have
+    /// changed.
     fn state_on(&self, public: Arc<CatalogState>) -> Result<Arc<TransactionState>, Report> {
         let mut changes = self.changes.lock();
-        if let Some(state) = changes.state.as_ref().filter(|state| state.before().version() == public.version()) {
+        if let Some(state) =
+            changes.state.as_ref().filter(|state| state.before().version() == public.version())
+        {
             return Ok(Arc::clone(state));
         }
-        let state = match changes.state.as_ref().and_then(|state| state.rebased(Arc::clone(&public))) {
-            Some(state) => state,
-            None if !changes.bases.hold(&public) => return Err(concurrent_change()),
-            None => TransactionState::new(self.transaction, public).with(&changes.made)?,
-        };
+        let state =
+            match changes.state.as_ref().and_then(|state| state.rebased(Arc::clone(&public))) {
+                Some(state) => state,
+                None if !changes.bases.hold(&public) => return Err(concurrent_change()),
+                None => TransactionState::new(self.transaction, public).with(&changes.made)?,
+            };
         Ok(Arc::clone(changes.state.insert(Arc::new(state))))
     }
 
-    /// Whether nobody else sees the table's rows: the transaction itself made it, or has written its rows anew.
+    /// Whether nobody else sees the table's rows: the transaction itself made it, or has written
+    /// its rows anew.
     pub fn has_made(&self, table: &Table) -> bool {
         self.changes.lock().state.as_ref().is_some_and(|state| state.has_created(table.storage))
     }
 
-    /// Adds changes, and tells the workers of them what they must know; `None` when the catalog has moved on since `base`.
-    pub async fn add(&self, base: CatalogVersion, added: &[Change]) -> Result<Option<CatalogVersion>, Report> {
+    /// Adds changes, and tells the workers of them what they must know; `None` when the catalog has
+    /// moved on since `base`.
+    pub async fn add(
+        &self,
+        base: CatalogVersion,
+        added: &[Change],
+    ) -> Result<Option<CatalogVersion>, Report> {
         let (whole, public) = self.newest();
         if base < whole.schema_version() {
             return Ok(None);
@@ -179,7 +209,8 @@ impl SchemaChanges {
     fn newest(&self) -> (Arc<CatalogState>, Arc<CatalogState>) {
         let public = self.coordinator.state();
         let whole = self.coordinator.cache.current();
-        let public = if public.version() == whole.version() { public } else { whole.public_after(&public) };
+        let public =
+            if public.version() == whole.version() { public } else { whole.public_after(&public) };
         (whole, public)
     }
 
@@ -203,7 +234,8 @@ impl SchemaChanges {
             let earlier = self.state_on(Arc::clone(&public)).ok();
             let state = {
                 let made = &self.changes.lock().made;
-                TransactionState::new(self.transaction, public).with(&made[..length.min(made.len())])?
+                TransactionState::new(self.transaction, public)
+                    .with(&made[..length.min(made.len())])?
             };
             if self.put(&whole, earlier.as_deref(), state).await?.is_some() {
                 self.changes.lock().made.truncate(length);
@@ -213,7 +245,8 @@ impl SchemaChanges {
         Err(Report::internal("the catalog kept changing"))
     }
 
-    /// Puts a state in place of the earlier one, both on top of `whole`; `None` when the catalog has moved on.
+    /// Puts a state in place of the earlier one, both on top of `whole`; `None` when the catalog
+    /// has moved on.
     async fn put(
         &self,
         whole: &CatalogState,
@@ -221,7 +254,9 @@ impl SchemaChanges {
         mut state: TransactionState,
     ) -> Result<Option<CatalogVersion>, Report> {
         let (node, status) = (&self.coordinator.options.name, self.changes.lock().shadow);
-        if status == ShadowStatus::Complete && !whole.shadows().any(|(id, _)| id == self.transaction) {
+        if status == ShadowStatus::Complete
+            && !whole.shadows().any(|(id, _)| id == self.transaction)
+        {
             return Err(CatalogError::Discarded.into());
         }
         let step = match earlier.filter(|_| status != ShadowStatus::Unknown) {
@@ -232,7 +267,11 @@ impl SchemaChanges {
         if let Some(step) = step {
             self.changes.lock().shadow = ShadowStatus::Unknown;
             let next = CatalogVersion(version.0 + 1);
-            version = match self.coordinator.propose(version, &[Change::OfTransaction(self.transaction, Step::Shadow(step))]).await {
+            version = match self
+                .coordinator
+                .propose(version, &[Change::OfTransaction(self.transaction, Step::Shadow(step))])
+                .await
+            {
                 Ok(version) => version,
                 Err(error) if error.retryable => {
                     self.changes.lock().shadow = status;
@@ -252,15 +291,21 @@ impl SchemaChanges {
         Ok(Some(version))
     }
 
-    /// The changes, ready to be published: where the session's own sequences stand is written into them.
+    /// The changes, ready to be published: where the session's own sequences stand is written into
+    /// them.
     pub fn settled(&self, sequences: &SequenceMemory) -> Vec<Change> {
         let mut made = self.changes.lock().made.clone();
         sequences.settle(&mut made);
         made
     }
 
-    /// Commits them together with the rows; answers the time of the rows' commit, if there were any.
-    pub async fn commit(self: Arc<Self>, rows: Option<Transaction>, changes: Vec<Change>) -> Result<Option<Timestamp>, Report> {
+    /// Commits them together with the rows; answers the time of the rows' commit, if there were
+    /// any.
+    pub async fn commit(
+        self: Arc<Self>,
+        rows: Option<Transaction>,
+        changes: Vec<Change>,
+    ) -> Result<Option<Timestamp>, Report> {
         let Some(rows) = rows else { return self.publish(changes).await.map(|()| None) };
         let participants = rows.voters();
         if participants.is_empty() {
@@ -291,7 +336,8 @@ impl SchemaChanges {
                 Err(Report::internal("a commit without writes was refused"))
             }
             Err(error) => {
-                // When the outcome of the rows is not known, whoever finds out decides about the changes.
+                // When the outcome of the rows is not known, whoever finds out decides about the
+                // changes.
                 if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN {
                     self.end()
                 } else {
@@ -309,8 +355,13 @@ impl SchemaChanges {
             Ok(()) => self.end(),
             Err(error) if is_lost_answer(&error) => {
                 // It may have been made.
-                return Err(Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the transaction is unknown")
-                    .with_detail(format!("The catalog stopped answering while the transaction committed: {error}")));
+                return Err(Report::new(
+                    SqlState::STATEMENT_COMPLETION_UNKNOWN,
+                    "the outcome of the transaction is unknown",
+                )
+                .with_detail(format!(
+                    "The catalog stopped answering while the transaction committed: {error}"
+                )));
             }
             Err(error) => return Err(error),
         }
@@ -319,7 +370,11 @@ impl SchemaChanges {
     }
 
     /// Makes sure that the changes can follow the commit of the rows.
-    async fn prepare(&self, participants: Vec<GroupId>, changes: Vec<Change>) -> Result<(), Report> {
+    async fn prepare(
+        &self,
+        participants: Vec<GroupId>,
+        changes: Vec<Change>,
+    ) -> Result<(), Report> {
         let prepared = Prepared { participants, changes };
         let node = self.coordinator.options.name.clone();
         self.propose_last(Step::Prepare { node, prepared }).await
@@ -327,8 +382,9 @@ impl SchemaChanges {
 
     /// The rows are committed: the changes follow.
     async fn finish(&self) {
-        // Whatever becomes of this attempt, nobody may discard them any more. They are this transaction's until they are made, or until it gives up: then
-        // who finds them prepared makes them.
+        // Whatever becomes of this attempt, nobody may discard them any more. They are this
+        // transaction's until they are made, or until it gives up: then who finds them prepared
+        // makes them.
         self.changes.lock().ended = true;
         if let Err(error) = conclude(&self.coordinator, self.transaction, Step::Finish).await {
             tracing::warn!(%error, "schema changes of a transaction that has committed could not be made yet");
@@ -340,13 +396,19 @@ impl SchemaChanges {
     pub async fn discard(&self) {
         let is_known = self.changes.lock().shadow != ShadowStatus::Absent || self.is_prepared();
         self.end();
-        if is_known && let Err(error) = conclude(&self.coordinator, self.transaction, Step::Discard).await {
+        if is_known
+            && let Err(error) = conclude(&self.coordinator, self.transaction, Step::Discard).await
+        {
             tracing::warn!(%error, "schema changes of a transaction could not be discarded yet");
         }
     }
 
     fn is_prepared(&self) -> bool {
-        self.coordinator.cache.current().shadows().any(|(id, shadow)| id == self.transaction && shadow.prepared.is_some())
+        self.coordinator
+            .cache
+            .current()
+            .shadows()
+            .any(|(id, shadow)| id == self.transaction && shadow.prepared.is_some())
     }
 
     fn end(&self) {
@@ -364,7 +426,9 @@ impl SchemaChanges {
             }
             match self.coordinator.propose(base, std::slice::from_ref(&change)).await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.retryable => self.coordinator.await_next_version(base, error).await?,
+                Err(error) if error.retryable => {
+                    self.coordinator.await_next_version(base, error).await?
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -382,7 +446,8 @@ impl Drop for SchemaChanges {
         let (coordinator, transaction) = (Arc::clone(&self.coordinator), self.transaction);
         let is_known = changes.shadow != ShadowStatus::Absent;
         common::tasks::spawn("discard_schema_changes", async move {
-            if is_known && let Err(error) = conclude(&coordinator, transaction, Step::Discard).await {
+            if is_known && let Err(error) = conclude(&coordinator, transaction, Step::Discard).await
+            {
                 tracing::warn!(%error, "schema changes of a transaction could not be discarded yet");
             }
             coordinator.schema_changes.lock().remove(&transaction);
@@ -390,7 +455,8 @@ impl Drop for SchemaChanges {
     }
 }
 
-/// A change as it is kept: a map whose epochs rise becomes just that, for the map may change until the commit.
+/// A change as it is kept: a map whose epochs rise becomes just that, for the map may change until
+/// the commit.
 fn as_made(before: &CatalogState, change: &Change) -> Change {
     if let Change::PutPartitionMap(map) = change
         && let Some(known) = before.partition_map(map.relation)
@@ -402,14 +468,21 @@ fn as_made(before: &CatalogState, change: &Change) -> Change {
 }
 
 /// Proposes what nobody can object to until it is made.
-async fn conclude(coordinator: &Coordinator, transaction: TransactionId, step: Step) -> Result<(), Report> {
+async fn conclude(
+    coordinator: &Coordinator,
+    transaction: TransactionId,
+    step: Step,
+) -> Result<(), Report> {
     let change = Change::OfTransaction(transaction, step);
     let (mut failure, began) = (None, coordinator.clock.monotonic());
     for _ in 0..ATTEMPTS_MAX {
         let base = coordinator.cache.current().version();
         match coordinator.propose(base, std::slice::from_ref(&change)).await {
             Ok(_) => return Ok(()),
-            Err(error) if is_unanswered(&error) && coordinator.clock.monotonic().saturating_sub(began) > CATALOG_WAIT => {
+            Err(error)
+                if is_unanswered(&error)
+                    && coordinator.clock.monotonic().saturating_sub(began) > CATALOG_WAIT =>
+            {
                 return Err(error);
             }
             // To propose it again does no harm.
@@ -427,7 +500,10 @@ async fn conclude(coordinator: &Coordinator, transaction: TransactionId, step: S
 }
 
 fn concurrent_change() -> Report {
-    Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
+    Report::new(
+        SqlState::SERIALIZATION_FAILURE,
+        "could not serialize access due to concurrent schema change",
+    )
 }
 
 /// Whether the catalog has not answered, whether or not the call has reached it.
@@ -435,26 +511,37 @@ fn is_unanswered(error: &Report) -> bool {
     matches!(error.sqlstate, SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN)
 }
 
-/// Ends, until `stop`, what coordinators have left behind: changes of transactions of this coordinator's former life, and prepared ones whose outcome
-/// nobody has told. Temporary objects of sessions that have ended go too.
-pub async fn tend_schema_changes(coordinator: Arc<Coordinator>, stop: tokio_util::sync::CancellationToken) {
+/// Ends, until `stop`, what coordinators have left behind: changes of transactions of this
+/// coordinator's former life, and prepared ones whose outcome nobody has told. Temporary objects of
+/// sessions that have ended go too.
+pub async fn tend_schema_changes(
+    coordinator: Arc<Coordinator>,
+    stop: tokio_util::sync::CancellationToken,
+) {
     let mut prepared_since: HashMap<TransactionId, Duration> = HashMap::new();
     while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
         drop_abandoned(&coordinator).await;
-        let ids: Vec<TransactionId> = coordinator.cache.current().shadows().map(|(id, _)| id).collect();
+        let ids: Vec<TransactionId> =
+            coordinator.cache.current().shadows().map(|(id, _)| id).collect();
         let now = coordinator.clock.monotonic();
         prepared_since.retain(|id, _| ids.contains(id));
         for id in ids {
             if coordinator.schema_changes.lock().contains(&id) {
                 continue;
             }
-            // Looked at again: a transaction that has ended since has made its changes, and what it had not prepared before must not be discarded now.
+            // Looked at again: a transaction that has ended since has made its changes, and what it
+            // had not prepared before must not be discarded now.
             let raw = coordinator.cache.current();
             let Some((_, shadow)) = raw.shadows().find(|(known, _)| *known == id) else { continue };
             let decided = match &shadow.prepared {
                 None if shadow.node == coordinator.options.name => Some(Step::Discard),
                 None => None,
-                Some(_) if now.saturating_sub(*prepared_since.entry(id).or_insert(now)) < PREPARED_LIMIT => None,
+                Some(_)
+                    if now.saturating_sub(*prepared_since.entry(id).or_insert(now))
+                        < PREPARED_LIMIT =>
+                {
+                    None
+                }
                 Some(prepared) => outcome(&coordinator, id, &prepared.participants).await,
             };
             if let Some(step) = decided
@@ -467,13 +554,23 @@ pub async fn tend_schema_changes(coordinator: Arc<Coordinator>, stop: tokio_util
 }
 
 /// What became of a prepared transaction, when its participants say so.
-async fn outcome(coordinator: &Coordinator, id: TransactionId, participants: &[GroupId]) -> Option<Step> {
-    let votes = participants.iter().map(|group| async move { coordinator.leader(*group)?.vote_of(id).await });
-    let votes: Result<Vec<Vote>, Report> = futures::future::join_all(votes).await.into_iter().collect();
+async fn outcome(
+    coordinator: &Coordinator,
+    id: TransactionId,
+    participants: &[GroupId],
+) -> Option<Step> {
+    let votes = participants
+        .iter()
+        .map(|group| async move { coordinator.leader(*group)?.vote_of(id).await });
+    let votes: Result<Vec<Vote>, Report> =
+        futures::future::join_all(votes).await.into_iter().collect();
     let votes = votes.ok()?;
-    let is_lost = |vote: &Vote| matches!(vote, Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted));
+    let is_lost = |vote: &Vote| {
+        matches!(vote, Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted))
+    };
     let is_committed = |vote: &Vote| matches!(vote, Vote::Decided(Outcome::Committed(_)));
-    // Votes alone decide nothing: a group that is not named here, where a serializable transaction has only read, may have refused its own.
+    // Votes alone decide nothing: a group that is not named here, where a serializable transaction
+    // has only read, may have refused its own.
     match (votes.iter().any(is_lost), votes.iter().any(is_committed)) {
         (true, _) => Some(Step::Discard),
         (false, true) => Some(Step::Finish),
@@ -489,7 +586,8 @@ pub async fn drop_abandoned(coordinator: &Coordinator) {
     for _ in 0..CLEANUP_ATTEMPTS_MAX {
         let state = coordinator.state();
         let name = &coordinator.options.name;
-        let changes = state.abandoned(|owner| owner.node != *name || coordinator.is_connected(owner.session));
+        let changes =
+            state.abandoned(|owner| owner.node != *name || coordinator.is_connected(owner.session));
         if changes.is_empty() {
             return;
         }

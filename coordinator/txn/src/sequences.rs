@@ -1,14 +1,17 @@
 //! The values of sequences: `nextval` and what goes with it.
 //!
-//! A coordinator takes runs of values from the catalog ([`catalog::sequences`]) and hands them out one by one: usually [`RUN`] at a time, as PostgreSQL
-//! logs 32 values ahead, and longer runs while they are used up quickly. What a session has seen of its sequences (`currval`, `lastval`) is in its
-//! [`SequenceMemory`].
+//! A coordinator takes runs of values from the catalog ([`catalog::sequences`]) and hands them out
+//! one by one: usually [`RUN`] at a time, as PostgreSQL logs 32 values ahead, and longer runs while
+//! they are used up quickly. What a session has seen of its sequences (`currval`, `lastval`) is in
+//! its [`SequenceMemory`].
 //!
-//! Kernels cannot wait, and nearly always need not: [`SequenceReader::next`] draws from the run in hand. When that is used up in the middle of a
-//! statement, the kernel's thread is handed over to the runtime's other work until the next run is there.
+//! Kernels cannot wait, and nearly always need not: [`SequenceReader::next`] draws from the run in
+//! hand. When that is used up in the middle of a statement, the kernel's thread is handed over to
+//! the runtime's other work until the next run is there.
 //!
-//! A sequence that the session's own, uncommitted changes have made or altered is not known to the catalog; its values are counted in the session, and
-//! [`SequenceMemory::settle`] writes into the changes where it stands.
+//! A sequence that the session's own, uncommitted changes have made or altered is not known to the
+//! catalog; its values are counted in the session, and [`SequenceMemory::settle`] writes into the
+//! changes where it stands.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -70,7 +73,9 @@ impl Held {
     fn wanted(&self, sequence: &Sequence, now: Duration) -> u32 {
         let least = RUN.max(u32::try_from(sequence.cache).unwrap_or(RUN_MAX));
         match *self.hand.lock() {
-            Some(hand) if now.saturating_sub(hand.taken_at) < QUICK => (hand.length * 2).clamp(least, RUN_MAX.max(least)),
+            Some(hand) if now.saturating_sub(hand.taken_at) < QUICK => {
+                (hand.length * 2).clamp(least, RUN_MAX.max(least))
+            }
             _ => least,
         }
     }
@@ -128,7 +133,8 @@ impl SequenceMemory {
         seen.last = None;
     }
 
-    /// Writes into changes that are about to be committed where the session's own sequences stand; they are everybody's from then on.
+    /// Writes into changes that are about to be committed where the session's own sequences stand;
+    /// they are everybody's from then on.
     pub fn settle(&self, changes: &mut [Change]) {
         let mut seen = self.0.lock();
         for change in changes {
@@ -136,7 +142,10 @@ impl SequenceMemory {
                 && let Some(stand) = seen.own.remove(&sequence.oid)
                 && stand.generation == sequence.generation
             {
-                sequence.restart = catalog::objects::SequenceRestart { generation: sequence.generation, position: stand.position };
+                sequence.restart = catalog::objects::SequenceRestart {
+                    generation: sequence.generation,
+                    position: stand.position,
+                };
             }
         }
     }
@@ -170,23 +179,37 @@ impl SequenceReader {
         if let Some(sequence) = self.state.sequence(oid) {
             return Ok(sequence);
         }
-        let relation = self.state.table(oid).map(|t| t.name.clone()).or_else(|| self.state.index(oid).map(|i| i.name.clone()));
+        let relation = self
+            .state
+            .table(oid)
+            .map(|t| t.name.clone())
+            .or_else(|| self.state.index(oid).map(|i| i.name.clone()));
         Err(match relation {
-            Some(name) => Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")),
+            Some(name) => {
+                Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence"))
+            }
             None => sequences::missing(oid),
         })
     }
 
     /// Whether the catalog knows the sequence as this statement sees it.
     fn is_shared(&self, sequence: &Sequence) -> bool {
-        self.coordinator.state().sequence(sequence.oid).is_some_and(|known| known.generation >= sequence.generation)
+        self.coordinator
+            .state()
+            .sequence(sequence.oid)
+            .is_some_and(|known| known.generation >= sequence.generation)
     }
 
     /// The next value without waiting; `None` when a run must be fetched first.
     fn drawn(&self, sequence: &Sequence) -> Option<Result<i64, Report>> {
         if self.is_shared(sequence) {
             let known = self.coordinator.state().sequence(sequence.oid).map_or(0, |s| s.generation);
-            return self.coordinator.sequences.held(sequence.oid).draw(known.max(sequence.generation)).map(Ok);
+            return self
+                .coordinator
+                .sequences
+                .held(sequence.oid)
+                .draw(known.max(sequence.generation))
+                .map(Ok);
         }
         let mut seen = self.memory.0.lock();
         let stand = seen.own.get(&sequence.oid).copied().unwrap_or_else(|| Stand::first(sequence));
@@ -228,10 +251,19 @@ impl SequenceReader {
         self.coordinator.sequences.prune(&self.coordinator.state());
         let now = self.coordinator.clock.monotonic();
         let length = held.wanted(sequence, now);
-        let run = self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Take(length)).await?;
+        let run =
+            self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Take(length)).await?;
         let end = run.value.wrapping_add(run.increment.wrapping_mul(i64::from(run.count) - 1));
         let next = run.value.wrapping_add(run.increment);
-        let hand = Hand { generation: run.generation, next, left: run.count - 1, increment: run.increment, end, length, taken_at: now };
+        let hand = Hand {
+            generation: run.generation,
+            next,
+            left: run.count - 1,
+            increment: run.increment,
+            end,
+            length,
+            taken_at: now,
+        };
         *held.hand.lock() = Some(hand);
         Ok(run.value)
     }
@@ -241,7 +273,10 @@ impl SequenceReader {
         let sequence = self.sequence(oid)?;
         let seen = self.memory.0.lock();
         seen.current.get(&oid).copied().ok_or_else(|| {
-            let message = format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name);
+            let message = format!(
+                "currval of sequence \"{}\" is not yet defined in this session",
+                sequence.name
+            );
             Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         })
     }
@@ -254,8 +289,16 @@ impl SequenceReader {
     /// `lastval`.
     pub fn last(&self) -> Result<i64, Report> {
         let seen = self.memory.0.lock();
-        let last = seen.last.filter(|oid| self.state.sequence(*oid).is_some()).and_then(|oid| seen.current.get(&oid).copied());
-        last.ok_or_else(|| Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session"))
+        let last = seen
+            .last
+            .filter(|oid| self.state.sequence(*oid).is_some())
+            .and_then(|oid| seen.current.get(&oid).copied());
+        last.ok_or_else(|| {
+            Report::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "lastval is not yet defined in this session",
+            )
+        })
     }
 
     /// `setval`.
@@ -263,12 +306,20 @@ impl SequenceReader {
         let sequence = self.sequence(oid)?;
         if self.is_shared(&sequence) {
             wait(async {
-                let answer = self.coordinator.catalog.sequence(oid, SequenceCall::Set { value, is_called }).await?;
+                let answer = self
+                    .coordinator
+                    .catalog
+                    .sequence(oid, SequenceCall::Set { value, is_called })
+                    .await?;
                 self.coordinator.cache.wait_for(answer.version, CATALOG_WAIT).await
             })?;
         } else {
             let position = sequences::set(&sequence, value, is_called)?.restart.position;
-            self.memory.0.lock().own.insert(oid, Stand { generation: sequence.generation, position });
+            self.memory
+                .0
+                .lock()
+                .own
+                .insert(oid, Stand { generation: sequence.generation, position });
         }
         let mut seen = self.memory.0.lock();
         if is_called {
@@ -280,13 +331,28 @@ impl SequenceReader {
     /// Where a sequence stands, so far as this coordinator has handed out its values.
     pub async fn standing(&self, sequence: &Sequence) -> Result<Standing, Report> {
         if !self.is_shared(sequence) {
-            let stand = self.memory.0.lock().own.get(&sequence.oid).copied().unwrap_or_else(|| Stand::first(sequence));
-            return Ok(Standing { last: stand.position.last, ahead: 0, is_called: stand.position.is_called });
+            let stand = self
+                .memory
+                .0
+                .lock()
+                .own
+                .get(&sequence.oid)
+                .copied()
+                .unwrap_or_else(|| Stand::first(sequence));
+            return Ok(Standing {
+                last: stand.position.last,
+                ahead: 0,
+                is_called: stand.position.is_called,
+            });
         }
         let answer = self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Read).await?;
         let hand = *self.coordinator.sequences.held(sequence.oid).hand.lock();
         Ok(match hand.filter(|hand| is_newest(hand, &answer)) {
-            Some(hand) => Standing { last: hand.next.wrapping_sub(hand.increment), ahead: hand.left, is_called: true },
+            Some(hand) => Standing {
+                last: hand.next.wrapping_sub(hand.increment),
+                ahead: hand.left,
+                is_called: true,
+            },
             None => Standing { last: answer.value, ahead: 0, is_called: answer.is_called },
         })
     }
@@ -297,7 +363,8 @@ impl SequenceReader {
         wait(self.standing(&sequence))
     }
 
-    /// Gives the rest of the run in hand back to the catalog: before a change of the sequence that goes on where it stands.
+    /// Gives the rest of the run in hand back to the catalog: before a change of the sequence that
+    /// goes on where it stands.
     pub async fn give_back(&self, sequence: &Sequence) -> Result<(), Report> {
         if !self.is_shared(sequence) {
             return Ok(());
@@ -326,7 +393,9 @@ fn is_newest(hand: &Hand, answer: &SequenceAnswer) -> bool {
 /// Waits inside a kernel. The thread's other tasks go on elsewhere meanwhile.
 pub fn wait<T>(future: impl Future<Output = Result<T, Report>>) -> Result<T, Report> {
     match Handle::try_current() {
-        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => tokio::task::block_in_place(|| runtime.block_on(future)),
+        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => {
+            tokio::task::block_in_place(|| runtime.block_on(future))
+        }
         _ => Err(Report::internal("nothing can be waited for here")),
     }
 }

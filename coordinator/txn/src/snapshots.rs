@@ -1,7 +1,9 @@
-//! The snapshots that this coordinator's transactions and statements read at: as long as one is here, no worker drops the versions that it sees.
+//! The snapshots that this coordinator's transactions and statements read at: as long as one is
+//! here, no worker drops the versions that it sees.
 //!
-//! The oldest is told to the catalog every [`EXCHANGE`], from which the workers learn the oldest of all. A snapshot that is taken between two exchanges is
-//! safe meanwhile, because the catalog keeps versions for longer than that anyhow.
+//! The oldest is told to the catalog every [`EXCHANGE`], from which the workers learn the oldest of
+//! all. A snapshot that is taken between two exchanges is safe meanwhile, because the catalog keeps
+//! versions for longer than that anyhow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +65,9 @@ pub async fn tell_oldest(coordinator: Arc<Coordinator>, stop: CancellationToken)
     let node = coordinator.options.name.clone();
     while stop.run_until_cancelled(tokio::time::sleep(EXCHANGE)).await.is_some() {
         let oldest = coordinator.snapshots.oldest().unwrap_or(Timestamp::MAX);
-        let told = stop.run_until_cancelled(coordinator.catalog.oldest_snapshot(node.clone(), oldest)).await;
+        let told = stop
+            .run_until_cancelled(coordinator.catalog.oldest_snapshot(node.clone(), oldest))
+            .await;
         if let Some(Err(error)) = told {
             tracing::debug!(%error, "the oldest snapshot could not be told");
         }

@@ -1,8 +1,9 @@
 //! The snapshot of a statement that may read stale data (`partita.read_staleness`).
 //!
-//! A replica can serve, without its leader, every snapshot in its [`Closed`] range. The snapshot is chosen from the ranges of each group's nearest replica,
-//! so neither the oracle nor any leader is asked. A group whose nearest replica is too far behind has no say: its reads go to a replica that has the
-//! snapshot, at the worst to its leader.
+//! A replica can serve, without its leader, every snapshot in its [`Closed`] range. The snapshot is
+//! chosen from the ranges of each group's nearest replica, so neither the oracle nor any leader is
+//! asked. A group whose nearest replica is too far behind has no say: its reads go to a replica
+//! that has the snapshot, at the worst to its leader.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,7 +51,8 @@ enum Distance {
 }
 
 impl StaleReads {
-    /// A timestamp that is not before the last schema change: that of the first state that was seen with it. Plans do not fit older rows.
+    /// A timestamp that is not before the last schema change: that of the first state that was seen
+    /// with it. Plans do not fit older rows.
     pub(crate) fn schema_changed_by(&self, state: &CatalogState) -> Timestamp {
         let mut schema = self.schema.lock();
         let known = schema.filter(|(version, _)| *version >= state.schema_version());
@@ -59,7 +61,8 @@ impl StaleReads {
 }
 
 impl Coordinator {
-    /// A snapshot that followers can serve, and that is no older than `bound`; `None` if the statement must read a fresh one.
+    /// A snapshot that followers can serve, and that is no older than `bound`; `None` if the
+    /// statement must read a fresh one.
     pub async fn stale_snapshot(&self, bound: Duration) -> Option<Arc<Snapshot>> {
         if !self.has_replicated_groups() {
             return None;
@@ -72,20 +75,25 @@ impl Coordinator {
         }
         let ranges = ranges.as_ref()?;
         let at = choose(&ranges.closed, age(ranges), self.clock.unix_micros(), bound)?;
-        (at >= self.stale_reads.schema_changed_by(&self.cache.current())).then(|| self.snapshots.keep(at))
+        (at >= self.stale_reads.schema_changed_by(&self.cache.current()))
+            .then(|| self.snapshots.keep(at))
     }
 
     async fn nearest_ranges(&self) -> Vec<Closed> {
         let state = self.cache.current();
-        let groups: Vec<GroupId> = state.groups().filter(|group| group.is_replicated).map(|group| group.id).collect();
+        let groups: Vec<GroupId> =
+            state.groups().filter(|group| group.is_replicated).map(|group| group.id).collect();
         let mut found = HashMap::new();
         for distance in [Distance::ThisProcess, Distance::ThisZone, Distance::Elsewhere] {
             let hosts = state.workers().filter(|worker| self.distance(worker) == distance);
-            let mut answers: FuturesUnordered<_> = hosts.map(|worker| self.replicas_of(&state, worker, ANSWER_WAIT)).collect();
+            let mut answers: FuturesUnordered<_> =
+                hosts.map(|worker| self.replicas_of(&state, worker, ANSWER_WAIT)).collect();
             while found.len() < groups.len()
                 && let Some(answer) = answers.next().await
             {
-                for status in answer.into_iter().flatten().filter(|status| groups.contains(&status.group)) {
+                for status in
+                    answer.into_iter().flatten().filter(|status| groups.contains(&status.group))
+                {
                     if let Some(closed) = status.closed {
                         found.entry(status.group).or_insert(closed);
                     }
@@ -106,15 +114,28 @@ impl Coordinator {
     }
 }
 
-/// The newest snapshot that all replicas have whose range is recent enough, and that no replica has dropped. The ranges were reported `since` ago.
-/// The age of a range is measured twice: timestamps may run ahead of this node's clock, and a replica may have learnt of an old one just now.
-fn choose(ranges: &[Closed], since: Duration, now_micros: i64, bound: Duration) -> Option<Timestamp> {
+/// The newest snapshot that all replicas have whose range is recent enough, and that no replica has
+/// dropped. The ranges were reported `since` ago. The age of a range is measured twice: timestamps
+/// may run ahead of this node's clock, and a replica may have learnt of an old one just now.
+fn choose(
+    ranges: &[Closed],
+    since: Duration,
+    now_micros: i64,
+    bound: Duration,
+) -> Option<Timestamp> {
     let kept_from = ranges.iter().map(|closed| closed.oldest).max()?;
     let is_recent = |closed: &&Closed| {
-        let by_clock = Duration::from_micros(u64::try_from(now_micros.saturating_sub(physical_micros(closed.newest))).unwrap_or(0));
+        let by_clock = Duration::from_micros(
+            u64::try_from(now_micros.saturating_sub(physical_micros(closed.newest))).unwrap_or(0),
+        );
         by_clock.max(Duration::from_millis(closed.age_ms).saturating_add(since)) <= bound
     };
-    ranges.iter().filter(is_recent).map(|closed| closed.newest).filter(|newest| *newest >= kept_from).min()
+    ranges
+        .iter()
+        .filter(is_recent)
+        .map(|closed| closed.newest)
+        .filter(|newest| *newest >= kept_from)
+        .min()
 }
 
 #[cfg(test)]
@@ -123,12 +144,18 @@ mod tests {
 
     use super::*;
 
-    /// The second of the snapshot at second 100, within 5 seconds, of ranges (oldest, newest, age) in seconds that were reported a second ago.
+    /// The second of the snapshot at second 100, within 5 seconds, of ranges (oldest, newest, age)
+    /// in seconds that were reported a second ago.
     fn chosen(ranges: &[(i64, i64, u64)]) -> Option<i64> {
         let at = |seconds: i64| at_micros(seconds * 1_000_000);
-        let closed = |(oldest, newest, age): &(i64, i64, u64)| Closed { oldest: at(*oldest), newest: at(*newest), age_ms: age * 1_000 };
+        let closed = |(oldest, newest, age): &(i64, i64, u64)| Closed {
+            oldest: at(*oldest),
+            newest: at(*newest),
+            age_ms: age * 1_000,
+        };
         let ranges: Vec<Closed> = ranges.iter().map(closed).collect();
-        choose(&ranges, Duration::from_secs(1), 100_000_000, Duration::from_secs(5)).map(|at| physical_micros(at) / 1_000_000)
+        choose(&ranges, Duration::from_secs(1), 100_000_000, Duration::from_secs(5))
+            .map(|at| physical_micros(at) / 1_000_000)
     }
 
     #[test]

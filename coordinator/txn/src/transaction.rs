@@ -1,7 +1,9 @@
 //! The coordinator's side of transactions: see [`rpc::worker_api`] for the protocol.
 //!
-//! A [`Transaction`] is what a statement (or a block) does at the groups under one id. A statement by itself whose writes all go to one group
-//! commits in one message, and needs an id only where that group is replicated. What a session knows of BEGIN … COMMIT is [`crate::transaction_block`].
+//! A [`Transaction`] is what a statement (or a block) does at the groups under one id. A statement
+//! by itself whose writes all go to one group commits in one message, and needs an id only where
+//! that group is replicated. What a session knows of BEGIN … COMMIT is
+//! [`crate::transaction_block`].
 
 mod buffer;
 mod commit;
@@ -13,11 +15,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::error::Report;
-use common::ids::{CatalogVersion, GroupId, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId};
+use common::ids::{
+    CatalogVersion, GroupId, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId,
+};
 use common::sqlstate::SqlState;
 use futures::future::join_all;
 use query::read_log::ReadLog;
-use rpc::worker_api::{FoundRow, LockWait, Outcome, PartitionWrites, ReadingTransaction, UndoRequest, WriteRequest, WriteResponse};
+use rpc::worker_api::{
+    FoundRow, LockWait, Outcome, PartitionWrites, ReadingTransaction, UndoRequest, WriteRequest,
+    WriteResponse,
+};
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
 use self::buffer::{Buffered, WriteBuffer};
@@ -31,7 +38,8 @@ pub use moves::is_stale;
 const DECIDE_ATTEMPTS: u32 = 5;
 /// Between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// How long an abort waits for its participants; those that have not answered by then are notified in the background.
+/// How long an abort waits for its participants; those that have not answered by then are notified
+/// in the background.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
 
 /// How a commit ended.
@@ -75,7 +83,8 @@ pub struct Mark {
     stage: u32,
     /// Whether something was written before it that was not undone.
     has_written: bool,
-    /// What was buffered there. It may have been sent since, with a later timestamp, and a return voids that.
+    /// What was buffered there. It may have been sent since, with a later timestamp, and a return
+    /// voids that.
     buffer: WriteBuffer,
     /// How many partitions were written before it.
     partitions: usize,
@@ -95,7 +104,8 @@ pub struct Transaction {
     participants: BTreeMap<GroupId, Participant>,
     /// The timestamp of the newest write that was answered.
     written: Arc<AtomicU64>,
-    /// Each place that was marked, and each return to one, began the next; see [`rpc::worker_api::LockRequest::stage`].
+    /// Each place that was marked, and each return to one, began the next; see
+    /// [`rpc::worker_api::LockRequest::stage`].
     stage: u32,
     /// Whether something is written that is not undone.
     has_written: bool,
@@ -156,13 +166,17 @@ impl Transaction {
 
     /// What a statement that begins now sees of its writes, and who must know it still.
     pub fn reading(&self) -> ReadingTransaction {
-        let writes = OwnWrites { transaction: self.id, up_to: Timestamp(self.written.load(Ordering::Acquire)) };
+        let writes = OwnWrites {
+            transaction: self.id,
+            up_to: Timestamp(self.written.load(Ordering::Acquire)),
+        };
         let known = self.participants.iter().filter(|(_, participant)| participant.known.get());
         ReadingTransaction { writes, known_at: known.map(|(group, _)| *group).collect() }
     }
 
-    /// Notes that a group holds something of it; done before the group is asked, so that an unanswered call is cleaned up as well. Who has asked
-    /// notes in the answer whether it was answered.
+    /// Notes that a group holds something of it; done before the group is asked, so that an
+    /// unanswered call is cleaned up as well. Who has asked notes in the answer whether it was
+    /// answered.
     pub fn touch(&mut self, group: GroupId) -> Known {
         self.participant(group).known.clone()
     }
@@ -198,19 +212,30 @@ impl Transaction {
     /// Undoes everything that was written since, and lets go of what was locked since.
     pub async fn undo(&mut self, to: &Mark) -> Result<(), Report> {
         self.stage += 1;
-        let (id, coordinator, written, stage) = (self.id, &self.coordinator, &self.written, self.stage);
-        let calls = self.participants.iter_mut().filter(|(_, participant)| participant.stage > to.stage).map(|(group, participant)| {
-            let request = UndoRequest { transaction: id, after: to.written, to: to.stage, stage, is_known: participant.known.get() };
-            let leader = coordinator.leader(*group);
-            async move {
-                let at = leader?.undo(request).await?;
-                // Later marks are above what was undone.
-                written.fetch_max(at.0, Ordering::AcqRel);
-                participant.known.set();
-                participant.stage = to.stage;
-                Ok::<_, Report>(())
-            }
-        });
+        let (id, coordinator, written, stage) =
+            (self.id, &self.coordinator, &self.written, self.stage);
+        let calls = self
+            .participants
+            .iter_mut()
+            .filter(|(_, participant)| participant.stage > to.stage)
+            .map(|(group, participant)| {
+                let request = UndoRequest {
+                    transaction: id,
+                    after: to.written,
+                    to: to.stage,
+                    stage,
+                    is_known: participant.known.get(),
+                };
+                let leader = coordinator.leader(*group);
+                async move {
+                    let at = leader?.undo(request).await?;
+                    // Later marks are above what was undone.
+                    written.fetch_max(at.0, Ordering::AcqRel);
+                    participant.known.set();
+                    participant.stage = to.stage;
+                    Ok::<_, Report>(())
+                }
+            });
         join_all(calls).await.into_iter().collect::<Result<(), Report>>()?;
         self.has_written = to.has_written;
         self.buffer = to.buffer.clone();
@@ -218,8 +243,9 @@ impl Transaction {
         Ok(())
     }
 
-    /// Buffers the write of one row that [`rpc::worker_api::WorkerApi::lock_to_write`] has locked, and that changes no index entry. Answers `false`, and
-    /// leaves `writes` alone, when they are more than that or there is no room.
+    /// Buffers the write of one row that [`rpc::worker_api::WorkerApi::lock_to_write`] has locked,
+    /// and that changes no index entry. Answers `false`, and leaves `writes` alone, when they are
+    /// more than that or there is no room.
     pub fn buffer(&mut self, version: CatalogVersion, writes: &mut WriteSet) -> bool {
         if writes.len() != 1 || !self.buffer.has_room(writes.bytes()) {
             return false;
@@ -229,7 +255,9 @@ impl Transaction {
             for PartitionWrites { relation, partition, writes, .. } in parts {
                 self.relations.insert(relation);
                 self.partitions.add(relation, partition);
-                writes.into_iter().for_each(|write| self.buffer.put(Buffered { version, group, relation, partition, write }));
+                writes.into_iter().for_each(|write| {
+                    self.buffer.put(Buffered { version, group, relation, partition, write })
+                });
             }
         }
         true
@@ -237,7 +265,9 @@ impl Transaction {
 
     /// What it has made of a row, if that write is buffered.
     pub fn buffered(&self, relation: RelationId, key: &[u8]) -> Option<Option<FoundRow>> {
-        self.buffer.get(relation, key).map(|write| write.row.clone().map(|row| FoundRow { version: Timestamp::MAX, row }))
+        self.buffer
+            .get(relation, key)
+            .map(|write| write.row.clone().map(|row| FoundRow { version: Timestamp::MAX, row }))
     }
 
     /// Whether any write is buffered.
@@ -256,7 +286,12 @@ impl Transaction {
     }
 
     /// Writes provisionally, at all owners at once, behind what is buffered.
-    pub async fn write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Option<Refusal>, Report> {
+    pub async fn write(
+        &mut self,
+        version: CatalogVersion,
+        writes: &mut WriteSet,
+        wait: LockWait,
+    ) -> Result<Option<Refusal>, Report> {
         if self.has_buffered() {
             Box::pin(self.flush(wait)).await?;
         }
@@ -264,10 +299,19 @@ impl Transaction {
         self.requests(version, writes.take(), wait, false).send().await
     }
 
-    /// Begins to write provisionally; the answer comes from the task, which ends when its handle is dropped. Nothing may be buffered.
-    pub fn begin_write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> WriteInFlight {
+    /// Begins to write provisionally; the answer comes from the task, which ends when its handle is
+    /// dropped. Nothing may be buffered.
+    pub fn begin_write(
+        &mut self,
+        version: CatalogVersion,
+        writes: &mut WriteSet,
+        wait: LockWait,
+    ) -> WriteInFlight {
         debug_assert!(self.buffer.is_empty(), "writes must not overtake buffered ones");
-        WriteInFlight(common::tasks::spawn("write", self.requests(version, writes.take(), wait, false).send()))
+        WriteInFlight(common::tasks::spawn(
+            "write",
+            self.requests(version, writes.take(), wait, false).send(),
+        ))
     }
 
     fn requests(
@@ -278,17 +322,36 @@ impl Transaction {
         is_admitted: bool,
     ) -> Writing {
         self.has_written = true;
-        let (stage, transaction, is_serializable) = (self.stage, self.id, self.serializable.is_some());
+        let (stage, transaction, is_serializable) =
+            (self.stage, self.id, self.serializable.is_some());
         let requests = writes.into_iter().map(|(group, partitions)| {
             self.relations.extend(partitions.iter().map(|part| part.relation));
             partitions.iter().for_each(|part| self.partitions.add(part.relation, part.partition));
             let known = self.touch(group);
             let is_known = known.get();
-            (group, known, WriteRequest { catalog_version, transaction, partitions, wait, is_known, stage, is_serializable, is_admitted })
+            (
+                group,
+                known,
+                WriteRequest {
+                    catalog_version,
+                    transaction,
+                    partitions,
+                    wait,
+                    is_known,
+                    stage,
+                    is_serializable,
+                    is_admitted,
+                },
+            )
         });
         let requests = requests.collect();
         let reads = self.serializable.as_ref().map(|reads| Arc::clone(&reads.log));
-        Writing { coordinator: Arc::clone(&self.coordinator), requests, written: Arc::clone(&self.written), reads }
+        Writing {
+            coordinator: Arc::clone(&self.coordinator),
+            requests,
+            written: Arc::clone(&self.written),
+            reads,
+        }
     }
 
     /// Aborts and waits until the participants that answer have freed its locks.
@@ -298,7 +361,12 @@ impl Transaction {
 
     /// When this is dropped half-way (a client has gone), dropping the transaction does the rest.
     pub(crate) async fn abort_now(&mut self) {
-        let telling = decide(&self.coordinator, self.id, self.participants.keys().copied().collect(), Outcome::Aborted);
+        let telling = decide(
+            &self.coordinator,
+            self.id,
+            self.participants.keys().copied().collect(),
+            Outcome::Aborted,
+        );
         if tokio::time::timeout(ABORT_WAIT, telling).await.is_err() {
             self.tell(Outcome::Aborted);
         }
@@ -315,7 +383,9 @@ impl Transaction {
     pub fn tell(&self, outcome: Outcome) {
         let (coordinator, id) = (Arc::clone(&self.coordinator), self.id);
         let participants = self.participants.keys().copied().collect();
-        common::tasks::spawn("decide", async move { decide(&coordinator, id, participants, outcome).await });
+        common::tasks::spawn("decide", async move {
+            decide(&coordinator, id, participants, outcome).await
+        });
     }
 }
 
@@ -383,15 +453,26 @@ impl Writing {
     }
 }
 
-/// The error of a buffered write that its owner has refused after all: it knows of a new unique index that this node did not.
+/// The error of a buffered write that its owner has refused after all: it knows of a new unique
+/// index that this node did not.
 pub(crate) fn late_refusal(coordinator: &Coordinator, refusal: &Refusal) -> Report {
-    let RefusalKind::Duplicate { constraint: Some(index), .. } = refusal.kind else { return Report::internal("a locked row has changed") };
-    let name = coordinator.state().index(index).map_or_else(|| index.0.to_string(), |index| index.name.clone());
-    Report::new(SqlState::UNIQUE_VIOLATION, format!("duplicate key value violates unique constraint \"{name}\""))
+    let RefusalKind::Duplicate { constraint: Some(index), .. } = refusal.kind else {
+        return Report::internal("a locked row has changed");
+    };
+    let name = coordinator
+        .state()
+        .index(index)
+        .map_or_else(|| index.0.to_string(), |index| index.name.clone());
+    Report::new(
+        SqlState::UNIQUE_VIOLATION,
+        format!("duplicate key value violates unique constraint \"{name}\""),
+    )
 }
 
 fn note_refusal(reads: &ReadLog, group: GroupId, sent: &[PartitionWrites], refusal: &Refusal) {
-    if let Some(part) = sent.iter().find(|part| part.relation == refusal.relation && part.writes.iter().any(|w| w.key == refusal.key)) {
+    if let Some(part) = sent.iter().find(|part| {
+        part.relation == refusal.relation && part.writes.iter().any(|w| w.key == refusal.key)
+    }) {
         reads.add_key(group, part.partition, part.relation, &refusal.key);
         if let RefusalKind::Duplicate { existing, .. } = &refusal.kind {
             reads.add_key(group, part.partition, part.relation, existing);
@@ -399,7 +480,12 @@ fn note_refusal(reads: &ReadLog, group: GroupId, sent: &[PartitionWrites], refus
     }
 }
 
-async fn decide(coordinator: &Coordinator, id: TransactionId, participants: Vec<GroupId>, outcome: Outcome) {
+async fn decide(
+    coordinator: &Coordinator,
+    id: TransactionId,
+    participants: Vec<GroupId>,
+    outcome: Outcome,
+) {
     let calls = participants.into_iter().map(|group| async move {
         for _ in 0..DECIDE_ATTEMPTS {
             let answer = match coordinator.leader(group) {

@@ -1,10 +1,12 @@
 //! What a session knows of BEGIN … COMMIT.
 //!
-//! A block is made explicit by BEGIN, or implicit by the protocol: the statements of one simple query, a pipeline up to its Sync, and a single
-//! statement above READ COMMITTED. Its work at the groups ([`Transaction`]) begins with its first write or lock.
+//! A block is made explicit by BEGIN, or implicit by the protocol: the statements of one simple
+//! query, a pipeline up to its Sync, and a single statement above READ COMMITTED. Its work at the
+//! groups ([`Transaction`]) begins with its first write or lock.
 //!
-//! A savepoint is a [`Mark`] in that work, taken without asking anybody. A block whose statement has failed keeps its work as long as it has a savepoint to
-//! go back to; without one the work is undone at once, so that its locks are free.
+//! A savepoint is a [`Mark`] in that work, taken without asking anybody. A block whose statement
+//! has failed keeps its work as long as it has a savepoint to go back to; without one the work is
+//! undone at once, so that its locks are free.
 
 use std::sync::Arc;
 
@@ -66,7 +68,8 @@ impl Block {
     }
 }
 
-/// The newest version of a row that a block may change: others' changes after its snapshot are conflicts.
+/// The newest version of a row that a block may change: others' changes after its snapshot are
+/// conflicts.
 #[derive(Clone, Copy, Debug)]
 pub struct VersionBound(Option<Timestamp>);
 
@@ -78,7 +81,8 @@ impl VersionBound {
 
     /// 40001 for a version that is newer. The block's own is [`Timestamp::MAX`].
     pub fn check(self, version: Timestamp) -> Result<(), Report> {
-        let is_newer = self.0.is_some_and(|snapshot| version > snapshot && version != Timestamp::MAX);
+        let is_newer =
+            self.0.is_some_and(|snapshot| version > snapshot && version != Timestamp::MAX);
         if is_newer { Err(concurrent_change(false)) } else { Ok(()) }
     }
 }
@@ -108,7 +112,8 @@ impl TransactionBlock {
         self.0.as_ref().is_some_and(|block| !block.failed)
     }
 
-    /// Whether what it has locked stays locked: as long as it is open, or can be opened again by going back to a savepoint.
+    /// Whether what it has locked stays locked: as long as it is open, or can be opened again by
+    /// going back to a savepoint.
     pub fn keeps_locks(&self) -> bool {
         self.0.as_ref().is_some_and(|block| !block.failed || !block.savepoints.is_empty())
     }
@@ -136,11 +141,22 @@ impl TransactionBlock {
     /// What the reads of a statement that begins now carry, of this block's writes too.
     pub fn reading(&self, catalog_version: CatalogVersion, at: ReadAt, wait: LockWait) -> Reading {
         let transaction = self.0.as_ref().and_then(|block| block.transaction.as_ref());
-        let may_follow = self.0.as_ref().and_then(|block| block.stale).is_some_and(|stale| at == ReadAt::Snapshot(stale));
-        Reading { catalog_version, at, own: transaction.map(Transaction::reading), wait, may_follow }
+        let may_follow = self
+            .0
+            .as_ref()
+            .and_then(|block| block.stale)
+            .is_some_and(|stale| at == ReadAt::Snapshot(stale));
+        Reading {
+            catalog_version,
+            at,
+            own: transaction.map(Transaction::reading),
+            wait,
+            may_follow,
+        }
     }
 
-    /// Lets go of what a block without writes has locked, at leaders that know this version of the catalog.
+    /// Lets go of what a block without writes has locked, at leaders that know this version of the
+    /// catalog.
     pub async fn release_locks(&mut self, version: CatalogVersion) {
         if let Some(transaction) = self.0.as_mut().and_then(|block| block.transaction.take()) {
             transaction.release(version).await;
@@ -154,12 +170,19 @@ impl TransactionBlock {
 
     /// The groups that vote on the block's writes; none when it has not written.
     pub fn voters(&self) -> Vec<GroupId> {
-        self.0.as_ref().and_then(|block| block.transaction.as_ref()).map(Transaction::voters).unwrap_or_default()
+        self.0
+            .as_ref()
+            .and_then(|block| block.transaction.as_ref())
+            .map(Transaction::voters)
+            .unwrap_or_default()
     }
 
     /// Whether the block has written rows (or entries) of a key space.
     pub fn has_written(&self, relation: RelationId) -> bool {
-        self.0.as_ref().and_then(|block| block.transaction.as_ref()).is_some_and(|transaction| transaction.has_written(relation))
+        self.0
+            .as_ref()
+            .and_then(|block| block.transaction.as_ref())
+            .is_some_and(|transaction| transaction.has_written(relation))
     }
 
     /// The snapshot of a block that keeps one.
@@ -167,7 +190,8 @@ impl TransactionBlock {
         self.0.as_ref()?.snapshot.as_ref()
     }
 
-    /// Gives a block another snapshot, or none, as under READ COMMITTED; answers the one that it had.
+    /// Gives a block another snapshot, or none, as under READ COMMITTED; answers the one that it
+    /// had.
     pub fn exchange_snapshot(&mut self, snapshot: Option<Arc<Snapshot>>) -> Option<Arc<Snapshot>> {
         self.0.as_mut().and_then(|block| std::mem::replace(&mut block.snapshot, snapshot))
     }
@@ -235,14 +259,18 @@ impl TransactionBlock {
                 return refuse("SET TRANSACTION ISOLATION LEVEL must be called before any query");
             }
             if is_nested {
-                return refuse("SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction");
+                return refuse(
+                    "SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction",
+                );
             }
             block.modes.isolation = isolation;
         }
         if let Some(read_only) = new.read_only {
             if !read_only && block.modes.read_only {
                 if block.savepoints.iter().any(|savepoint| savepoint.modes.read_only) {
-                    return refuse("cannot set transaction read-write mode inside a read-only transaction");
+                    return refuse(
+                        "cannot set transaction read-write mode inside a read-only transaction",
+                    );
                 }
                 if block.has_queried {
                     return refuse("transaction read-write mode must be set before any query");
@@ -252,7 +280,9 @@ impl TransactionBlock {
         }
         if let Some(deferrable) = new.deferrable {
             if is_nested {
-                return refuse("SET TRANSACTION [NOT] DEFERRABLE cannot be called within a subtransaction");
+                return refuse(
+                    "SET TRANSACTION [NOT] DEFERRABLE cannot be called within a subtransaction",
+                );
             }
             if block.has_queried {
                 return refuse("SET TRANSACTION [NOT] DEFERRABLE must be called before any query");
@@ -262,7 +292,8 @@ impl TransactionBlock {
         Ok(())
     }
 
-    /// A statement that reads or writes begins: the first one of a block that keeps a snapshot takes it.
+    /// A statement that reads or writes begins: the first one of a block that keeps a snapshot
+    /// takes it.
     pub async fn begin_query(&mut self, coordinator: &Coordinator) -> Result<(), Report> {
         let Some(block) = self.0.as_mut().filter(|block| !block.failed) else { return Ok(()) };
         block.has_queried = true;
@@ -272,14 +303,18 @@ impl TransactionBlock {
         Ok(())
     }
 
-    /// Whether the block has neither run a query nor set a savepoint, so that it can still import a snapshot.
+    /// Whether the block has neither run a query nor set a savepoint, so that it can still import a
+    /// snapshot.
     pub fn is_fresh(&self) -> bool {
         self.0.as_ref().is_none_or(|block| !block.has_queried && block.savepoints.is_empty())
     }
 
     /// Whether the block is read-only for good, and has neither read nor locked anything.
     pub fn may_read_stale(&self) -> bool {
-        self.is_fresh() && self.0.as_ref().is_some_and(|block| block.modes.read_only && !block.failed && block.transaction.is_none())
+        self.is_fresh()
+            && self.0.as_ref().is_some_and(|block| {
+                block.modes.read_only && !block.failed && block.transaction.is_none()
+            })
     }
 
     /// All statements of the block read at this stale snapshot, whatever its isolation level.
@@ -298,7 +333,8 @@ impl TransactionBlock {
         }
     }
 
-    /// Ends the block, with its work: answers when it committed, and `None` when it wrote nothing or had failed.
+    /// Ends the block, with its work: answers when it committed, and `None` when it wrote nothing
+    /// or had failed.
     pub async fn commit(&mut self, version: CatalogVersion) -> Result<Option<Timestamp>, Report> {
         commit_taken(self.take(), version).await
     }
@@ -316,7 +352,10 @@ impl TransactionBlock {
     }
 
     /// The block's transaction, begun now if the block has not written yet; `None` outside a block.
-    pub async fn transaction(&mut self, coordinator: &Arc<Coordinator>) -> Result<Option<&mut Transaction>, Report> {
+    pub async fn transaction(
+        &mut self,
+        coordinator: &Arc<Coordinator>,
+    ) -> Result<Option<&mut Transaction>, Report> {
         let Some(block) = self.0.as_mut().filter(|block| !block.failed) else { return Ok(None) };
         if block.transaction.is_none() {
             let mut transaction = Transaction::begin(coordinator).await?;
@@ -339,7 +378,12 @@ impl TransactionBlock {
 
     /// The block's transaction, if it has buffered writes and has not failed.
     pub fn with_buffered(&mut self) -> Option<&mut Transaction> {
-        self.0.as_mut().filter(|block| !block.failed)?.transaction.as_mut().filter(|transaction| transaction.has_buffered())
+        self.0
+            .as_mut()
+            .filter(|block| !block.failed)?
+            .transaction
+            .as_mut()
+            .filter(|transaction| transaction.has_buffered())
     }
 
     /// The place that the block's writes have reached.
@@ -409,7 +453,12 @@ impl TransactionBlock {
     pub fn set_savepoint(&mut self, name: String) {
         let mark = self.mark();
         if let Some(block) = &mut self.0 {
-            block.savepoints.push(Savepoint { name, mark, modes: block.modes, deferred: block.deferred.mark() });
+            block.savepoints.push(Savepoint {
+                name,
+                mark,
+                modes: block.modes,
+                deferred: block.deferred.mark(),
+            });
         }
     }
 
@@ -420,7 +469,9 @@ impl TransactionBlock {
 
     /// The place of the newest savepoint of that name.
     pub fn savepoint(&self, name: &str) -> Result<usize, Report> {
-        let place = self.0.as_ref().and_then(|block| block.savepoints.iter().rposition(|savepoint| savepoint.name == name));
+        let place = self.0.as_ref().and_then(|block| {
+            block.savepoints.iter().rposition(|savepoint| savepoint.name == name)
+        });
         let missing = || format!("savepoint \"{name}\" does not exist");
         place.ok_or_else(|| Report::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, missing()))
     }
@@ -432,12 +483,14 @@ impl TransactionBlock {
         }
     }
 
-    /// ROLLBACK TO: the work since goes, with the savepoints behind; a failed block takes statements again.
+    /// ROLLBACK TO: the work since goes, with the savepoints behind; a failed block takes
+    /// statements again.
     pub async fn roll_back_to(&mut self, place: usize) -> Result<(), Report> {
         let Some(block) = &mut self.0 else { return Ok(()) };
         block.savepoints.truncate(place + 1);
         let Some(savepoint) = block.savepoints.last() else { return Ok(()) };
-        let (mark, modes, deferred) = (savepoint.mark.clone(), savepoint.modes, savepoint.deferred.clone());
+        let (mark, modes, deferred) =
+            (savepoint.mark.clone(), savepoint.modes, savepoint.deferred.clone());
         // Until the work is undone, the block has failed.
         block.failed = true;
         if let Some(transaction) = &mut block.transaction {
@@ -451,7 +504,10 @@ impl TransactionBlock {
 }
 
 /// Commits the work that [`TransactionBlock::take`] has given.
-pub async fn commit_taken(work: Option<Transaction>, version: CatalogVersion) -> Result<Option<Timestamp>, Report> {
+pub async fn commit_taken(
+    work: Option<Transaction>,
+    version: CatalogVersion,
+) -> Result<Option<Timestamp>, Report> {
     let Some(transaction) = work else { return Ok(None) };
     let coordinator = Arc::clone(transaction.coordinator());
     match transaction.commit(version, &mut WriteSet::default(), LockWait::FOREVER).await? {

@@ -1,4 +1,5 @@
-//! Transaction ids. They are taken from the oracle in runs, so that a transaction makes no call for its own.
+//! Transaction ids. They are taken from the oracle in runs, so that a transaction makes no call for
+//! its own.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use crate::coordinator::Coordinator;
 
 /// Ids that are taken at once.
 const RUN: u32 = 16_384;
-/// An id is a timestamp, and a group forgets the commits of old ones: a run is discarded at this age.
+/// An id is a timestamp, and a group forgets the commits of old ones: a run is discarded at this
+/// age.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The run in hand, and when it was asked for, by the monotonic clock.

@@ -1,4 +1,5 @@
-//! The transactions of a session that were asked for their numbers, and which of them were rolled back: for `pg_xact_status` and its like.
+//! The transactions of a session that were asked for their numbers, and which of them were rolled
+//! back: for `pg_xact_status` and its like.
 
 use std::collections::VecDeque;
 
@@ -25,11 +26,20 @@ impl TransactionNumbers {
 
     /// Notes that a transaction was rolled back.
     pub fn roll_back(&self, began_micros: i64) {
-        self.0.lock().iter_mut().filter(|(began, _)| *began == began_micros).for_each(|(_, rolled_back)| *rolled_back = true);
+        self.0
+            .lock()
+            .iter_mut()
+            .filter(|(began, _)| *began == began_micros)
+            .for_each(|(_, rolled_back)| *rolled_back = true);
     }
 
-    /// Whether a transaction was rolled back; `None` for one that had no number, or that nobody remembers.
+    /// Whether a transaction was rolled back; `None` for one that had no number, or that nobody
+    /// remembers.
     pub fn rolled_back(&self, began_micros: i64) -> Option<bool> {
-        self.0.lock().iter().find(|(began, _)| *began == began_micros).map(|(_, rolled_back)| *rolled_back)
+        self.0
+            .lock()
+            .iter()
+            .find(|(began, _)| *began == began_micros)
+            .map(|(_, rolled_back)| *rolled_back)
     }
 }

@@ -3,7 +3,8 @@
 //! - [`load`]: the load of partitions, and hot keys.
 //! - [`index_check`]: compares indexes with their tables, on demand and in the background.
 //! - [`frequent`]: the statements that run often.
-//! - [`counters`]: calls of statements and uses of tables. `statistics`: their sum over the cluster. [`timeline`]: throughput and load over the last minutes.
+//! - [`counters`]: calls of statements and uses of tables. `statistics`: their sum over the
+//!   cluster. [`timeline`]: throughput and load over the last minutes.
 //! - `backup`: reads and writes for `partita backup` and `partita restore`.
 //! - [`transient`]: schemas that last as long as a task.
 
@@ -29,15 +30,21 @@ use rpc::upkeep_api::UpkeepRequest;
 use crate::coordinator::Coordinator;
 
 /// The groups that have partitions of these relations.
-pub fn owners(state: &CatalogState, relations: impl IntoIterator<Item = RelationId>) -> BTreeSet<GroupId> {
+pub fn owners(
+    state: &CatalogState,
+    relations: impl IntoIterator<Item = RelationId>,
+) -> BTreeSet<GroupId> {
     let maps = relations.into_iter().filter_map(|relation| state.partition_map(relation));
-    maps.flat_map(|map| map.partitions.iter().map(|partition| partition.group).collect::<Vec<_>>()).collect()
+    maps.flat_map(|map| map.partitions.iter().map(|partition| partition.group).collect::<Vec<_>>())
+        .collect()
 }
 
 impl Coordinator {
-    /// Whether background work for the whole cluster is this coordinator's. For a moment two may think so.
+    /// Whether background work for the whole cluster is this coordinator's. For a moment two may
+    /// think so.
     pub fn is_caretaker(&self) -> bool {
-        self.cache.current().coordinators().map(|known| &known.name).min() == Some(&self.options.name)
+        self.cache.current().coordinators().map(|known| &known.name).min()
+            == Some(&self.options.name)
     }
 
     /// The frequent statements of all coordinators that answer.
@@ -46,10 +53,19 @@ impl Coordinator {
         self.frequent.merged_with(others.into_iter().flatten())
     }
 
-    /// Waits for the transactions that have written a table, or locked rows of it, without knowing that state.
-    pub async fn await_users(&self, state: &CatalogState, relation: RelationId) -> Result<(), Report> {
+    /// Waits for the transactions that have written a table, or locked rows of it, without knowing
+    /// that state.
+    pub async fn await_users(
+        &self,
+        state: &CatalogState,
+        relation: RelationId,
+    ) -> Result<(), Report> {
         let calls = owners(state, [relation]).into_iter().map(|group| async move {
-            match self.leader(group)?.upkeep(UpkeepRequest::AwaitUsers { version: state.version(), relation }).await {
+            match self
+                .leader(group)?
+                .upkeep(UpkeepRequest::AwaitUsers { version: state.version(), relation })
+                .await
+            {
                 // A worker of the last release cannot be asked.
                 Err(error) if !is_unknown_call(&error) => Err(error),
                 _ => Ok(()),

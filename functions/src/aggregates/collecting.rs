@@ -1,4 +1,5 @@
-//! Aggregates that keep their rows until the end: for DISTINCT, for ORDER BY inside the call, and for window frames that rows leave.
+//! Aggregates that keep their rows until the end: for DISTINCT, for ORDER BY inside the call, and
+//! for window frames that rows leave.
 
 use std::cmp::Ordering;
 use std::collections::{HashSet, VecDeque};
@@ -33,7 +34,8 @@ fn sort(plan: &Plan, rows: &mut [Vec<Datum>]) -> DataFusionResult<()> {
     };
     rows.sort_by(|a, b| {
         for (at, direction) in plan.order.iter().enumerate() {
-            let (x, y, ty) = (&a[plan.count + at], &b[plan.count + at], plan.types[plan.count + at]);
+            let (x, y, ty) =
+                (&a[plan.count + at], &b[plan.count + at], plan.types[plan.count + at]);
             let order = match (x.is_null(), y.is_null()) {
                 (true, true) => Ordering::Equal,
                 (true, false) => {
@@ -61,7 +63,10 @@ fn sort(plan: &Plan, rows: &mut [Vec<Datum>]) -> DataFusionResult<()> {
         }
         if plan.distinct {
             let parts = a.iter().zip(b).take(plan.count).zip(&plan.types);
-            return parts.map(|((x, y), ty)| one(x, y, *ty)).find(|o| o.is_ne()).unwrap_or(Ordering::Equal);
+            return parts
+                .map(|((x, y), ty)| one(x, y, *ty))
+                .find(|o| o.is_ne())
+                .unwrap_or(Ordering::Equal);
         }
         Ordering::Equal
     });
@@ -79,7 +84,9 @@ fn result(plan: &Plan, mut rows: Vec<Vec<Datum>>) -> DataFusionResult<ScalarValu
         if plan.distinct {
             let mut key = Vec::new();
             // Where there are sort keys, each argument has one.
-            for (value, ty) in row.iter().zip(&plan.types).skip(if plan.order.is_empty() { 0 } else { plan.count }) {
+            for (value, ty) in
+                row.iter().zip(&plan.types).skip(if plan.order.is_empty() { 0 } else { plan.count })
+            {
                 key.push(u8::from(value.is_null()));
                 write_key(value, *ty, &mut key).map_err(raise)?;
             }
@@ -132,14 +139,20 @@ impl Accumulator for Collecting {
     }
 
     fn state(&mut self) -> DataFusionResult<Vec<ScalarValue>> {
-        let column = |(at, ty): (usize, &SqlType)| packed(self.rows.iter().map(|row| row[at].clone()).collect(), *ty);
+        let column = |(at, ty): (usize, &SqlType)| {
+            packed(self.rows.iter().map(|row| row[at].clone()).collect(), *ty)
+        };
         self.plan.types.iter().enumerate().map(column).collect()
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DataFusionResult<()> {
         for part in 0..states.first().map_or(0, |v| v.len()) {
-            let columns = states.iter().zip(&self.plan.types).map(|(state, ty)| Ok(unpacked(state, part, *ty)?.into_iter()));
-            let mut columns = columns.collect::<DataFusionResult<Vec<std::vec::IntoIter<Datum>>>>()?;
+            let columns = states
+                .iter()
+                .zip(&self.plan.types)
+                .map(|(state, ty)| Ok(unpacked(state, part, *ty)?.into_iter()));
+            let mut columns =
+                columns.collect::<DataFusionResult<Vec<std::vec::IntoIter<Datum>>>>()?;
             let count = columns.first().map_or(0, ExactSizeIterator::len);
             for _ in 0..count {
                 self.push(columns.iter_mut().map(|c| c.next().unwrap_or(Datum::Null)).collect());

@@ -1,4 +1,5 @@
-//! `min` and `max` of floats are those of integers in the same order: DataFusion's own lose infinities and NaN in groups.
+//! `min` and `max` of floats are those of integers in the same order: DataFusion's own lose
+//! infinities and NaN in groups.
 
 use common::types::Scalar;
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
@@ -16,11 +17,15 @@ static FAMILY: Family = Family::new(definitions);
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
         columns(RANK, |_, a| {
-            unary::<Float64Type, Int64Type>(&a.args[0], DataType::Int64, |value| Ok(mirrored(value.to_bits().cast_signed())))
+            unary::<Float64Type, Int64Type>(&a.args[0], DataType::Int64, |value| {
+                Ok(mirrored(value.to_bits().cast_signed()))
+            })
         })
         .hidden(),
         columns(VALUE, |_, a| {
-            unary::<Int64Type, Float64Type>(&a.args[0], DataType::Float64, |rank| Ok(f64::from_bits(mirrored(rank).cast_unsigned())))
+            unary::<Int64Type, Float64Type>(&a.args[0], DataType::Float64, |rank| {
+                Ok(f64::from_bits(mirrored(rank).cast_unsigned()))
+            })
         })
         .hidden(),
     ]
@@ -32,7 +37,12 @@ fn mirrored(bits: i64) -> i64 {
 }
 
 pub(crate) fn rank(value: Expr) -> Expr {
-    FAMILY.call(RANK, vec![Scalar::Float8.into()], Scalar::Int8.into(), vec![cast(value, DataType::Float64)])
+    FAMILY.call(
+        RANK,
+        vec![Scalar::Float8.into()],
+        Scalar::Int8.into(),
+        vec![cast(value, DataType::Float64)],
+    )
 }
 
 pub(crate) fn float8_of(rank: Expr) -> Expr {

@@ -1,4 +1,5 @@
-//! `json_agg`, `json_object_agg` and their jsonb twins. The values come as documents already: `to_json` or `to_jsonb` was put around them.
+//! `json_agg`, `json_object_agg` and their jsonb twins. The values come as documents already:
+//! `to_json` or `to_jsonb` was put around them.
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
@@ -12,7 +13,10 @@ use crate::definition::fail;
 use crate::library::json::constructors::LINE;
 
 pub(crate) fn kinds() -> Vec<(String, RowKind)> {
-    let kind = |document: &'static str| RowKind { document: Some(document), ..RowKind::new(make, state_types).nullable().ordered() };
+    let kind = |document: &'static str| RowKind {
+        document: Some(document),
+        ..RowKind::new(make, state_types).nullable().ordered()
+    };
     vec![
         ("json_agg(any) json".into(), kind("to_json")),
         ("jsonb_agg(any) jsonb".into(), kind("to_jsonb")),
@@ -26,7 +30,11 @@ fn state_types(_: &Shape<'_>) -> Vec<SqlType> {
 }
 
 fn make(shape: &Shape<'_>) -> Box<dyn RowState> {
-    Box::new(Documents { object: shape.args.len() == 2, binary: shape.result.scalar == Scalar::Jsonb, text: None })
+    Box::new(Documents {
+        object: shape.args.len() == 2,
+        binary: shape.result.scalar == Scalar::Jsonb,
+        text: None,
+    })
 }
 
 #[derive(Debug)]

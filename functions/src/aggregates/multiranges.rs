@@ -14,7 +14,10 @@ pub(crate) fn kinds() -> Vec<(String, RowKind)> {
     let both = |argument| {
         [
             (format!("range_agg({argument}) anymultirange"), RowKind::new(united, state_types)),
-            (format!("range_intersect_agg({argument}) {argument}"), RowKind::new(intersected, state_types)),
+            (
+                format!("range_intersect_agg({argument}) {argument}"),
+                RowKind::new(intersected, state_types),
+            ),
         ]
     };
     ["anyrange", "anymultirange"].into_iter().flat_map(both).collect()
@@ -69,7 +72,11 @@ impl RowState for Combined {
     }
 
     fn state(&self) -> Vec<Datum> {
-        vec![self.ranges.as_ref().map_or(Datum::Null, |ranges| Datum::Bytea(multirange::to_bytes(ranges).into()))]
+        vec![
+            self.ranges
+                .as_ref()
+                .map_or(Datum::Null, |ranges| Datum::Bytea(multirange::to_bytes(ranges).into())),
+        ]
     }
 
     fn merge(&mut self, state: &[Datum]) -> Result<(), ValueError> {

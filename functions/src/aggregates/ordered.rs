@@ -96,7 +96,13 @@ impl Sorted {
         let mut start = 0;
         for end in 1..=self.values.len() {
             if end == self.values.len()
-                || !types::value::order::compare(&self.values[end], &self.values[start], self.ty, None).is_ok_and(|order| order.is_eq())
+                || !types::value::order::compare(
+                    &self.values[end],
+                    &self.values[start],
+                    self.ty,
+                    None,
+                )
+                .is_ok_and(|order| order.is_eq())
             {
                 if end - start > best.0 {
                     best = (end - start, &self.values[start]);
@@ -110,7 +116,10 @@ impl Sorted {
     fn percentile(&self, fraction: &Datum) -> Result<Datum, ValueError> {
         let Datum::Float8(fraction) = *fraction else { return Ok(Datum::Null) };
         if !(0.0..=1.0).contains(&fraction) {
-            return fail(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("percentile value {fraction} is not between 0 and 1"));
+            return fail(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                format!("percentile value {fraction} is not between 0 and 1"),
+            );
         }
         let count = self.values.len();
         if self.goal == Goal::Discrete {
@@ -122,7 +131,9 @@ impl Sorted {
         let share = place - place.floor();
         match (&self.values[low], &self.values[high]) {
             (low, _) if share == 0.0 => Ok(low.clone()),
-            (Datum::Float8(low), Datum::Float8(high)) => Ok(Datum::Float8(low + (high - low) * share)),
+            (Datum::Float8(low), Datum::Float8(high)) => {
+                Ok(Datum::Float8(low + (high - low) * share))
+            }
             (Datum::Interval(low), Datum::Interval(high)) => {
                 let part = interval::mul(interval::sub(*high, *low)?, share)?;
                 Ok(Datum::Interval(interval::add(*low, part)?))

@@ -35,7 +35,10 @@ pub(crate) fn kinds() -> Vec<(String, RowKind)> {
     }
     for ty in ["int2", "int4", "int8"] {
         for name in ["bit_and", "bit_or"] {
-            out.push((format!("{name}({ty}) {ty}"), RowKind::new(folded, result_state).idempotent()));
+            out.push((
+                format!("{name}({ty}) {ty}"),
+                RowKind::new(folded, result_state).idempotent(),
+            ));
         }
         out.push((format!("bit_xor({ty}) {ty}"), RowKind::new(folded, result_state)));
     }
@@ -46,10 +49,22 @@ pub(crate) fn kinds() -> Vec<(String, RowKind)> {
         out.push((format!("min({ty}) {ty}"), RowKind::new(folded, result_state).idempotent()));
         out.push((format!("max({ty}) {ty}"), RowKind::new(folded, result_state).idempotent()));
     }
-    out.push(("string_agg(text,text) text".into(), RowKind::new(|_| Box::<Joined>::default(), joined_state).nullable().ordered()));
-    out.push(("string_agg(bytea,bytea) bytea".into(), RowKind::new(|_| Box::new(Joined::bytes()), joined_state).nullable().ordered()));
-    out.push(("array_agg(anynonarray) anyarray".into(), RowKind::new(|_| Box::<Collected>::default(), result_state).nullable().ordered()));
-    out.push(("array_agg(anyarray) anyarray".into(), RowKind::new(|_| Box::<Nested>::default(), result_state).nullable().ordered()));
+    out.push((
+        "string_agg(text,text) text".into(),
+        RowKind::new(|_| Box::<Joined>::default(), joined_state).nullable().ordered(),
+    ));
+    out.push((
+        "string_agg(bytea,bytea) bytea".into(),
+        RowKind::new(|_| Box::new(Joined::bytes()), joined_state).nullable().ordered(),
+    ));
+    out.push((
+        "array_agg(anynonarray) anyarray".into(),
+        RowKind::new(|_| Box::<Collected>::default(), result_state).nullable().ordered(),
+    ));
+    out.push((
+        "array_agg(anyarray) anyarray".into(),
+        RowKind::new(|_| Box::<Nested>::default(), result_state).nullable().ordered(),
+    ));
     out
 }
 
@@ -74,7 +89,9 @@ impl RowState for FoldedBits {
     fn update(&mut self, args: &[Datum]) -> Result<(), ValueError> {
         match (&self.value, args.first()) {
             (_, None | Some(Datum::Null)) => {}
-            (Datum::Text(a), Some(Datum::Text(b))) => self.value = types::text::bits::combine(a, b, self.verb, self.op)?,
+            (Datum::Text(a), Some(Datum::Text(b))) => {
+                self.value = types::text::bits::combine(a, b, self.verb, self.op)?
+            }
             (_, Some(first)) => self.value = first.clone(),
         }
         Ok(())
@@ -109,8 +126,20 @@ struct Folded {
 
 fn folded(shape: &Shape<'_>) -> Box<dyn RowState> {
     let step: Step = match shape.name {
-        "bool_and" | "every" => |a, b, _| if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) { Some(Datum::Bool(*a && *b)) } else { None },
-        "bool_or" => |a, b, _| if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) { Some(Datum::Bool(*a || *b)) } else { None },
+        "bool_and" | "every" => |a, b, _| {
+            if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) {
+                Some(Datum::Bool(*a && *b))
+            } else {
+                None
+            }
+        },
+        "bool_or" => |a, b, _| {
+            if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) {
+                Some(Datum::Bool(*a || *b))
+            } else {
+                None
+            }
+        },
         "bit_and" => |a, b, _| bits(a, b, |x, y| x & y),
         "bit_or" => |a, b, _| bits(a, b, |x, y| x | y),
         "bit_xor" => |a, b, _| bits(a, b, |x, y| x ^ y),
@@ -170,7 +199,11 @@ impl Joined {
     }
 
     fn datum(&self, bytes: &[u8]) -> Datum {
-        if self.is_bytea { Datum::Bytea(bytes.to_vec().into()) } else { Datum::Text(String::from_utf8_lossy(bytes).into_owned()) }
+        if self.is_bytea {
+            Datum::Bytea(bytes.to_vec().into())
+        } else {
+            Datum::Text(String::from_utf8_lossy(bytes).into_owned())
+        }
     }
 }
 
@@ -198,7 +231,9 @@ impl RowState for Joined {
 
     fn state(&self) -> Vec<Datum> {
         match self.skip {
-            Some(skip) => vec![self.datum(&self.bytes), Datum::Int8(i64::try_from(skip).unwrap_or(0))],
+            Some(skip) => {
+                vec![self.datum(&self.bytes), Datum::Int8(i64::try_from(skip).unwrap_or(0))]
+            }
             None => vec![Datum::Null, Datum::Null],
         }
     }
@@ -214,7 +249,9 @@ impl RowState for Joined {
     }
 
     fn evaluate(&self) -> Result<Datum, ValueError> {
-        Ok(self.skip.map_or(Datum::Null, |skip| self.datum(self.bytes.get(skip..).unwrap_or_default())))
+        Ok(self
+            .skip
+            .map_or(Datum::Null, |skip| self.datum(self.bytes.get(skip..).unwrap_or_default())))
     }
 
     fn size(&self) -> usize {
@@ -238,7 +275,11 @@ impl RowState for Collected {
     }
 
     fn state(&self) -> Vec<Datum> {
-        vec![if self.values.is_empty() { Datum::Null } else { Datum::Array(self.values.clone().into()) }]
+        vec![if self.values.is_empty() {
+            Datum::Null
+        } else {
+            Datum::Array(self.values.clone().into())
+        }]
     }
 
     fn merge(&mut self, state: &[Datum]) -> Result<(), ValueError> {
@@ -268,11 +309,19 @@ struct Nested {
 }
 
 impl Nested {
-    fn take(&mut self, inner: &[Dimension], count: i32, elements: &[Datum]) -> Result<(), ValueError> {
+    fn take(
+        &mut self,
+        inner: &[Dimension],
+        count: i32,
+        elements: &[Datum],
+    ) -> Result<(), ValueError> {
         if self.count == 0 {
             self.inner = inner.to_vec();
         } else if self.inner != inner {
-            return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate arrays of different dimensionality");
+            return fail(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
+                "cannot accumulate arrays of different dimensionality",
+            );
         }
         self.count = self.count.checked_add(count).ok_or_else(array::too_large)?;
         self.bytes += row_bytes(elements);

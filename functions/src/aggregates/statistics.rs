@@ -1,4 +1,5 @@
-//! Variances, standard deviations, and what regression needs: by the method of Youngs and Cramer for doubles, exactly for numerics.
+//! Variances, standard deviations, and what regression needs: by the method of Youngs and Cramer
+//! for doubles, exactly for numerics.
 
 use bigdecimal::{BigDecimal, RoundingMode};
 use common::datum::Datum;
@@ -41,8 +42,13 @@ pub(crate) fn kinds() -> Vec<(String, RowKind)> {
     let mut out = Vec::new();
     for (name, _, _) in VARIANCES {
         for ty in ["int2", "int4", "int8", "numeric"] {
-            let state = |_: &Shape<'_>| vec![Scalar::Int8.into(), Scalar::Numeric.into(), Scalar::Numeric.into()];
-            out.push((format!("{name}({ty}) numeric"), RowKind::new(|shape| Box::new(Exact::new(shape.name)), state)));
+            let state = |_: &Shape<'_>| {
+                vec![Scalar::Int8.into(), Scalar::Numeric.into(), Scalar::Numeric.into()]
+            };
+            out.push((
+                format!("{name}({ty}) numeric"),
+                RowKind::new(|shape| Box::new(Exact::new(shape.name)), state),
+            ));
         }
         for ty in ["float4", "float8"] {
             out.push((format!("{name}({ty}) float8"), RowKind::new(moments, float_state)));
@@ -96,7 +102,11 @@ impl RowState for Exact {
     }
 
     fn state(&self) -> Vec<Datum> {
-        vec![Datum::Int8(self.count), Datum::Numeric(self.sum.clone()), Datum::Numeric(self.squares.clone())]
+        vec![
+            Datum::Int8(self.count),
+            Datum::Numeric(self.sum.clone()),
+            Datum::Numeric(self.squares.clone()),
+        ]
     }
 
     fn merge(&mut self, state: &[Datum]) -> Result<(), ValueError> {
@@ -136,7 +146,8 @@ fn square_root(value: &BigDecimal) -> BigDecimal {
     let (unscaled, scale) = value.as_bigint_and_exponent();
     // One digit more than wanted, so that the last one can be rounded.
     let power = BigInt::from(10).pow(u32::try_from(scale + 2).unwrap_or(0));
-    BigDecimal::new((unscaled * power).sqrt(), scale + 1).with_scale_round(scale, RoundingMode::HalfUp)
+    BigDecimal::new((unscaled * power).sqrt(), scale + 1)
+        .with_scale_round(scale, RoundingMode::HalfUp)
 }
 
 /// Count, sums, and sums of products of the deviations.
@@ -155,9 +166,21 @@ fn moments(shape: &Shape<'_>) -> Box<dyn RowState> {
     Box::new(Moments { name: shape.name.to_owned(), ..Moments::default() })
 }
 
-/// A step over PostgreSQL's state of three or six doubles: with `more` values or with another state, or else to the result of that name.
-pub(crate) fn moments_step(name: &str, state: &[Datum], more: &[Datum]) -> Result<Datum, ValueError> {
-    let whole = |state: &[Datum]| state.iter().cloned().chain(std::iter::repeat(Datum::Float8(0.0))).take(6).collect::<Vec<_>>();
+/// A step over PostgreSQL's state of three or six doubles: with `more` values or with another
+/// state, or else to the result of that name.
+pub(crate) fn moments_step(
+    name: &str,
+    state: &[Datum],
+    more: &[Datum],
+) -> Result<Datum, ValueError> {
+    let whole = |state: &[Datum]| {
+        state
+            .iter()
+            .cloned()
+            .chain(std::iter::repeat(Datum::Float8(0.0)))
+            .take(6)
+            .collect::<Vec<_>>()
+    };
     let mut moments = Moments { name: name.to_owned(), ..Moments::default() };
     moments.merge(&whole(state))?;
     match more {
@@ -189,7 +212,8 @@ impl RowState for Moments {
             let (dx, dy) = (x * self.n - self.sx, y * self.n - self.sy);
             let pairs = self.n * (self.n - 1.0);
             let scale = 1.0 / pairs;
-            // PostgreSQL divides for a variance, and multiplies where there are two variables: the last digits tell.
+            // PostgreSQL divides for a variance, and multiplies where there are two variables: the
+            // last digits tell.
             self.sxx += if args.len() == 1 { dx * dx / pairs } else { dx * dx * scale };
             self.syy += dy * dy * scale;
             self.sxy += dx * dy * scale;
@@ -233,13 +257,19 @@ impl RowState for Moments {
 }
 
 impl Moments {
-    /// 22003 when a sum of a variable whose values are all finite is not; the deviations of another one are NaN.
+    /// 22003 when a sum of a variable whose values are all finite is not; the deviations of another
+    /// one are NaN.
     fn settle(&mut self, [x_is_finite, y_is_finite]: [bool; 2]) -> Result<(), ValueError> {
-        for (is_finite, sum, squares) in [(x_is_finite, self.sx, &mut self.sxx), (y_is_finite, self.sy, &mut self.syy)] {
+        for (is_finite, sum, squares) in
+            [(x_is_finite, self.sx, &mut self.sxx), (y_is_finite, self.sy, &mut self.syy)]
+        {
             if !is_finite {
                 (*squares, self.sxy) = (f64::NAN, f64::NAN);
             } else if sum.is_infinite() || squares.is_infinite() {
-                return Err(ValueError::new(common::sqlstate::SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
+                return Err(ValueError::new(
+                    common::sqlstate::SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                    "value out of range: overflow",
+                ));
             }
         }
         Ok(())
@@ -267,7 +297,9 @@ impl Moments {
             "regr_sxy" => Some(sxy),
             "regr_slope" => (!level).then(|| sxy / sxx),
             "regr_intercept" => (!level).then(|| (sy - sx * sxy / sxx) / n),
-            "regr_r2" => (!level).then(|| if syy.is_zero() { 1.0 } else { sxy * sxy / (sxx * syy) }),
+            "regr_r2" => {
+                (!level).then(|| if syy.is_zero() { 1.0 } else { sxy * sxy / (sxx * syy) })
+            }
             _ => None,
         }
     }

@@ -36,8 +36,19 @@ pub(crate) struct RowKind {
 }
 
 impl RowKind {
-    pub(crate) fn new(make: fn(&Shape<'_>) -> Box<dyn RowState>, state: fn(&Shape<'_>) -> Vec<SqlType>) -> Self {
-        Self { make, state, strict: true, ordered: false, counts_duplicates: true, total: None, document: None }
+    pub(crate) fn new(
+        make: fn(&Shape<'_>) -> Box<dyn RowState>,
+        state: fn(&Shape<'_>) -> Vec<SqlType>,
+    ) -> Self {
+        Self {
+            make,
+            state,
+            strict: true,
+            ordered: false,
+            counts_duplicates: true,
+            total: None,
+            document: None,
+        }
     }
 
     pub(crate) fn nullable(self) -> Self {
@@ -69,7 +80,12 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let mut table = Table { by_name: HashMap::new(), by_key: HashMap::new() };
     let mut add = |signature: &str, implementation: Implementation| {
         // The body is never called: an aggregate is no scalar function, it only resolves like one.
-        let definition = row(signature, |_| fail(common::sqlstate::SqlState::INTERNAL_ERROR, "an aggregate was called as a function"));
+        let definition = row(signature, |_| {
+            fail(
+                common::sqlstate::SqlState::INTERNAL_ERROR,
+                "an aggregate was called as a function",
+            )
+        });
         let definition: &'static Definition = Box::leak(Box::new(definition));
         table.by_name.entry(&definition.name).or_default().push(definition);
         table.by_key.insert(&definition.key, (definition, implementation));
@@ -100,7 +116,14 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
         add(&format!("min({ty}) {ty}"), Implementation::Native(min_udaf));
         add(&format!("max({ty}) {ty}"), Implementation::Native(max_udaf));
     }
-    let families = [totals::kinds(), rows::kinds(), statistics::kinds(), ordered::kinds(), json::kinds(), multiranges::kinds()];
+    let families = [
+        totals::kinds(),
+        rows::kinds(),
+        statistics::kinds(),
+        ordered::kinds(),
+        json::kinds(),
+        multiranges::kinds(),
+    ];
     for (signature, kind) in families.into_iter().flatten() {
         add(&signature, Implementation::Rows(kind));
     }

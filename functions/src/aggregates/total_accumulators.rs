@@ -19,9 +19,10 @@ use crate::error::{internal, raise, raise_row};
 
 fn overflow(plan: &TotalPlan) -> DataFusionError {
     raise(match plan.sum {
-        DataType::Float32 | DataType::Float64 => {
-            ValueError::new(common::sqlstate::SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow")
-        }
+        DataType::Float32 | DataType::Float64 => ValueError::new(
+            common::sqlstate::SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "value out of range: overflow",
+        ),
         _ => ValueError::out_of_range("numeric"),
     })
 }
@@ -47,7 +48,9 @@ fn inputs(values: &[ArrayRef]) -> DataFusionResult<&ArrayRef> {
 /// The argument, with NULLs where a filter does not hold.
 fn wanted(values: &[ArrayRef], filter: Option<&BooleanArray>) -> DataFusionResult<ArrayRef> {
     let Some(filter) = filter else { return inputs(values).cloned() };
-    let holds = filter.nulls().map_or_else(|| filter.values().clone(), |known| known.inner() & filter.values());
+    let holds = filter
+        .nulls()
+        .map_or_else(|| filter.values().clone(), |known| known.inner() & filter.values());
     Ok(arrow::compute::nullif(inputs(values)?, &BooleanArray::new(!&holds, None))?)
 }
 
@@ -178,8 +181,11 @@ impl<N: Number> GroupsAccumulator for TotalGroups<N> {
     fn evaluate(&mut self, emit_to: EmitTo) -> DataFusionResult<ArrayRef> {
         let sums = emit_to.take_needed(&mut self.sums);
         let counts = emit_to.take_needed(&mut self.counts);
-        let results: DataFusionResult<Vec<Datum>> =
-            sums.into_iter().zip(counts).map(|(sum, count)| finish(&self.plan, sum, count)).collect();
+        let results: DataFusionResult<Vec<Datum>> = sums
+            .into_iter()
+            .zip(counts)
+            .map(|(sum, count)| finish(&self.plan, sum, count))
+            .collect();
         array_from(self.plan.result, &results?).map_err(raise_row)
     }
 
@@ -190,7 +196,12 @@ impl<N: Number> GroupsAccumulator for TotalGroups<N> {
         Ok(vec![N::column(sums, valid, &self.plan.sum)?, Arc::new(Int64Array::from(counts))])
     }
 
-    fn merge_batch(&mut self, values: &[ArrayRef], group_indices: &[usize], total_num_groups: usize) -> DataFusionResult<()> {
+    fn merge_batch(
+        &mut self,
+        values: &[ArrayRef],
+        group_indices: &[usize],
+        total_num_groups: usize,
+    ) -> DataFusionResult<()> {
         self.resize(total_num_groups);
         let (column, parts) = state_columns(values)?;
         let Self { plan, sums, counts } = self;
@@ -202,7 +213,11 @@ impl<N: Number> GroupsAccumulator for TotalGroups<N> {
         })
     }
 
-    fn convert_to_state(&self, values: &[ArrayRef], opt_filter: Option<&BooleanArray>) -> DataFusionResult<Vec<ArrayRef>> {
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        opt_filter: Option<&BooleanArray>,
+    ) -> DataFusionResult<Vec<ArrayRef>> {
         let input = &wanted(values, opt_filter)?;
         let mut sums = vec![N::default(); input.len()];
         let mut counts = vec![0; input.len()];

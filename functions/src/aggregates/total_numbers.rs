@@ -3,15 +3,20 @@
 use std::sync::Arc;
 
 use common::numeric::Numeric;
-use datafusion::arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, Decimal128Array, Decimal256Array, PrimitiveArray};
+use datafusion::arrow::array::{
+    Array, ArrayRef, ArrowPrimitiveType, AsArray, Decimal128Array, Decimal256Array, PrimitiveArray,
+};
 use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, i256,
+    DataType, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type, Int32Type,
+    Int64Type, i256,
 };
 use datafusion::arrow::error::ArrowError;
 
 /// A number that sums are kept in.
-pub(crate) trait Number: Copy + PartialEq + Default + Send + Sync + std::fmt::Debug + 'static {
+pub(crate) trait Number:
+    Copy + PartialEq + Default + Send + Sync + std::fmt::Debug + 'static
+{
     /// What stands for NaN, where the type has none of its own.
     const NAN: Option<Self> = None;
 
@@ -66,7 +71,9 @@ impl Number for i128 {
     }
 
     fn column(values: Vec<Self>, valid: NullBuffer, ty: &DataType) -> Result<ArrayRef, ArrowError> {
-        Ok(Arc::new(Decimal128Array::try_new(values.into(), Some(valid))?.with_data_type(ty.clone())))
+        Ok(Arc::new(
+            Decimal128Array::try_new(values.into(), Some(valid))?.with_data_type(ty.clone()),
+        ))
     }
 
     fn exact(self, scale: i8) -> Option<Numeric> {
@@ -92,14 +99,18 @@ impl Number for i256 {
 
     fn each<E>(array: &ArrayRef, take: impl FnMut(usize, Self) -> Result<(), E>) -> Result<(), E> {
         match array.data_type() {
-            DataType::Decimal128(..) => each_of::<Decimal128Type, _, _>(array, crate::operators::decimals::wide, take),
+            DataType::Decimal128(..) => {
+                each_of::<Decimal128Type, _, _>(array, crate::operators::decimals::wide, take)
+            }
             DataType::Decimal256(..) => each_of::<Decimal256Type, _, _>(array, |v| v, take),
             _ => Ok(()),
         }
     }
 
     fn column(values: Vec<Self>, valid: NullBuffer, ty: &DataType) -> Result<ArrayRef, ArrowError> {
-        Ok(Arc::new(Decimal256Array::try_new(values.into(), Some(valid))?.with_data_type(ty.clone())))
+        Ok(Arc::new(
+            Decimal256Array::try_new(values.into(), Some(valid))?.with_data_type(ty.clone()),
+        ))
     }
 
     fn exact(self, scale: i8) -> Option<Numeric> {
@@ -123,14 +134,21 @@ macro_rules! float_number {
                 self.plus(-other)
             }
 
-            fn each<E>(array: &ArrayRef, take: impl FnMut(usize, Self) -> Result<(), E>) -> Result<(), E> {
+            fn each<E>(
+                array: &ArrayRef,
+                take: impl FnMut(usize, Self) -> Result<(), E>,
+            ) -> Result<(), E> {
                 match array.data_type() {
                     DataType::Float32 => each_of::<Float32Type, _, _>(array, Self::from, take),
                     _ => each_of::<$arrow, _, _>(array, |v| v, take),
                 }
             }
 
-            fn column(values: Vec<Self>, valid: NullBuffer, _: &DataType) -> Result<ArrayRef, ArrowError> {
+            fn column(
+                values: Vec<Self>,
+                valid: NullBuffer,
+                _: &DataType,
+            ) -> Result<ArrayRef, ArrowError> {
                 Ok(Arc::new(PrimitiveArray::<$arrow>::try_new(values.into(), Some(valid))?))
             }
 

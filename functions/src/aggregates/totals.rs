@@ -1,8 +1,8 @@
 //! `sum` and `avg`.
 //!
-//! Sums of integers and of decimals of up to 28 digits are kept in 128 bits, of longer decimals in 256, of floats in the result's type; they are
-//! exact where the input is. Numerics in byte form and intervals go through [`TotalState`], one row at a time; so does whatever has
-//! DISTINCT.
+//! Sums of integers and of decimals of up to 28 digits are kept in 128 bits, of longer decimals in
+//! 256, of floats in the result's type; they are exact where the input is. Numerics in byte form
+//! and intervals go through [`TotalState`], one row at a time; so does whatever has DISTINCT.
 
 use common::datum::Datum;
 use common::interval::Interval;
@@ -34,17 +34,39 @@ pub(crate) fn kinds() -> Vec<(String, RowKind)> {
     let make = |goal: Goal| {
         move |signature: &str| {
             let kind = match goal {
-                Goal::Sum => RowKind::new(|shape| Box::new(TotalState::new(Goal::Sum, shape.result)), state_types),
-                Goal::Average => RowKind::new(|shape| Box::new(TotalState::new(Goal::Average, shape.result)), state_types),
+                Goal::Sum => RowKind::new(
+                    |shape| Box::new(TotalState::new(Goal::Sum, shape.result)),
+                    state_types,
+                ),
+                Goal::Average => RowKind::new(
+                    |shape| Box::new(TotalState::new(Goal::Average, shape.result)),
+                    state_types,
+                ),
             };
             (signature.to_owned(), RowKind { total: Some(goal), ..kind })
         }
     };
-    let sums =
-        ["sum(int2) int8", "sum(int4) int8", "sum(int8) numeric", "sum(numeric) numeric", "sum(float4) float4", "sum(float8) float8"];
-    let averages =
-        ["avg(int2) numeric", "avg(int4) numeric", "avg(int8) numeric", "avg(numeric) numeric", "avg(float4) float8", "avg(float8) float8"];
-    let mut out: Vec<_> = sums.into_iter().map(make(Goal::Sum)).chain(averages.into_iter().map(make(Goal::Average))).collect();
+    let sums = [
+        "sum(int2) int8",
+        "sum(int4) int8",
+        "sum(int8) numeric",
+        "sum(numeric) numeric",
+        "sum(float4) float4",
+        "sum(float8) float8",
+    ];
+    let averages = [
+        "avg(int2) numeric",
+        "avg(int4) numeric",
+        "avg(int8) numeric",
+        "avg(numeric) numeric",
+        "avg(float4) float8",
+        "avg(float8) float8",
+    ];
+    let mut out: Vec<_> = sums
+        .into_iter()
+        .map(make(Goal::Sum))
+        .chain(averages.into_iter().map(make(Goal::Average)))
+        .collect();
     out.push(make(Goal::Sum)("sum(money) money"));
     out.push(make(Goal::Sum)("sum(interval) interval"));
     out.push(make(Goal::Average)("avg(interval) interval"));
@@ -64,9 +86,15 @@ impl TotalPlan {
     /// `None` for inputs that are not summed column by column.
     pub(crate) fn new(goal: Goal, input: &DataType, result: SqlType) -> Option<Self> {
         let sum = match input {
-            DataType::Int16 | DataType::Int32 | DataType::Int64 => DataType::Decimal128(DECIMAL128_DIGITS, 0),
-            DataType::Decimal128(precision, scale) if *precision <= NARROW_DIGITS => DataType::Decimal128(DECIMAL128_DIGITS, *scale),
-            DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => DataType::Decimal256(DECIMAL256_DIGITS, *scale),
+            DataType::Int16 | DataType::Int32 | DataType::Int64 => {
+                DataType::Decimal128(DECIMAL128_DIGITS, 0)
+            }
+            DataType::Decimal128(precision, scale) if *precision <= NARROW_DIGITS => {
+                DataType::Decimal128(DECIMAL128_DIGITS, *scale)
+            }
+            DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
+                DataType::Decimal256(DECIMAL256_DIGITS, *scale)
+            }
             DataType::Float32 if goal == Goal::Sum => DataType::Float32,
             DataType::Float32 | DataType::Float64 => DataType::Float64,
             _ => return None,
@@ -86,7 +114,9 @@ impl TotalPlan {
     pub(crate) fn accumulator(self) -> Box<dyn Accumulator> {
         match self.sum {
             DataType::Decimal128(..) => Box::new(TotalAccumulator::<i128>::new(self)),
-            DataType::Decimal256(..) => Box::new(TotalAccumulator::<arrow::datatypes::i256>::new(self)),
+            DataType::Decimal256(..) => {
+                Box::new(TotalAccumulator::<arrow::datatypes::i256>::new(self))
+            }
             DataType::Float32 => Box::new(TotalAccumulator::<f32>::new(self)),
             _ => Box::new(TotalAccumulator::<f64>::new(self)),
         }
@@ -103,12 +133,23 @@ impl TotalPlan {
 }
 
 /// A sum of whole or decimal numbers as the result's type.
-pub(super) fn finish_numeric(goal: Goal, sum: &Numeric, count: i64, result: SqlType) -> Result<Datum, ValueError> {
+pub(super) fn finish_numeric(
+    goal: Goal,
+    sum: &Numeric,
+    count: i64,
+    result: SqlType,
+) -> Result<Datum, ValueError> {
     if goal == Goal::Average {
         return Ok(Datum::Numeric(decimal::div(sum, &Numeric::from(count))?));
     }
     if matches!(result.scalar, Scalar::Int8 | Scalar::Money) {
-        let overflow = || ValueError::out_of_range(if result.scalar == Scalar::Money { "money" } else { "bigint" });
+        let overflow = || {
+            ValueError::out_of_range(if result.scalar == Scalar::Money {
+                "money"
+            } else {
+                "bigint"
+            })
+        };
         let Numeric::Finite(value) = sum else { return Err(overflow()) };
         return value.to_i64().map(Datum::Int8).ok_or_else(overflow);
     }
@@ -164,7 +205,9 @@ impl TotalState {
         self.count += count;
         self.sum = Some(match (self.sum.take(), next) {
             (Some(Sum::Numeric(a)), Sum::Numeric(b)) => Sum::Numeric(decimal::add(&a, &b)?),
-            (Some(Sum::Float(a)), Sum::Float(b)) => Sum::Float(crate::operators::arithmetic::checked(a + b, a, b)?),
+            (Some(Sum::Float(a)), Sum::Float(b)) => {
+                Sum::Float(crate::operators::arithmetic::checked(a + b, a, b)?)
+            }
             (Some(Sum::Interval(a)), Sum::Interval(b)) => Sum::Interval(interval::add(a, b)?),
             (_, next) => next,
         });
@@ -200,7 +243,9 @@ impl RowState for TotalState {
             Some(Sum::Numeric(sum)) => finish_numeric(self.goal, sum, self.count, self.result),
             Some(Sum::Float(sum)) => Ok(finish_float(self.goal, *sum, self.count, self.result)),
             Some(Sum::Interval(sum)) if self.goal == Goal::Sum => Ok(Datum::Interval(*sum)),
-            Some(Sum::Interval(sum)) => Ok(Datum::Interval(interval::div(*sum, self.count as f64)?)),
+            Some(Sum::Interval(sum)) => {
+                Ok(Datum::Interval(interval::div(*sum, self.count as f64)?))
+            }
         }
     }
 }

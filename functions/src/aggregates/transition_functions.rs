@@ -1,4 +1,5 @@
-//! The steps of PostgreSQL's own aggregates whose states are arrays, of which users make aggregates: `float8_accum`, `int8_avg`, ….
+//! The steps of PostgreSQL's own aggregates whose states are arrays, of which users make
+//! aggregates: `float8_accum`, `int8_avg`, ….
 
 use common::datum::Datum;
 use common::numeric::Numeric;
@@ -20,20 +21,33 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("float8_regr_combine(float8[],float8[]) float8[]", |a| of_floats(a, 6)),
         row("int2_avg_accum(int8[],int2) int8[]", |a| with_more(a, (1, a.int2(1)?.into()))),
         row("int4_avg_accum(int8[],int4) int8[]", |a| with_more(a, (1, a.int4(1)?.into()))),
-        row("int2_avg_accum_inv(int8[],int2) int8[]", |a| with_more(a, (-1, -i64::from(a.int2(1)?)))),
-        row("int4_avg_accum_inv(int8[],int4) int8[]", |a| with_more(a, (-1, -i64::from(a.int4(1)?)))),
+        row("int2_avg_accum_inv(int8[],int2) int8[]", |a| {
+            with_more(a, (-1, -i64::from(a.int2(1)?)))
+        }),
+        row("int4_avg_accum_inv(int8[],int4) int8[]", |a| {
+            with_more(a, (-1, -i64::from(a.int4(1)?)))
+        }),
         row("int4_avg_combine(int8[],int8[]) int8[]", |a| with_more(a, count_and_sum(a, 1)?)),
         row("int2int4_sum(int8[]) int8", |a| {
-            count_and_sum(a, 0).map(|(count, sum)| if count == 0 { Datum::Null } else { Datum::Int8(sum) })
+            count_and_sum(a, 0)
+                .map(|(count, sum)| if count == 0 { Datum::Null } else { Datum::Int8(sum) })
         }),
         row("int8_avg(int8[]) numeric", |a| match count_and_sum(a, 0)? {
             (0, _) => Ok(Datum::Null),
-            (count, sum) => decimal::div(&Numeric::from(sum), &Numeric::from(count)).map(Datum::Numeric),
+            (count, sum) => {
+                decimal::div(&Numeric::from(sum), &Numeric::from(count)).map(Datum::Numeric)
+            }
         }),
     ];
     let of_one = ["avg", "var_pop", "var_samp", "stddev_pop", "stddev_samp"];
-    out.extend(of_one.map(|name| row(&format!("float8_{name}(float8[]) float8"), |a| of_floats(a, 3))));
-    out.extend(REGRESSIONS.iter().map(|name| row(&format!("float8_{name}(float8[]) float8"), |a| of_floats(a, 6))));
+    out.extend(
+        of_one.map(|name| row(&format!("float8_{name}(float8[]) float8"), |a| of_floats(a, 3))),
+    );
+    out.extend(
+        REGRESSIONS
+            .iter()
+            .map(|name| row(&format!("float8_{name}(float8[]) float8"), |a| of_floats(a, 6))),
+    );
     out
 }
 
@@ -55,5 +69,7 @@ fn count_and_sum(args: &Args<'_>, index: usize) -> Result<(i64, i64), ValueError
 
 fn with_more(args: &Args<'_>, more: (i64, i64)) -> Value {
     let (count, sum) = count_and_sum(args, 0)?;
-    Ok(Datum::Array(vec![Datum::Int8(count.wrapping_add(more.0)), Datum::Int8(sum.wrapping_add(more.1))].into()))
+    Ok(Datum::Array(
+        vec![Datum::Int8(count.wrapping_add(more.0)), Datum::Int8(sum.wrapping_add(more.1))].into(),
+    ))
 }

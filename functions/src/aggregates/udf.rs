@@ -15,7 +15,9 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility,
+};
 
 use super::collecting::{Collecting, Sliding};
 use super::rows::RowState;
@@ -136,12 +138,19 @@ pub(crate) fn packed(values: Vec<Datum>, ty: SqlType) -> DataFusionResult<Scalar
 
 /// What [`packed`] made, of one row of a column.
 pub(crate) fn unpacked(array: &ArrayRef, row: usize, ty: SqlType) -> DataFusionResult<Vec<Datum>> {
-    let bytes = array.as_binary_opt::<i32>().filter(|b| b.is_valid(row)).map_or(&[0_u8][..], |b| b.value(row));
+    let bytes = array
+        .as_binary_opt::<i32>()
+        .filter(|b| b.is_valid(row))
+        .map_or(&[0_u8][..], |b| b.value(row));
     decode_array(ty, bytes).map(CommonArray::into_elements).map_err(raise_row)
 }
 
 /// The arguments of one row.
-pub(crate) fn row_of(values: &[ArrayRef], row: usize, types: &[SqlType]) -> DataFusionResult<Vec<Datum>> {
+pub(crate) fn row_of(
+    values: &[ArrayRef],
+    row: usize,
+    types: &[SqlType],
+) -> DataFusionResult<Vec<Datum>> {
     values.iter().zip(types).map(|(array, ty)| cell(array, row, *ty).map_err(raise_row)).collect()
 }
 
@@ -156,8 +165,22 @@ impl OwnAggregate {
     ) -> Self {
         let letters: String = order.iter().map(|o| o.letter()).collect();
         let mark = if distinct { "d" } else { "" };
-        let name = format!("{}#{}>{};{count};{letters};{mark}", definition.key, write_types(&types), write_type(result));
-        Self { name, definition, count, types, result, distinct, order, signature: Signature::user_defined(Volatility::Immutable) }
+        let name = format!(
+            "{}#{}>{};{count};{letters};{mark}",
+            definition.key,
+            write_types(&types),
+            write_type(result)
+        );
+        Self {
+            name,
+            definition,
+            count,
+            types,
+            result,
+            distinct,
+            order,
+            signature: Signature::user_defined(Volatility::Immutable),
+        }
     }
 
     fn plan(&self) -> Plan {
@@ -187,14 +210,16 @@ pub(crate) fn udf_by_name(name: &str) -> Option<Arc<AggregateUDF>> {
     let mut parts = rest.split(';');
     let (types, result) = parts.next()?.split_once('>')?;
     let count: usize = parts.next()?.parse().ok()?;
-    let order: Option<Vec<SortDirection>> = parts.next()?.chars().map(SortDirection::from_letter).collect();
+    let order: Option<Vec<SortDirection>> =
+        parts.next()?.chars().map(SortDirection::from_letter).collect();
     let distinct = parts.next()? == "d";
     let types = read_types(types)?;
     let order = order?;
     if count + order.len() != types.len() {
         return None;
     }
-    let aggregate = OwnAggregate::new(table::by_key(key)?, count, types, read_type(result)?, distinct, order);
+    let aggregate =
+        OwnAggregate::new(table::by_key(key)?, count, types, read_type(result)?, distinct, order);
     Some(Arc::new(AggregateUDF::new_from_impl(aggregate)))
 }
 
@@ -228,7 +253,9 @@ impl AggregateUDFImpl for OwnAggregate {
         } else {
             (plan.kind()?.state)(&plan.shape()).into_iter().map(SqlType::arrow).collect()
         };
-        let field = |(at, ty): (usize, DataType)| Arc::new(Field::new(format_state_name(args.name, &format!("state{at}")), ty, true));
+        let field = |(at, ty): (usize, DataType)| {
+            Arc::new(Field::new(format_state_name(args.name, &format!("state{at}")), ty, true))
+        };
         Ok(types.into_iter().enumerate().map(field).collect())
     }
 
@@ -243,7 +270,10 @@ impl AggregateUDFImpl for OwnAggregate {
         Ok(Box::new(RowAccumulator::new(plan)?))
     }
 
-    fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DataFusionResult<Box<dyn Accumulator>> {
+    fn create_sliding_accumulator(
+        &self,
+        args: AccumulatorArgs<'_>,
+    ) -> DataFusionResult<Box<dyn Accumulator>> {
         match self.total(args.expr_fields.first().map(|f| f.data_type())) {
             Some(total) if total.is_exact() => Ok(total.accumulator()),
             _ => Ok(Box::new(Sliding::new(self.plan()))),
@@ -254,7 +284,10 @@ impl AggregateUDFImpl for OwnAggregate {
         self.total(args.expr_fields.first().map(|f| f.data_type())).is_some()
     }
 
-    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DataFusionResult<Box<dyn GroupsAccumulator>> {
+    fn create_groups_accumulator(
+        &self,
+        args: AccumulatorArgs<'_>,
+    ) -> DataFusionResult<Box<dyn GroupsAccumulator>> {
         let total = self.total(args.expr_fields.first().map(|f| f.data_type()));
         Ok(total.ok_or_else(|| internal("no accumulator over groups"))?.groups_accumulator())
     }
@@ -272,7 +305,12 @@ struct RowAccumulator {
 impl RowAccumulator {
     fn new(plan: Plan) -> DataFusionResult<Self> {
         let kind = plan.kind()?;
-        Ok(Self { strict: kind.strict, state_types: (kind.state)(&plan.shape()), state: plan.state()?, plan })
+        Ok(Self {
+            strict: kind.strict,
+            state_types: (kind.state)(&plan.shape()),
+            state: plan.state()?,
+            plan,
+        })
     }
 }
 
@@ -298,7 +336,12 @@ impl Accumulator for RowAccumulator {
     }
 
     fn state(&mut self) -> DataFusionResult<Vec<ScalarValue>> {
-        self.state.state().iter().zip(&self.state_types).map(|(value, ty)| scalar(value, *ty)).collect()
+        self.state
+            .state()
+            .iter()
+            .zip(&self.state_types)
+            .map(|(value, ty)| scalar(value, *ty))
+            .collect()
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DataFusionResult<()> {

@@ -1,4 +1,5 @@
-//! Casts of columns: Arrow's own kernels where they agree with PostgreSQL, one value at a time elsewhere.
+//! Casts of columns: Arrow's own kernels where they agree with PostgreSQL, one value at a time
+//! elsewhere.
 
 use std::sync::Arc;
 
@@ -7,9 +8,13 @@ use common::columns::{array_from, cell};
 use common::interrupt::Pace;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, Float64Array, PrimitiveArray, StringBuilder};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryBuilder, Float64Array, PrimitiveArray, StringBuilder,
+};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Date32Type, Decimal128Type, TimestampMicrosecondType};
+use datafusion::arrow::datatypes::{
+    DataType, Date32Type, Decimal128Type, TimestampMicrosecondType,
+};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::datetime;
@@ -32,7 +37,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         columns("cast(any) any", |call, args| run(call, args, true)).hidden(),
         columns("cast_by_settings(any) any", |call, args| run(call, args, true)).stable().hidden(),
         columns("assign(any) any", |call, args| run(call, args, false)).hidden(),
-        columns("assign_by_settings(any) any", |call, args| run(call, args, false)).stable().hidden(),
+        columns("assign_by_settings(any) any", |call, args| run(call, args, false))
+            .stable()
+            .hidden(),
         columns("numeric_bytes(numeric) numeric", numeric_bytes).hidden(),
     ]
 }
@@ -41,7 +48,11 @@ fn first(args: &ScalarFunctionArgs) -> DataFusionResult<&ColumnarValue> {
     args.args.first().ok_or_else(|| internal("a cast has one argument"))
 }
 
-fn run(call: &Call<'_>, args: &ScalarFunctionArgs, explicit: bool) -> DataFusionResult<ColumnarValue> {
+fn run(
+    call: &Call<'_>,
+    args: &ScalarFunctionArgs,
+    explicit: bool,
+) -> DataFusionResult<ColumnarValue> {
     let from = call.arg_types.first().copied().unwrap_or(SqlType::from(Scalar::Text));
     on_array(first(args)?, |array| {
         if let Some(done) = fast(call, array, from, call.result) {
@@ -60,19 +71,40 @@ fn run(call: &Call<'_>, args: &ScalarFunctionArgs, explicit: bool) -> DataFusion
     })
 }
 
-/// The kernels for whole arrays; `None` leaves it to the values one by one, also to tell which value is wrong.
+/// The kernels for whole arrays; `None` leaves it to the values one by one, also to tell which
+/// value is wrong.
 fn fast(call: &Call<'_>, array: &ArrayRef, from: SqlType, to: SqlType) -> Option<ArrayRef> {
     let exact = CastOptions { safe: false, ..CastOptions::default() };
     match (array.data_type(), to.arrow()) {
-        (DataType::Decimal128(..), _) if array.as_primitive::<Decimal128Type>().values().contains(&Numeric::UNSCALED_NAN) => None,
-        (DataType::Int16 | DataType::Int32 | DataType::Int64, target @ (DataType::Int16 | DataType::Int32))
-        | (DataType::Int16 | DataType::Int32 | DataType::Int64, target @ DataType::Decimal128(..))
-        | (DataType::Decimal128(..), target @ DataType::Decimal128(..)) => cast_with_options(array, &target, &exact).ok(),
-        (DataType::Date32 | DataType::Timestamp(..), DataType::Date32 | DataType::Timestamp(..)) if to.typmod < 0 => {
-            dates(call, array, from, to)
+        (DataType::Decimal128(..), _)
+            if array.as_primitive::<Decimal128Type>().values().contains(&Numeric::UNSCALED_NAN) =>
+        {
+            None
         }
-        (DataType::Decimal128(_, scale), DataType::Float64) => Some(decimal_to_float8(array, *scale)),
-        (_, DataType::Utf8) if paths::is_text(to) && to.typmod < 0 && to.scalar != Scalar::Name && prints_by_itself(from) => {
+        (
+            DataType::Int16 | DataType::Int32 | DataType::Int64,
+            target @ (DataType::Int16 | DataType::Int32),
+        )
+        | (
+            DataType::Int16 | DataType::Int32 | DataType::Int64,
+            target @ DataType::Decimal128(..),
+        )
+        | (DataType::Decimal128(..), target @ DataType::Decimal128(..)) => {
+            cast_with_options(array, &target, &exact).ok()
+        }
+        (
+            DataType::Date32 | DataType::Timestamp(..),
+            DataType::Date32 | DataType::Timestamp(..),
+        ) if to.typmod < 0 => dates(call, array, from, to),
+        (DataType::Decimal128(_, scale), DataType::Float64) => {
+            Some(decimal_to_float8(array, *scale))
+        }
+        (_, DataType::Utf8)
+            if paths::is_text(to)
+                && to.typmod < 0
+                && to.scalar != Scalar::Name
+                && prints_by_itself(from) =>
+        {
             print(call, array, from)
         }
         _ => None,
@@ -89,7 +121,8 @@ fn dates(call: &Call<'_>, array: &ArrayRef, from: SqlType, to: SqlType) -> Optio
         Some(Arc::new(cast.with_data_type(to.arrow())))
     };
     let micros = |op: &dyn Fn(i64) -> Result<i64, ValueError>| -> Option<ArrayRef> {
-        let cast: PrimitiveArray<Micros> = array.as_primitive_opt::<Micros>()?.try_unary(op).ok()?;
+        let cast: PrimitiveArray<Micros> =
+            array.as_primitive_opt::<Micros>()?.try_unary(op).ok()?;
         Some(Arc::new(cast.with_data_type(to.arrow())))
     };
     let to_days = |op: &dyn Fn(i64) -> i32| -> Option<ArrayRef> {
@@ -99,8 +132,12 @@ fn dates(call: &Call<'_>, array: &ArrayRef, from: SqlType, to: SqlType) -> Optio
     match (from.scalar, to.scalar) {
         (Scalar::Date, Scalar::Timestamp) => days(&datetime::date_to_timestamp),
         (Scalar::Date, Scalar::Timestamptz) => days(&|d| datetime::date_to_timestamptz(d, zone)),
-        (Scalar::Timestamp, Scalar::Timestamptz) => micros(&|t| datetime::timestamp_to_timestamptz(t, zone)),
-        (Scalar::Timestamptz, Scalar::Timestamp) => micros(&|t| Ok(datetime::timestamptz_to_timestamp(t, zone))),
+        (Scalar::Timestamp, Scalar::Timestamptz) => {
+            micros(&|t| datetime::timestamp_to_timestamptz(t, zone))
+        }
+        (Scalar::Timestamptz, Scalar::Timestamp) => {
+            micros(&|t| Ok(datetime::timestamptz_to_timestamp(t, zone)))
+        }
         (Scalar::Timestamp, Scalar::Date) => to_days(&datetime::timestamp_to_date),
         (Scalar::Timestamptz, Scalar::Date) => to_days(&|t| datetime::timestamptz_to_date(t, zone)),
         _ => None,

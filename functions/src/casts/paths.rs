@@ -22,7 +22,8 @@ pub(crate) enum Path {
 use CastContext::{Assignment, Explicit, Implicit};
 use Path::{Catalog, Relabel, Settings, Value, Widen};
 
-/// The weakest context in which the cast is allowed, and its path; `None` where there is no such cast.
+/// The weakest context in which the cast is allowed, and its path; `None` where there is no such
+/// cast.
 pub(crate) fn find(from: SqlType, to: SqlType) -> Option<(CastContext, Path)> {
     if from.is_array && to.is_array {
         return match find(from.element(), to.element())? {
@@ -69,24 +70,31 @@ fn numbers(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
     use Scalar::{Bool, Float4, Float8, Int2, Int4, Int8, Money, Numeric};
     Some(match (from, to) {
         (Int4 | Int8 | Numeric, Money) | (Money, Numeric) => (Assignment, Value),
-        (Int2, Int4 | Int8 | Float4 | Float8) | (Int4, Int8 | Float4 | Float8) | (Int8, Float4 | Float8) | (Float4, Float8) => {
-            (Implicit, Widen)
-        }
+        (Int2, Int4 | Int8 | Float4 | Float8)
+        | (Int4, Int8 | Float4 | Float8)
+        | (Int8, Float4 | Float8)
+        | (Float4, Float8) => (Implicit, Widen),
         (Int2 | Int4 | Int8, Numeric) | (Numeric, Float4 | Float8) => (Implicit, Value),
-        (Int4, Int2) | (Int8, Int2 | Int4) | (Float8, Float4 | Int2 | Int4 | Int8 | Numeric) => (Assignment, Value),
+        (Int4, Int2) | (Int8, Int2 | Int4) | (Float8, Float4 | Int2 | Int4 | Int8 | Numeric) => {
+            (Assignment, Value)
+        }
         (Float4 | Numeric, Int2 | Int4 | Int8) | (Float4, Numeric) => (Assignment, Value),
         (Int4, Bool) | (Bool, Int4) => (Explicit, Value),
         _ => return None,
     })
 }
 
-/// Whether a cast needs no function of pg_cast: the representations are the same, or it goes through text.
+/// Whether a cast needs no function of pg_cast: the representations are the same, or it goes
+/// through text.
 pub(crate) fn is_by_name(from: SqlType, to: SqlType) -> bool {
     let Some((_, path)) = find(from, to) else { return false };
     if from.is_array || to.is_array {
         return true;
     }
-    if matches!((from.scalar, to.scalar), (Scalar::Inet | Scalar::Cidr | Scalar::Bool, Scalar::Bpchar | Scalar::Varchar)) {
+    if matches!(
+        (from.scalar, to.scalar),
+        (Scalar::Inet | Scalar::Cidr | Scalar::Bool, Scalar::Bpchar | Scalar::Varchar)
+    ) {
         return false;
     }
     let own = numbers(from.scalar, to.scalar)
@@ -108,13 +116,19 @@ pub(crate) fn is_registered(scalar: Scalar) -> bool {
 }
 
 fn objects(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
-    use Scalar::{Bpchar, Int2, Int4, Int8, Name, Oid, Regclass, Regoper, Regoperator, Regproc, Regprocedure, Text, Unknown, Varchar};
+    use Scalar::{
+        Bpchar, Int2, Int4, Int8, Name, Oid, Regclass, Regoper, Regoperator, Regproc, Regprocedure,
+        Text, Unknown, Varchar,
+    };
     Some(match (from, to) {
         (Int2 | Int4 | Int8, to) if is_object(to) => (Implicit, Value),
         (from, Int4 | Int8) if is_object(from) => (Assignment, Value),
         (Oid, to) if is_registered(to) => (Implicit, Relabel),
         (from, Oid) if is_registered(from) => (Implicit, Relabel),
-        (Regproc, Regprocedure) | (Regprocedure, Regproc) | (Regoper, Regoperator) | (Regoperator, Regoper) => (Implicit, Relabel),
+        (Regproc, Regprocedure)
+        | (Regprocedure, Regproc)
+        | (Regoper, Regoperator)
+        | (Regoperator, Regoper) => (Implicit, Relabel),
         (Text | Varchar, Regclass) => (Implicit, Catalog),
         (Text | Varchar | Bpchar | Name | Unknown, to) if is_registered(to) => (Explicit, Catalog),
         (from, Text | Varchar | Bpchar | Name) if is_registered(from) => (Assignment, Catalog),
@@ -124,7 +138,16 @@ fn objects(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
 
 /// Whether a type is one of the character types.
 pub(crate) fn is_text(ty: SqlType) -> bool {
-    !ty.is_array && matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Name | Scalar::Unknown)
+    !ty.is_array
+        && matches!(
+            ty.scalar,
+            Scalar::Text
+                | Scalar::Varchar
+                | Scalar::Bpchar
+                | Scalar::Citext
+                | Scalar::Name
+                | Scalar::Unknown
+        )
 }
 
 fn texts(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
@@ -189,10 +212,13 @@ fn geometry(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
     }
     let (Scalar::Geometry(from), Scalar::Geometry(to)) = (from, to) else { return None };
     match (from, to) {
-        (Point, Box) | (Shape::Path, Polygon) | (Box, Polygon) | (Polygon, Shape::Path) => Some((Assignment, Value)),
-        (Lseg | Box | Polygon | Circle, Point) | (Box, Lseg | Circle) | (Polygon, Box | Circle) | (Circle, Box | Polygon) => {
-            Some((Explicit, Value))
+        (Point, Box) | (Shape::Path, Polygon) | (Box, Polygon) | (Polygon, Shape::Path) => {
+            Some((Assignment, Value))
         }
+        (Lseg | Box | Polygon | Circle, Point)
+        | (Box, Lseg | Circle)
+        | (Polygon, Box | Circle)
+        | (Circle, Box | Polygon) => Some((Explicit, Value)),
         _ => None,
     }
 }
@@ -202,7 +228,11 @@ fn through_text(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
     let (from_text, to_text) = (is_text(from.into()), is_text(to.into()));
 
     let path = |scalar| match scalar {
-        Scalar::Date | Scalar::Time | Scalar::Timestamp | Scalar::Timestamptz | Scalar::Interval => Settings,
+        Scalar::Date
+        | Scalar::Time
+        | Scalar::Timestamp
+        | Scalar::Timestamptz
+        | Scalar::Interval => Settings,
         Scalar::Float4
         | Scalar::Float8
         | Scalar::Bytea

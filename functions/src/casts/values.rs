@@ -26,17 +26,29 @@ pub(crate) struct CastEnvironment<'a> {
 }
 
 /// Casts a value and fits it to the target's modifier.
-pub(crate) fn cast_value(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
+pub(crate) fn cast_value(
+    value: &Datum,
+    from: SqlType,
+    to: SqlType,
+    env: &CastEnvironment<'_>,
+) -> Result<Datum, ValueError> {
     let plain = convert(value, from, to, env)?;
     if to.typmod < 0 { Ok(plain) } else { typmod::apply_typmod(plain, to, env.explicit) }
 }
 
-fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
+fn convert(
+    value: &Datum,
+    from: SqlType,
+    to: SqlType,
+    env: &CastEnvironment<'_>,
+) -> Result<Datum, ValueError> {
     if value.is_null() {
         return Ok(Datum::Null);
     }
     if let (Datum::Array(elements), true, true) = (value, from.is_array, to.is_array) {
-        return elements.try_map(|e| cast_value(e, from.element(), to.element(), env)).map(Datum::Array);
+        return elements
+            .try_map(|e| cast_value(e, from.element(), to.element(), env))
+            .map(Datum::Array);
     }
     if from.without_typmod() == to.without_typmod() {
         return Ok(value.clone());
@@ -57,20 +69,34 @@ fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
         return time;
     }
     match (value, from.scalar, to.scalar) {
-        (Datum::Array(texts), _, Scalar::Hstore) => crate::library::extensions::hstore::of_array(texts),
-        (Datum::Bytea(pairs), Scalar::Hstore, _) => crate::library::extensions::hstore::to_json(pairs, to.scalar, false),
+        (Datum::Array(texts), _, Scalar::Hstore) => {
+            crate::library::extensions::hstore::of_array(texts)
+        }
+        (Datum::Bytea(pairs), Scalar::Hstore, _) => {
+            crate::library::extensions::hstore::to_json(pairs, to.scalar, false)
+        }
         (Datum::Text(text), Scalar::Json, Scalar::Jsonb) => Ok(Datum::Text(parse::to_jsonb(text)?)),
         (Datum::Text(text), Scalar::Jsonb, Scalar::Json) => Ok(Datum::Text(text.clone())),
         (Datum::Text(text), Scalar::Jsonb, _) => jsonb_to(text, to, env),
-        (Datum::Text(text), Scalar::Char, Scalar::Int4) => Ok(Datum::Int4(i32::from(text_input::byte_of_char(text).cast_signed()))),
-        (Datum::Text(bits), Scalar::Bit | Scalar::Varbit, Scalar::Bit | Scalar::Varbit) => Ok(Datum::Text(bits.clone())),
-        (Datum::Text(bits), Scalar::Bit, Scalar::Int8) => bits::to_integer(bits, 64, "bigint").map(Datum::Int8),
+        (Datum::Text(text), Scalar::Char, Scalar::Int4) => {
+            Ok(Datum::Int4(i32::from(text_input::byte_of_char(text).cast_signed())))
+        }
+        (Datum::Text(bits), Scalar::Bit | Scalar::Varbit, Scalar::Bit | Scalar::Varbit) => {
+            Ok(Datum::Text(bits.clone()))
+        }
+        (Datum::Text(bits), Scalar::Bit, Scalar::Int8) => {
+            bits::to_integer(bits, 64, "bigint").map(Datum::Int8)
+        }
         (Datum::Text(bits), Scalar::Bit, Scalar::Int4) => {
             let number = bits::to_integer(bits, 32, "integer")?;
             Ok(Datum::Int4(i32::try_from(number).unwrap_or(0)))
         }
-        (Datum::Int4(number), _, Scalar::Bit) => Ok(Datum::Text(bits::of_integer(i64::from(*number), bit_length(to)))),
-        (Datum::Int8(number), _, Scalar::Bit) => Ok(Datum::Text(bits::of_integer(*number, bit_length(to)))),
+        (Datum::Int4(number), _, Scalar::Bit) => {
+            Ok(Datum::Text(bits::of_integer(i64::from(*number), bit_length(to))))
+        }
+        (Datum::Int8(number), _, Scalar::Bit) => {
+            Ok(Datum::Text(bits::of_integer(*number, bit_length(to))))
+        }
         (Datum::Bytea(bytes), Scalar::Inet | Scalar::Cidr, Scalar::Inet | Scalar::Cidr) => {
             Ok(crate::library::networks::cast(bytes, to.scalar).unwrap_or(Datum::Null))
         }
@@ -80,7 +106,13 @@ fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
         },
         (Datum::Bytea(range), Scalar::Range(kind), Scalar::Multirange(_)) => {
             let ranges = types::value::range::from_bytes(range, kind).unwrap_or_default();
-            Ok(Datum::Bytea(types::value::multirange::to_bytes(&types::value::multirange::make(vec![ranges], kind)?).into()))
+            Ok(Datum::Bytea(
+                types::value::multirange::to_bytes(&types::value::multirange::make(
+                    vec![ranges],
+                    kind,
+                )?)
+                .into(),
+            ))
         }
         (Datum::Bytea(address), Scalar::Macaddr, Scalar::Macaddr8) => {
             Ok(Datum::Bytea(types::network::macaddr8::of_macaddr(address).into()))
@@ -88,9 +120,15 @@ fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
         (Datum::Bytea(address), Scalar::Macaddr8, Scalar::Macaddr) => {
             Ok(Datum::Bytea(types::network::macaddr8::to_macaddr(address)?.into()))
         }
-        (Datum::Bytea(figure), Scalar::Geometry(from), Scalar::Geometry(to)) => crate::library::geometry::cast(figure, from, to),
-        (Datum::Bytea(number), Scalar::Xid8, Scalar::Xid) => Ok(Datum::Oid(types::system::transaction_ids::long_from_bytes(number) as u32)),
-        (Datum::Bytea(row), _, Scalar::Row(of)) if from.scalar.is_row() => cast_record(row, of.definition(), env),
+        (Datum::Bytea(figure), Scalar::Geometry(from), Scalar::Geometry(to)) => {
+            crate::library::geometry::cast(figure, from, to)
+        }
+        (Datum::Bytea(number), Scalar::Xid8, Scalar::Xid) => {
+            Ok(Datum::Oid(types::system::transaction_ids::long_from_bytes(number) as u32))
+        }
+        (Datum::Bytea(row), _, Scalar::Row(of)) if from.scalar.is_row() => {
+            cast_record(row, of.definition(), env)
+        }
         _ => fail(SqlState::CANNOT_COERCE, format!("cannot cast type {from} to {to}")),
     }
 }
@@ -100,18 +138,33 @@ fn bit_length(ty: SqlType) -> usize {
     usize::try_from(ty.typmod).unwrap_or(1)
 }
 
-fn to_text(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
+fn to_text(
+    value: &Datum,
+    from: SqlType,
+    to: SqlType,
+    env: &CastEnvironment<'_>,
+) -> Result<Datum, ValueError> {
     let text = match value {
         Datum::Text(text) if from.scalar == Scalar::Bpchar => text.trim_end_matches(' ').to_owned(),
         Datum::Text(text) => text.clone(),
         // An address as a text shows its mask.
-        Datum::Bytea(bytes) if matches!(from.scalar, Scalar::Inet | Scalar::Cidr) && !from.is_array && to.scalar != Scalar::Name => {
+        Datum::Bytea(bytes)
+            if matches!(from.scalar, Scalar::Inet | Scalar::Cidr)
+                && !from.is_array
+                && to.scalar != Scalar::Name =>
+        {
             types::network::Inet::from_bytes(bytes).map(|v| v.text(true)).unwrap_or_default()
         }
-        Datum::Bool(value) if to.scalar != Scalar::Name => (if *value { "true" } else { "false" }).to_owned(),
+        Datum::Bool(value) if to.scalar != Scalar::Name => {
+            (if *value { "true" } else { "false" }).to_owned()
+        }
         _ => text_output::to_text(value, from, env.format),
     };
-    Ok(Datum::Text(if to.scalar == Scalar::Name { text_input::truncate_name(&text).to_owned() } else { text }))
+    Ok(Datum::Text(if to.scalar == Scalar::Name {
+        text_input::truncate_name(&text).to_owned()
+    } else {
+        text
+    }))
 }
 
 fn from_text(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
@@ -125,7 +178,9 @@ fn number_cast(value: &Datum, from: SqlType, to: SqlType) -> Result<Option<Datum
     Ok(Some(match value {
         Datum::Int2(v) => return integer_to(i64::from(*v), to),
         Datum::Int4(v) => return integer_to(i64::from(*v), to),
-        Datum::Int8(v) if *v < 0 && paths::is_object(to) => return Err(ValueError::out_of_range("OID")),
+        Datum::Int8(v) if *v < 0 && paths::is_object(to) => {
+            return Err(ValueError::out_of_range("OID"));
+        }
         Datum::Int8(v) => return integer_to(*v, to),
         // The same bits, as in PostgreSQL.
         Datum::Oid(v) if to == Scalar::Int4 => Datum::Int4(v.cast_signed()),
@@ -141,7 +196,9 @@ fn number_cast(value: &Datum, from: SqlType, to: SqlType) -> Result<Option<Datum
             _ => return float_to_integer(*v, to),
         },
         Datum::Numeric(v) => return numeric_to(v, to),
-        Datum::Bool(v) if from.scalar == Scalar::Bool && to == Scalar::Int4 => Datum::Int4(i32::from(*v)),
+        Datum::Bool(v) if from.scalar == Scalar::Bool && to == Scalar::Int4 => {
+            Datum::Int4(i32::from(*v))
+        }
         _ => return Ok(None),
     }))
 }
@@ -158,7 +215,9 @@ fn integer_to(value: i64, to: Scalar) -> Result<Option<Datum>, ValueError> {
         Scalar::Bool => Datum::Bool(value != 0),
         to if paths::is_object(to) => {
             // int4 wraps into an oid, as in PostgreSQL.
-            let oid = u32::try_from(value).ok().or_else(|| i32::try_from(value).ok().map(i32::cast_unsigned));
+            let oid = u32::try_from(value)
+                .ok()
+                .or_else(|| i32::try_from(value).ok().map(i32::cast_unsigned));
             Datum::Oid(oid.ok_or_else(|| range("OID"))?)
         }
         _ => return Ok(None),
@@ -185,7 +244,9 @@ fn float_to_integer(value: f64, to: Scalar) -> Result<Option<Datum>, ValueError>
         Scalar::Int2 => return range("smallint"),
         Scalar::Int4 if within(-2_147_483_648.0, 2_147_483_648.0) => Datum::Int4(rounded as i32),
         Scalar::Int4 => return range("integer"),
-        Scalar::Int8 if within(-9_223_372_036_854_775_808.0, 9_223_372_036_854_775_808.0) => Datum::Int8(rounded as i64),
+        Scalar::Int8 if within(-9_223_372_036_854_775_808.0, 9_223_372_036_854_775_808.0) => {
+            Datum::Int8(rounded as i64)
+        }
         Scalar::Int8 => return range("bigint"),
         _ => return Ok(None),
     }))
@@ -204,7 +265,9 @@ fn numeric_to(value: &Numeric, to: Scalar) -> Result<Option<Datum>, ValueError> 
 
 fn jsonb_to(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
     let json = parse::parse_jsonb(text)?;
-    let wrong = |kind: &str| fail(SqlState::INVALID_PARAMETER_VALUE, format!("cannot cast jsonb {kind} to type {to}"));
+    let wrong = |kind: &str| {
+        fail(SqlState::INVALID_PARAMETER_VALUE, format!("cannot cast jsonb {kind} to type {to}"))
+    };
     match (&json, to.scalar) {
         (Json::Bool(value), Scalar::Bool) => return Ok(Datum::Bool(*value)),
         (_, Scalar::Bool) => {}
@@ -225,17 +288,32 @@ fn jsonb_to(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum,
 }
 
 /// A row that is there already as one of a type with a name.
-pub(crate) fn cast_record(bytes: &[u8], to: &RowDefinition, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
+pub(crate) fn cast_record(
+    bytes: &[u8],
+    to: &RowDefinition,
+    env: &CastEnvironment<'_>,
+) -> Result<Datum, ValueError> {
     let columns = record_text::columns(bytes)?;
     let refused = |detail: String| {
         let message = format!("cannot cast type record to {}", to.display_name);
-        Err(ValueError::Other { sqlstate: SqlState::CANNOT_COERCE, message, detail: Some(detail), hint: None })
+        Err(ValueError::Other {
+            sqlstate: SqlState::CANNOT_COERCE,
+            message,
+            detail: Some(detail),
+            hint: None,
+        })
     };
     let wanted = to.visible().count();
     if columns.len() != wanted {
-        return refused(format!("Input has too {} columns.", if columns.len() < wanted { "few" } else { "many" }));
+        return refused(format!(
+            "Input has too {} columns.",
+            if columns.len() < wanted { "few" } else { "many" }
+        ));
     }
-    let cast = columns.into_iter().zip(to.visible()).map(|((from, value), (_, attribute))| cast_value(&value, from, attribute.ty, env));
+    let cast = columns
+        .into_iter()
+        .zip(to.visible())
+        .map(|((from, value), (_, attribute))| cast_value(&value, from, attribute.ty, env));
     let values = cast.collect::<Result<Vec<_>, _>>()?;
     record_text::of_values(to, values)
 }

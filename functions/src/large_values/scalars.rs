@@ -1,4 +1,5 @@
-//! Single values between DataFusion's form and ours. The common types convert directly; any other goes through a column of one row.
+//! Single values between DataFusion's form and ours. The common types convert directly; any other
+//! goes through a column of one row.
 
 use std::any::Any;
 
@@ -23,7 +24,9 @@ pub fn fixed_scalar(value: &Datum, ty: SqlType) -> Option<ScalarValue> {
         (Datum::Int8(value), Scalar::Int8) => ScalarValue::Int64(Some(*value)),
         (Datum::Oid(value), Scalar::Oid) => ScalarValue::UInt32(Some(*value)),
         (Datum::Date(value), Scalar::Date) => ScalarValue::Date32(Some(*value)),
-        (Datum::Timestamp(value), Scalar::Timestamp) => ScalarValue::TimestampMicrosecond(Some(*value), None),
+        (Datum::Timestamp(value), Scalar::Timestamp) => {
+            ScalarValue::TimestampMicrosecond(Some(*value), None)
+        }
         _ => return None,
     })
 }
@@ -31,7 +34,9 @@ pub fn fixed_scalar(value: &Datum, ty: SqlType) -> Option<ScalarValue> {
 /// The same, or a text that is not large.
 pub(crate) fn plain_scalar(value: &Datum, ty: SqlType) -> Option<ScalarValue> {
     match (value, ty.scalar) {
-        (Datum::Text(text), Scalar::Text | Scalar::Varchar) if !ty.is_array && text.len() < LARGE_BYTES => {
+        (Datum::Text(text), Scalar::Text | Scalar::Varchar)
+            if !ty.is_array && text.len() < LARGE_BYTES =>
+        {
             Some(ScalarValue::Utf8(Some(text.clone())))
         }
         _ => fixed_scalar(value, ty),
@@ -57,9 +62,13 @@ pub(crate) fn datum_of(value: &ScalarValue, ty: SqlType) -> Result<Datum> {
 pub(crate) fn native_of<T: ArrowPrimitiveType>(value: &ScalarValue) -> Option<T::Native> {
     let native: &dyn Any = match (value, T::DATA_TYPE) {
         (ScalarValue::Int16(Some(value)), DataType::Int16) => value,
-        (ScalarValue::Int32(Some(value)), DataType::Int32) | (ScalarValue::Date32(Some(value)), DataType::Date32) => value,
+        (ScalarValue::Int32(Some(value)), DataType::Int32)
+        | (ScalarValue::Date32(Some(value)), DataType::Date32) => value,
         (ScalarValue::Int64(Some(value)), DataType::Int64)
-        | (ScalarValue::TimestampMicrosecond(Some(value), _), DataType::Timestamp(TimeUnit::Microsecond, _)) => value,
+        | (
+            ScalarValue::TimestampMicrosecond(Some(value), _),
+            DataType::Timestamp(TimeUnit::Microsecond, _),
+        ) => value,
         (ScalarValue::Float64(Some(value)), DataType::Float64) => value,
         (ScalarValue::Decimal128(Some(value), ..), DataType::Decimal128(..)) => value,
         (ScalarValue::IntervalMonthDayNano(Some(value)), DataType::Interval(_)) => value,
@@ -75,8 +84,12 @@ pub(crate) fn of_native(value: &dyn Any, ty: &DataType) -> Option<ScalarValue> {
         DataType::Int32 => ScalarValue::Int32(Some(*value.downcast_ref()?)),
         DataType::Int64 => ScalarValue::Int64(Some(*value.downcast_ref()?)),
         DataType::Float64 => ScalarValue::Float64(Some(*value.downcast_ref()?)),
-        DataType::Decimal128(precision, scale) => ScalarValue::Decimal128(Some(*value.downcast_ref()?), *precision, *scale),
-        DataType::Timestamp(TimeUnit::Microsecond, zone) => ScalarValue::TimestampMicrosecond(Some(*value.downcast_ref()?), zone.clone()),
+        DataType::Decimal128(precision, scale) => {
+            ScalarValue::Decimal128(Some(*value.downcast_ref()?), *precision, *scale)
+        }
+        DataType::Timestamp(TimeUnit::Microsecond, zone) => {
+            ScalarValue::TimestampMicrosecond(Some(*value.downcast_ref()?), zone.clone())
+        }
         _ => return None,
     })
 }
@@ -100,7 +113,9 @@ mod tests {
             (Datum::Text("ä ".into()), Scalar::Varchar),
         ];
         for (value, scalar) in values {
-            let expected = ScalarValue::try_from_array(&array_from(scalar.into(), [&value]).unwrap(), 0).unwrap();
+            let expected =
+                ScalarValue::try_from_array(&array_from(scalar.into(), [&value]).unwrap(), 0)
+                    .unwrap();
             assert_eq!(plain_scalar(&value, scalar.into()).as_ref(), Some(&expected));
             assert_eq!(datum_of(&expected, scalar.into()).unwrap(), value);
         }

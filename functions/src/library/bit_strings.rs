@@ -16,21 +16,37 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("|(bit,bit) bit", |a| bits::combine(a.text(0)?, a.text(1)?, "OR", |x, y| x || y)),
         row("#(bit,bit) bit", |a| bits::combine(a.text(0)?, a.text(1)?, "XOR", |x, y| x != y)),
         row("<<(bit,int4) bit", |a| text(bits::shift_left(a.text(0)?, a.int4(1)?))),
-        row(">>(bit,int4) bit", |a| text(bits::shift_left(a.text(0)?, a.int4(1)?.saturating_neg()))),
+        row(">>(bit,int4) bit", |a| {
+            text(bits::shift_left(a.text(0)?, a.int4(1)?.saturating_neg()))
+        }),
         row("length(bit) int4", count),
         row("bit_length(bit) int4", count),
         row("octet_length(bit) int4", |a| Ok(Datum::Int4(a.text(0)?.len().div_ceil(8) as i32))),
-        row("bit_count(bit) int8", |a| Ok(Datum::Int8(a.text(0)?.bytes().filter(|b| *b == b'1').count() as i64))),
-        row("position(bit,bit) int4", |a| Ok(Datum::Int4(strings::position(a.text(0)?, a.text(1)?)))),
-        row("get_bit(bit,int4) int4", |a| Ok(Datum::Int4(i32::from(a.text(0)?.as_bytes()[place(a)?] == b'1')))),
+        row("bit_count(bit) int8", |a| {
+            Ok(Datum::Int8(a.text(0)?.bytes().filter(|b| *b == b'1').count() as i64))
+        }),
+        row("position(bit,bit) int4", |a| {
+            Ok(Datum::Int4(strings::position(a.text(0)?, a.text(1)?)))
+        }),
+        row("get_bit(bit,int4) int4", |a| {
+            Ok(Datum::Int4(i32::from(a.text(0)?.as_bytes()[place(a)?] == b'1')))
+        }),
         row("set_bit(bit,int4,int4) bit", set_bit),
         row("substring(bit,int4) bit", |a| text(strings::substring(a.text(0)?, a.int4(1)?, None)?)),
-        row("substring(bit,int4,int4) bit", |a| text(strings::substring(a.text(0)?, a.int4(1)?, Some(a.int4(2)?))?)),
-        row("overlay(bit,bit,int4) bit", |a| text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, None)?)),
-        row("overlay(bit,bit,int4,int4) bit", |a| text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, Some(a.int4(3)?))?)),
+        row("substring(bit,int4,int4) bit", |a| {
+            text(strings::substring(a.text(0)?, a.int4(1)?, Some(a.int4(2)?))?)
+        }),
+        row("overlay(bit,bit,int4) bit", |a| {
+            text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, None)?)
+        }),
+        row("overlay(bit,bit,int4,int4) bit", |a| {
+            text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, Some(a.int4(3)?))?)
+        }),
     ];
     for name in ["||", "bitcat"] {
-        out.push(row(&format!("{name}(varbit,varbit) varbit"), |a| text(format!("{}{}", a.text(0)?, a.text(1)?))));
+        out.push(row(&format!("{name}(varbit,varbit) varbit"), |a| {
+            text(format!("{}{}", a.text(0)?, a.text(1)?))
+        }));
     }
     out
 }
@@ -46,7 +62,10 @@ fn place(args: &Args<'_>) -> Result<usize, ValueError> {
         Some(at) => Ok(at),
         None => {
             let last = length as i64 - 1;
-            fail(SqlState::ARRAY_SUBSCRIPT_ERROR, format!("bit index {index} out of valid range (0..{last})"))
+            fail(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
+                format!("bit index {index} out of valid range (0..{last})"),
+            )
         }
     }
 }

@@ -7,7 +7,8 @@ use types::text::{bytes, encodings};
 
 use crate::definition::{Definition, row, text};
 
-/// Bytes that are hashed in the time of one [`interrupt::tick`], and between two interruption points.
+/// Bytes that are hashed in the time of one [`interrupt::tick`], and between two interruption
+/// points.
 const BYTES_PER_TICK: usize = 64;
 const PIECE_BYTES: usize = 1 << 16;
 
@@ -17,18 +18,43 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("byteacat(bytea,bytea) bytea", |a| Ok(bytea([a.bytes(0)?, a.bytes(1)?].concat()))),
         row("length(bytea) int4", |a| Ok(Datum::Int4(bytes::length(a.bytes(0)?)))),
         row("octet_length(bytea) int4", |a| Ok(Datum::Int4(bytes::length(a.bytes(0)?)))),
-        row("bit_length(bytea) int4", |a| Ok(Datum::Int4(bytes::length(a.bytes(0)?).saturating_mul(8)))),
-        row("length(bytea,name) int4", |a| encodings::length_in(a.bytes(0)?, a.text(1)?).map(Datum::Int4)).stable(),
-        row("position(bytea,bytea) int4", |a| Ok(Datum::Int4(bytes::position(a.bytes(0)?, a.bytes(1)?)))),
-        row("overlay(bytea,bytea,int4) bytea", |a| Ok(bytea(bytes::overlay(a.bytes(0)?, a.bytes(1)?, a.int4(2)?, None)?))),
-        row("overlay(bytea,bytea,int4,int4) bytea", |a| Ok(bytea(bytes::overlay(a.bytes(0)?, a.bytes(1)?, a.int4(2)?, Some(a.int4(3)?))?))),
-        row("btrim(bytea,bytea) bytea", |a| Ok(bytea(bytes::trim(a.bytes(0)?, a.bytes(1)?, true, true)))),
-        row("ltrim(bytea,bytea) bytea", |a| Ok(bytea(bytes::trim(a.bytes(0)?, a.bytes(1)?, true, false)))),
-        row("rtrim(bytea,bytea) bytea", |a| Ok(bytea(bytes::trim(a.bytes(0)?, a.bytes(1)?, false, true)))),
-        row("get_byte(bytea,int4) int4", |a| Ok(Datum::Int4(bytes::get_byte(a.bytes(0)?, a.int4(1)?)?))),
-        row("set_byte(bytea,int4,int4) bytea", |a| Ok(bytea(bytes::set_byte(a.bytes(0)?, a.int4(1)?, a.int4(2)?)?))),
-        row("get_bit(bytea,int8) int4", |a| Ok(Datum::Int4(bytes::get_bit(a.bytes(0)?, a.int8(1)?)?))),
-        row("set_bit(bytea,int8,int4) bytea", |a| Ok(bytea(bytes::set_bit(a.bytes(0)?, a.int8(1)?, a.int4(2)?)?))),
+        row("bit_length(bytea) int4", |a| {
+            Ok(Datum::Int4(bytes::length(a.bytes(0)?).saturating_mul(8)))
+        }),
+        row("length(bytea,name) int4", |a| {
+            encodings::length_in(a.bytes(0)?, a.text(1)?).map(Datum::Int4)
+        })
+        .stable(),
+        row("position(bytea,bytea) int4", |a| {
+            Ok(Datum::Int4(bytes::position(a.bytes(0)?, a.bytes(1)?)))
+        }),
+        row("overlay(bytea,bytea,int4) bytea", |a| {
+            Ok(bytea(bytes::overlay(a.bytes(0)?, a.bytes(1)?, a.int4(2)?, None)?))
+        }),
+        row("overlay(bytea,bytea,int4,int4) bytea", |a| {
+            Ok(bytea(bytes::overlay(a.bytes(0)?, a.bytes(1)?, a.int4(2)?, Some(a.int4(3)?))?))
+        }),
+        row("btrim(bytea,bytea) bytea", |a| {
+            Ok(bytea(bytes::trim(a.bytes(0)?, a.bytes(1)?, true, true)))
+        }),
+        row("ltrim(bytea,bytea) bytea", |a| {
+            Ok(bytea(bytes::trim(a.bytes(0)?, a.bytes(1)?, true, false)))
+        }),
+        row("rtrim(bytea,bytea) bytea", |a| {
+            Ok(bytea(bytes::trim(a.bytes(0)?, a.bytes(1)?, false, true)))
+        }),
+        row("get_byte(bytea,int4) int4", |a| {
+            Ok(Datum::Int4(bytes::get_byte(a.bytes(0)?, a.int4(1)?)?))
+        }),
+        row("set_byte(bytea,int4,int4) bytea", |a| {
+            Ok(bytea(bytes::set_byte(a.bytes(0)?, a.int4(1)?, a.int4(2)?)?))
+        }),
+        row("get_bit(bytea,int8) int4", |a| {
+            Ok(Datum::Int4(bytes::get_bit(a.bytes(0)?, a.int8(1)?)?))
+        }),
+        row("set_bit(bytea,int8,int4) bytea", |a| {
+            Ok(bytea(bytes::set_bit(a.bytes(0)?, a.int8(1)?, a.int4(2)?)?))
+        }),
         row("bit_count(bytea) int8", |a| Ok(Datum::Int8(bytes::bit_count(a.bytes(0)?)))),
         row("sha224(bytea) bytea", |a| Ok(sha::<sha2::Sha224>(a.bytes(0)?))),
         row("sha256(bytea) bytea", |a| Ok(sha::<sha2::Sha256>(a.bytes(0)?))),
@@ -36,12 +62,17 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("sha512(bytea) bytea", |a| Ok(sha::<sha2::Sha512>(a.bytes(0)?))),
         row("md5(bytea) text", |a| text(md5_of(a.bytes(0)?))),
         row("md5(text) text", |a| text(md5_of(a.text(0)?.as_bytes()))),
-        row("gen_random_uuid() uuid", |_| Ok(Datum::Uuid(uuid::Uuid::new_v4().into_bytes()))).volatile(),
-        // Of the extension uuid-ossp, but stored definitions of releases that did not record extensions call it.
-        row("uuid_generate_v4() uuid", |_| Ok(Datum::Uuid(uuid::Uuid::new_v4().into_bytes()))).volatile(),
+        row("gen_random_uuid() uuid", |_| Ok(Datum::Uuid(uuid::Uuid::new_v4().into_bytes())))
+            .volatile(),
+        // Of the extension uuid-ossp, but stored definitions of releases that did not record
+        // extensions call it.
+        row("uuid_generate_v4() uuid", |_| Ok(Datum::Uuid(uuid::Uuid::new_v4().into_bytes())))
+            .volatile(),
     ];
     for name in ["substr", "substring"] {
-        out.push(row(&format!("{name}(bytea,int4) bytea"), |a| Ok(bytea(bytes::substring(a.bytes(0)?, a.int4(1)?, None)?))));
+        out.push(row(&format!("{name}(bytea,int4) bytea"), |a| {
+            Ok(bytea(bytes::substring(a.bytes(0)?, a.int4(1)?, None)?))
+        }));
         out.push(row(&format!("{name}(bytea,int4,int4) bytea"), |a| {
             Ok(bytea(bytes::substring(a.bytes(0)?, a.int4(1)?, Some(a.int4(2)?))?))
         }));
@@ -58,11 +89,18 @@ fn bytes_of(value: &[u8]) -> ::bytes::Bytes {
 }
 
 fn md5_of(value: &[u8]) -> String {
-    encodings::to_hex(pieces(value).fold(md5::Md5::new(), |hash, piece| hash.chain_update(piece)).finalize().as_slice())
+    encodings::to_hex(
+        pieces(value)
+            .fold(md5::Md5::new(), |hash, piece| hash.chain_update(piece))
+            .finalize()
+            .as_slice(),
+    )
 }
 
 fn sha<D: Digest>(value: &[u8]) -> Datum {
-    bytea(pieces(value).fold(D::new(), |hash, piece| hash.chain_update(piece)).finalize().as_slice())
+    bytea(
+        pieces(value).fold(D::new(), |hash, piece| hash.chain_update(piece)).finalize().as_slice(),
+    )
 }
 
 fn pieces(value: &[u8]) -> impl Iterator<Item = &[u8]> {

@@ -1,4 +1,5 @@
-//! The casts that PostgreSQL has as functions: `int4(float8)`, and those that fit a value to a type modifier: `bpchar(bpchar,int4,bool)`.
+//! The casts that PostgreSQL has as functions: `int4(float8)`, and those that fit a value to a type
+//! modifier: `bpchar(bpchar,int4,bool)`.
 
 use common::datum::Datum;
 use common::numeric::Numeric;
@@ -18,7 +19,8 @@ use crate::typed_expr::TypedExpr;
 const PRECISION_MAX: i32 = 6;
 /// What the length of a text counts besides the text.
 const HEADER: i32 = 4;
-/// The length of the longest declared `character(n)` and `bit(n)`; PostgreSQL goes on to the limits of its memory.
+/// The length of the longest declared `character(n)` and `bit(n)`; PostgreSQL goes on to the limits
+/// of its memory.
 const TEXT_LENGTH_MAX: i32 = 10_485_760 + HEADER;
 const BITS_MAX: i32 = 83_886_080;
 
@@ -49,21 +51,36 @@ const FUNCTIONS: &[(&str, &[&str])] = &[
 ];
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    let casts = FUNCTIONS.iter().flat_map(|(name, types)| types.iter().map(move |ty| build(&format!("{name}({ty}) {name}"), cast)));
+    let casts = FUNCTIONS.iter().flat_map(|(name, types)| {
+        types.iter().map(move |ty| build(&format!("{name}({ty}) {name}"), cast))
+    });
     let mut all: Vec<Definition> = casts.collect();
     all.extend([
-        row("bit(int4,int4) bit", |a| Ok(Datum::Text(bits::of_integer(i64::from(a.int4(0)?), bit_length(a.int4(1)?)?)))),
-        row("bit(int8,int4) bit", |a| Ok(Datum::Text(bits::of_integer(a.int8(0)?, bit_length(a.int4(1)?)?)))),
+        row("bit(int4,int4) bit", |a| {
+            Ok(Datum::Text(bits::of_integer(i64::from(a.int4(0)?), bit_length(a.int4(1)?)?)))
+        }),
+        row("bit(int8,int4) bit", |a| {
+            Ok(Datum::Text(bits::of_integer(a.int8(0)?, bit_length(a.int4(1)?)?)))
+        }),
         row("bit(bit,int4,bool) bit", |a| fitted(a, Scalar::Bit, a.int4(1)? > 0)),
         row("varbit(varbit,int4,bool) varbit", |a| fitted(a, Scalar::Varbit, a.int4(1)? > 0)),
         row("bpchar(bpchar,int4,bool) bpchar", |a| fitted(a, Scalar::Bpchar, a.int4(1)? >= HEADER)),
-        row("varchar(varchar,int4,bool) varchar", |a| fitted(a, Scalar::Varchar, a.int4(1)? >= HEADER)),
+        row("varchar(varchar,int4,bool) varchar", |a| {
+            fitted(a, Scalar::Varchar, a.int4(1)? >= HEADER)
+        }),
         row("numeric(numeric,int4) numeric", |a| {
-            let finite = matches!(a.numeric(0)?, Numeric::Finite(_) | Numeric::Infinity | Numeric::NegativeInfinity);
+            let finite = matches!(
+                a.numeric(0)?,
+                Numeric::Finite(_) | Numeric::Infinity | Numeric::NegativeInfinity
+            );
             fitted(a, Scalar::Numeric, finite && a.int4(1)? >= HEADER)
         }),
-        row("time(time,int4) time", |a| fitted(a, Scalar::Time, (0..PRECISION_MAX).contains(&a.int4(1)?))),
-        row("timetz(timetz,int4) timetz", |a| fitted(a, Scalar::Timetz, (0..PRECISION_MAX).contains(&a.int4(1)?))),
+        row("time(time,int4) time", |a| {
+            fitted(a, Scalar::Time, (0..PRECISION_MAX).contains(&a.int4(1)?))
+        }),
+        row("timetz(timetz,int4) timetz", |a| {
+            fitted(a, Scalar::Timetz, (0..PRECISION_MAX).contains(&a.int4(1)?))
+        }),
         row("timestamp(timestamp,int4) timestamp", |a| timestamp(a, Scalar::Timestamp)),
         row("timestamptz(timestamptz,int4) timestamptz", |a| timestamp(a, Scalar::Timestamptz)),
         row("interval(interval,int4) interval", |a| {
@@ -87,12 +104,16 @@ fn bit_length(length: i32) -> Result<usize, ValueError> {
 
 fn refuse_beyond(length: i32, limit: i32) -> Result<(), ValueError> {
     match length > limit {
-        true => fail(SqlState::FEATURE_NOT_SUPPORTED, format!("a length of more than {limit} is not supported")),
+        true => fail(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("a length of more than {limit} is not supported"),
+        ),
         false => Ok(()),
     }
 }
 
-/// The first argument fitted to the modifier that the second is, if it applies. A third tells whether the cast is explicit.
+/// The first argument fitted to the modifier that the second is, if it applies. A third tells
+/// whether the cast is explicit.
 fn fitted(args: &Args<'_>, scalar: Scalar, applies: bool) -> Result<Datum, ValueError> {
     let value = args.value(0).clone();
     if !applies {
@@ -110,8 +131,13 @@ fn fitted(args: &Args<'_>, scalar: Scalar, applies: bool) -> Result<Datum, Value
 fn timestamp(args: &Args<'_>, scalar: Scalar) -> Result<Datum, ValueError> {
     let typmod = args.int4(1)?;
     let value = args.timestamp(0)?;
-    if value != i64::MIN && value != i64::MAX && typmod != -1 && !(0..=PRECISION_MAX).contains(&typmod) {
-        let message = format!("timestamp({typmod}) precision must be between 0 and {PRECISION_MAX}");
+    if value != i64::MIN
+        && value != i64::MAX
+        && typmod != -1
+        && !(0..=PRECISION_MAX).contains(&typmod)
+    {
+        let message =
+            format!("timestamp({typmod}) precision must be between 0 and {PRECISION_MAX}");
         return fail(SqlState::INVALID_PARAMETER_VALUE, message);
     }
     fitted(args, scalar, typmod >= 0)

@@ -1,4 +1,5 @@
-//! Functions and operators of values with parts: arrays, ranges, multiranges, records, and sets of records.
+//! Functions and operators of values with parts: arrays, ranges, multiranges, records, and sets of
+//! records.
 
 pub(super) mod arrays;
 pub(crate) mod multiranges;

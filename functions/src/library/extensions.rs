@@ -24,5 +24,7 @@ pub(super) fn definitions() -> Vec<Definition> {
         (Extension::Unaccent, similarity::of_unaccent()),
         (Extension::UuidOssp, uuids::definitions()),
     ];
-    all.into_iter().flat_map(|(extension, definitions)| of_extension(extension, definitions)).collect()
+    all.into_iter()
+        .flat_map(|(extension, definitions)| of_extension(extension, definitions))
+        .collect()
 }

@@ -393,7 +393,10 @@ fn conversions() -> Vec<Definition> {
         row("line(point,point) line", |a| {
             let (from, to) = (Point::read(a, 0)?, Point::read(a, 1)?);
             if from.is_at(to) {
-                return fail(SqlState::INVALID_PARAMETER_VALUE, "invalid line specification: must be two distinct points");
+                return fail(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    "invalid line specification: must be two distinct points",
+                );
             }
             checked(|| Line::through(from, from.slope(to))).map(Answer::datum)
         }),
@@ -402,17 +405,24 @@ fn conversions() -> Vec<Definition> {
 
 /// A figure as one of another type.
 pub(crate) fn cast(bytes: &[u8], from: Shape, to: Shape) -> Result<Datum, ValueError> {
-    let undefined = || ValueError::new(SqlState::CANNOT_COERCE, "there is no such cast of geometry");
+    let undefined =
+        || ValueError::new(SqlState::CANNOT_COERCE, "there is no such cast of geometry");
     let answer = checked(|| {
         Some(match (from, to) {
-            (Shape::Point, Shape::Box) => Point::from_bytes(bytes).map(|point| Rectangle { high: point, low: point })?.datum(),
+            (Shape::Point, Shape::Box) => {
+                Point::from_bytes(bytes).map(|point| Rectangle { high: point, low: point })?.datum()
+            }
             (Shape::Lseg, Shape::Point) => Segment::from_bytes(bytes)?.center().datum(),
             (Shape::Box, Shape::Point) => Rectangle::from_bytes(bytes)?.center().datum(),
-            (Shape::Box, Shape::Lseg) => Rectangle::from_bytes(bytes).map(|all| Segment(all.high, all.low))?.datum(),
+            (Shape::Box, Shape::Lseg) => {
+                Rectangle::from_bytes(bytes).map(|all| Segment(all.high, all.low))?.datum()
+            }
             (Shape::Box, Shape::Circle) => Rectangle::from_bytes(bytes)?.circle().datum(),
             (Shape::Box, Shape::Polygon) => Rectangle::from_bytes(bytes)?.polygon().datum(),
             (Shape::Polygon, Shape::Point) => Polygon::from_bytes(bytes)?.circle().center.datum(),
-            (Shape::Polygon, Shape::Path) => Polygon::from_bytes(bytes).map(|all| Path { closed: true, points: all.0 })?.datum(),
+            (Shape::Polygon, Shape::Path) => {
+                Polygon::from_bytes(bytes).map(|all| Path { closed: true, points: all.0 })?.datum()
+            }
             (Shape::Polygon, Shape::Box) => Polygon::from_bytes(bytes)?.bounds().datum(),
             (Shape::Polygon, Shape::Circle) => Polygon::from_bytes(bytes)?.circle().datum(),
             (Shape::Circle, Shape::Point) => Circle::from_bytes(bytes)?.center.datum(),
@@ -421,8 +431,12 @@ pub(crate) fn cast(bytes: &[u8], from: Shape, to: Shape) -> Result<Datum, ValueE
         })
     })?;
     match (from, to) {
-        (Shape::Path, Shape::Polygon) => polygon_of_path(Path::from_bytes(bytes).ok_or_else(undefined)?),
-        (Shape::Circle, Shape::Polygon) => polygon_of_circle(Circle::from_bytes(bytes).ok_or_else(undefined)?, CORNERS),
+        (Shape::Path, Shape::Polygon) => {
+            polygon_of_path(Path::from_bytes(bytes).ok_or_else(undefined)?)
+        }
+        (Shape::Circle, Shape::Polygon) => {
+            polygon_of_circle(Circle::from_bytes(bytes).ok_or_else(undefined)?, CORNERS)
+        }
         _ => answer.ok_or_else(undefined),
     }
 }

@@ -1,4 +1,5 @@
-//! Subscripts of geometry: points, segments, boxes and lines are arrays of their parts to PostgreSQL, counted from 0.
+//! Subscripts of geometry: points, segments, boxes and lines are arrays of their parts to
+//! PostgreSQL, counted from 0.
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
@@ -37,7 +38,9 @@ fn read(args: &Args<'_>) -> Result<Datum, ValueError> {
     let figure = args.bytes(0)?;
     let is_number = args.call.result.scalar == Scalar::Float8;
     let size = if is_number { NUMBER } else { 2 * NUMBER };
-    let Some(part) = place(figure, args.int4(1)?, size).and_then(|place| figure.get(place)) else { return Ok(Datum::Null) };
+    let Some(part) = place(figure, args.int4(1)?, size).and_then(|place| figure.get(place)) else {
+        return Ok(Datum::Null);
+    };
     Ok(match part.first_chunk::<NUMBER>() {
         Some(number) if is_number => Datum::Float8(f64::from_be_bytes(*number)),
         _ => Datum::Bytea(part.to_vec().into()),
@@ -47,7 +50,10 @@ fn read(args: &Args<'_>) -> Result<Datum, ValueError> {
 /// A figure that is NULL stays it, and a part that is to be NULL stays what it was.
 fn write(args: &Args<'_>) -> Result<Datum, ValueError> {
     if args.is_null(2) {
-        return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null");
+        return fail(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "array subscript in assignment must not be null",
+        );
     }
     if args.is_null(0) || args.is_null(1) {
         return Ok(args.value(0).clone());

@@ -1,4 +1,5 @@
-//! The functions beneath indexes and aggregates: hashes of values (`hashtext`), three-way comparisons (`btint4cmp`), the larger and the smaller of two.
+//! The functions beneath indexes and aggregates: hashes of values (`hashtext`), three-way
+//! comparisons (`btint4cmp`), the larger and the smaller of two.
 
 use std::cmp::Ordering;
 
@@ -8,7 +9,8 @@ use types::value::hashing;
 
 use crate::definition::{Args, Definition, row};
 
-/// The hash functions with their types; behind each name `extended` or `_extended` names the one with a seed.
+/// The hash functions with their types; behind each name `extended` or `_extended` names the one
+/// with a seed.
 const HASHES: &[(&str, &str)] = &[
     ("hash_array", "anyarray"),
     ("hash_numeric", "numeric"),
@@ -104,10 +106,16 @@ const EXTREMES: &[(&str, &str)] = &[
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out: Vec<Definition> = HASHES.iter().flat_map(|(name, ty)| hashes(name, ty)).collect();
-    out.extend(COMPARISONS.iter().map(|(name, types)| row(&format!("{name}({types}) int4"), comparison)));
+    out.extend(
+        COMPARISONS.iter().map(|(name, types)| row(&format!("{name}({types}) int4"), comparison)),
+    );
     for (name, ty) in EXTREMES {
-        out.push(row(&format!("{name}larger({ty},{ty}) {ty}"), |a| Ok(a.value(usize::from(compare(a)?.is_lt())).clone())));
-        out.push(row(&format!("{name}smaller({ty},{ty}) {ty}"), |a| Ok(a.value(usize::from(compare(a)?.is_gt())).clone())));
+        out.push(row(&format!("{name}larger({ty},{ty}) {ty}"), |a| {
+            Ok(a.value(usize::from(compare(a)?.is_lt())).clone())
+        }));
+        out.push(row(&format!("{name}smaller({ty},{ty}) {ty}"), |a| {
+            Ok(a.value(usize::from(compare(a)?.is_gt())).clone())
+        }));
     }
     for name in ["range", "multirange"] {
         out.extend(hashes(&format!("hash_{name}"), &format!("any{name}")));

@@ -1,4 +1,5 @@
-//! Mathematics over integers, numerics and doubles; the operators of arithmetic are in [`crate::operators::arithmetic`].
+//! Mathematics over integers, numerics and doubles; the operators of arithmetic are in
+//! [`crate::operators::arithmetic`].
 
 use std::sync::Arc;
 
@@ -26,11 +27,20 @@ pub(crate) fn definitions() -> Vec<Definition> {
 
 fn integers() -> Vec<Definition> {
     vec![
-        row("gcd(int4,int4) int4", |a| int4(float::gcd(i64::from(a.int4(0)?), i64::from(a.int4(1)?)))),
+        row("gcd(int4,int4) int4", |a| {
+            int4(float::gcd(i64::from(a.int4(0)?), i64::from(a.int4(1)?)))
+        }),
         row("gcd(int8,int8) int8", |a| int8(float::gcd(a.int8(0)?, a.int8(1)?))),
-        row("lcm(int4,int4) int4", |a| int4(float::lcm(i64::from(a.int4(0)?), i64::from(a.int4(1)?)))),
+        row("lcm(int4,int4) int4", |a| {
+            int4(float::lcm(i64::from(a.int4(0)?), i64::from(a.int4(1)?)))
+        }),
         row("lcm(int8,int8) int8", |a| int8(float::lcm(a.int8(0)?, a.int8(1)?))),
-        row("int4inc(int4) int4", |a| a.int4(0)?.checked_add(1).map(Datum::Int4).ok_or_else(|| ValueError::out_of_range("integer"))),
+        row("int4inc(int4) int4", |a| {
+            a.int4(0)?
+                .checked_add(1)
+                .map(Datum::Int4)
+                .ok_or_else(|| ValueError::out_of_range("integer"))
+        }),
         row("int8inc(int8) int8", |a| int8(i128::from(a.int8(0)?) + 1)),
         row("int8dec(int8) int8", |a| int8(i128::from(a.int8(0)?) - 1)),
         row("factorial(int8) numeric", |a| decimal::factorial(a.int8(0)?).map(Datum::Numeric)),
@@ -52,8 +62,12 @@ fn of_numeric(out: &mut Vec<Definition>, names: &[&str], body: crate::definition
 
 fn numerics() -> Vec<Definition> {
     let mut out = vec![
-        row("round(numeric,int4) numeric", |a| decimal::round(a.numeric(0)?, a.int4(1)?).map(Datum::Numeric)),
-        row("trunc(numeric,int4) numeric", |a| decimal::trunc(a.numeric(0)?, a.int4(1)?).map(Datum::Numeric)),
+        row("round(numeric,int4) numeric", |a| {
+            decimal::round(a.numeric(0)?, a.int4(1)?).map(Datum::Numeric)
+        }),
+        row("trunc(numeric,int4) numeric", |a| {
+            decimal::trunc(a.numeric(0)?, a.int4(1)?).map(Datum::Numeric)
+        }),
         row("div(numeric,numeric) numeric", |a| two(a, decimal::div_trunc)),
         row("numeric_div_trunc(numeric,numeric) numeric", |a| two(a, decimal::div_trunc)),
         row("booland_statefunc(bool,bool) bool", |a| Ok(Datum::Bool(a.bool(0)? && a.bool(1)?))),
@@ -62,22 +76,36 @@ fn numerics() -> Vec<Definition> {
         row("lcm(numeric,numeric) numeric", |a| two(a, decimal::lcm)),
         row("log(numeric,numeric) numeric", |a| two(a, decimal::log)),
         row("numeric_log(numeric,numeric) numeric", |a| two(a, decimal::log)),
-        row("scale(numeric) int4", |a| Ok(decimal::scale(a.numeric(0)?).map_or(Datum::Null, Datum::Int4))),
-        row("min_scale(numeric) int4", |a| Ok(decimal::min_scale(a.numeric(0)?).map_or(Datum::Null, Datum::Int4))),
-        row("numeric_inc(numeric) numeric", |a| decimal::add(a.numeric(0)?, &Numeric::from(1_i64)).map(Datum::Numeric)),
+        row("scale(numeric) int4", |a| {
+            Ok(decimal::scale(a.numeric(0)?).map_or(Datum::Null, Datum::Int4))
+        }),
+        row("min_scale(numeric) int4", |a| {
+            Ok(decimal::min_scale(a.numeric(0)?).map_or(Datum::Null, Datum::Int4))
+        }),
+        row("numeric_inc(numeric) numeric", |a| {
+            decimal::add(a.numeric(0)?, &Numeric::from(1_i64)).map(Datum::Numeric)
+        }),
     ];
     for name in ["power", "pow", "^"] {
         out.push(row(&format!("{name}(numeric,numeric) numeric"), |a| two(a, decimal::pow)));
     }
     of_numeric(&mut out, &["abs", "@"], |a| Ok(Datum::Numeric(decimal::abs(a.numeric(0)?))));
     of_numeric(&mut out, &["sign"], |a| Ok(Datum::Numeric(decimal::sign(a.numeric(0)?))));
-    of_numeric(&mut out, &["trim_scale"], |a| Ok(Datum::Numeric(decimal::trim_scale(a.numeric(0)?))));
+    of_numeric(&mut out, &["trim_scale"], |a| {
+        Ok(Datum::Numeric(decimal::trim_scale(a.numeric(0)?)))
+    });
     of_numeric(&mut out, &["round"], |a| decimal::round(a.numeric(0)?, 0).map(Datum::Numeric));
     of_numeric(&mut out, &["trunc"], |a| decimal::trunc(a.numeric(0)?, 0).map(Datum::Numeric));
-    of_numeric(&mut out, &["ceil", "ceiling"], |a| decimal::ceil(a.numeric(0)?).map(Datum::Numeric));
+    of_numeric(&mut out, &["ceil", "ceiling"], |a| {
+        decimal::ceil(a.numeric(0)?).map(Datum::Numeric)
+    });
     of_numeric(&mut out, &["floor"], |a| decimal::floor(a.numeric(0)?).map(Datum::Numeric));
-    of_numeric(&mut out, &["sqrt", "numeric_sqrt"], |a| decimal::sqrt(a.numeric(0)?).map(Datum::Numeric));
-    of_numeric(&mut out, &["exp", "numeric_exp"], |a| decimal::exp(a.numeric(0)?).map(Datum::Numeric));
+    of_numeric(&mut out, &["sqrt", "numeric_sqrt"], |a| {
+        decimal::sqrt(a.numeric(0)?).map(Datum::Numeric)
+    });
+    of_numeric(&mut out, &["exp", "numeric_exp"], |a| {
+        decimal::exp(a.numeric(0)?).map(Datum::Numeric)
+    });
     of_numeric(&mut out, &["ln", "numeric_ln"], |a| decimal::ln(a.numeric(0)?).map(Datum::Numeric));
     of_numeric(&mut out, &["log", "log10"], |a| decimal::log10(a.numeric(0)?).map(Datum::Numeric));
     out
@@ -89,12 +117,18 @@ fn of_double(out: &mut Vec<Definition>, names: &[&str], body: ColumnFn) {
 }
 
 /// Applies a function to a column of doubles. There is one NaN only.
-fn each(args: &ScalarFunctionArgs, function: impl Fn(f64) -> Result<f64, ValueError>) -> DataFusionResult<ColumnarValue> {
+fn each(
+    args: &ScalarFunctionArgs,
+    function: impl Fn(f64) -> Result<f64, ValueError>,
+) -> DataFusionResult<ColumnarValue> {
     let operand = args.args.first().ok_or_else(|| internal("no argument"))?;
     on_array(operand, |array| {
-        let doubles = array.as_primitive_opt::<Float64Type>().ok_or_else(|| internal("a double has another form"))?;
-        let result: PrimitiveArray<Float64Type> =
-            doubles.try_unary(|x| function(x).map(|y| if y.is_nan() { f64::NAN } else { y })).map_err(raise)?;
+        let doubles = array
+            .as_primitive_opt::<Float64Type>()
+            .ok_or_else(|| internal("a double has another form"))?;
+        let result: PrimitiveArray<Float64Type> = doubles
+            .try_unary(|x| function(x).map(|y| if y.is_nan() { f64::NAN } else { y }))
+            .map_err(raise)?;
         Ok(Arc::new(result))
     })
 }
@@ -102,7 +136,9 @@ fn each(args: &ScalarFunctionArgs, function: impl Fn(f64) -> Result<f64, ValueEr
 fn doubles() -> Vec<Definition> {
     let mut out = vec![row("pi() float8", |_| Ok(Datum::Float8(std::f64::consts::PI)))];
     for name in ["power", "pow", "^", "dpow"] {
-        out.push(row(&format!("{name}(float8,float8) float8"), |a| float::power(a.float8(0)?, a.float8(1)?).map(Datum::Float8)));
+        out.push(row(&format!("{name}(float8,float8) float8"), |a| {
+            float::power(a.float8(0)?, a.float8(1)?).map(Datum::Float8)
+        }));
     }
     of_double(&mut out, &["round", "dround"], |_, a| each(a, |x| Ok(x.round_ties_even())));
     of_double(&mut out, &["trunc", "dtrunc"], |_, a| each(a, |x| Ok(x.trunc())));
@@ -122,7 +158,9 @@ fn doubles() -> Vec<Definition> {
 fn angles() -> Vec<Definition> {
     let mut out = vec![
         row("atan2(float8,float8) float8", |a| Ok(Datum::Float8(a.float8(0)?.atan2(a.float8(1)?)))),
-        row("atan2d(float8,float8) float8", |a| Ok(Datum::Float8(float::atan2d(a.float8(0)?, a.float8(1)?)))),
+        row("atan2d(float8,float8) float8", |a| {
+            Ok(Datum::Float8(float::atan2d(a.float8(0)?, a.float8(1)?)))
+        }),
     ];
     of_double(&mut out, &["sin"], |_, a| each(a, |x| float::of_angle(x, f64::sin)));
     of_double(&mut out, &["cos"], |_, a| each(a, |x| float::of_angle(x, f64::cos)));
@@ -150,10 +188,12 @@ fn angles() -> Vec<Definition> {
 fn buckets() -> Vec<Definition> {
     vec![
         row("width_bucket(numeric,numeric,numeric,int4) int4", |a| {
-            decimal::width_bucket(a.numeric(0)?, a.numeric(1)?, a.numeric(2)?, a.int4(3)?).map(Datum::Int4)
+            decimal::width_bucket(a.numeric(0)?, a.numeric(1)?, a.numeric(2)?, a.int4(3)?)
+                .map(Datum::Int4)
         }),
         row("width_bucket(float8,float8,float8,int4) int4", |a| {
-            float::width_bucket(a.float8(0)?, a.float8(1)?, a.float8(2)?, a.int4(3)?).map(Datum::Int4)
+            float::width_bucket(a.float8(0)?, a.float8(1)?, a.float8(2)?, a.int4(3)?)
+                .map(Datum::Int4)
         }),
         row("width_bucket(anycompatible,anycompatiblearray) int4", bucket_of_thresholds),
     ]
@@ -171,18 +211,24 @@ fn bucket_of_thresholds(args: &Args<'_>) -> Value {
     }
     let ty = args.ty(0);
     let above = |threshold: &Datum| {
-        types::value::order::compare(threshold, args.value(0), ty, args.call.collation).is_ok_and(std::cmp::Ordering::is_le)
+        types::value::order::compare(threshold, args.value(0), ty, args.call.collation)
+            .is_ok_and(std::cmp::Ordering::is_le)
     };
     int4(thresholds.partition_point(above) as i128)
 }
 
 fn sets() -> Vec<Definition> {
-    let signatures = ["set_of_generate_series(numeric,numeric) numeric[]", "set_of_generate_series(numeric,numeric,numeric) numeric[]"];
+    let signatures = [
+        "set_of_generate_series(numeric,numeric) numeric[]",
+        "set_of_generate_series(numeric,numeric,numeric) numeric[]",
+    ];
     signatures.into_iter().map(|signature| row(signature, numeric_series)).collect()
 }
 
 fn numeric_series(args: &Args<'_>) -> Value {
-    for (index, name) in ["start value", "stop value", "step size"].into_iter().enumerate().take(args.len()) {
+    for (index, name) in
+        ["start value", "stop value", "step size"].into_iter().enumerate().take(args.len())
+    {
         let kind = match args.numeric(index)? {
             Numeric::Finite(_) => continue,
             Numeric::NaN => "NaN",

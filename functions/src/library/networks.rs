@@ -27,13 +27,19 @@ fn datum(value: Inet) -> Value {
 
 fn inclusion() -> Vec<Definition> {
     let of: [(&str, &str, RowFn); 5] = [
-        ("<<", "network_sub", |a| Ok(Datum::Bool(is_within(a, 1, 0)? && inet(a, 0)?.mask != inet(a, 1)?.mask))),
+        ("<<", "network_sub", |a| {
+            Ok(Datum::Bool(is_within(a, 1, 0)? && inet(a, 0)?.mask != inet(a, 1)?.mask))
+        }),
         ("<<=", "network_subeq", |a| Ok(Datum::Bool(is_within(a, 1, 0)?))),
-        (">>", "network_sup", |a| Ok(Datum::Bool(is_within(a, 0, 1)? && inet(a, 0)?.mask != inet(a, 1)?.mask))),
+        (">>", "network_sup", |a| {
+            Ok(Datum::Bool(is_within(a, 0, 1)? && inet(a, 0)?.mask != inet(a, 1)?.mask))
+        }),
         (">>=", "network_supeq", |a| Ok(Datum::Bool(is_within(a, 0, 1)?))),
         ("&&", "network_overlap", |a| Ok(Datum::Bool(inet(a, 0)?.overlaps(inet(a, 1)?)))),
     ];
-    let named = |(symbol, name, body): (&str, &str, RowFn)| [symbol, name].map(|n| row(&format!("{n}(inet,inet) bool"), body));
+    let named = |(symbol, name, body): (&str, &str, RowFn)| {
+        [symbol, name].map(|n| row(&format!("{n}(inet,inet) bool"), body))
+    };
     of.into_iter().flat_map(named).collect()
 }
 
@@ -47,7 +53,9 @@ fn parts() -> Vec<Definition> {
         row("abbrev(inet) text", |a| text(inet(a, 0)?.abbreviated(false))),
         row("abbrev(cidr) text", |a| text(inet(a, 0)?.abbreviated(true))),
         row("broadcast(inet) inet", |a| datum(inet(a, 0)?.broadcast())),
-        row("family(inet) int4", |a| Ok(Datum::Int4(if inet(a, 0)?.address.is_ipv4() { 4 } else { 6 }))),
+        row("family(inet) int4", |a| {
+            Ok(Datum::Int4(if inet(a, 0)?.address.is_ipv4() { 4 } else { 6 }))
+        }),
         row("host(inet) text", |a| text(address_text(inet(a, 0)?.address))),
         row("hostmask(inet) inet", |a| datum(inet(a, 0)?.hostmask())),
         row("masklen(inet) int4", |a| Ok(Datum::Int4(i32::from(inet(a, 0)?.mask)))),
@@ -56,7 +64,9 @@ fn parts() -> Vec<Definition> {
         row("set_masklen(inet,int4) inet", |a| datum(inet(a, 0)?.with_mask(a.int4(1)?)?)),
         row("set_masklen(cidr,int4) cidr", |a| datum(inet(a, 0)?.with_mask(a.int4(1)?)?.network())),
         row("inet_merge(inet,inet) cidr", |a| datum(inet(a, 0)?.merge(inet(a, 1)?)?)),
-        row("inet_same_family(inet,inet) bool", |a| Ok(Datum::Bool(inet(a, 0)?.width() == inet(a, 1)?.width()))),
+        row("inet_same_family(inet,inet) bool", |a| {
+            Ok(Datum::Bool(inet(a, 0)?.width() == inet(a, 1)?.width()))
+        }),
     ]
 }
 
@@ -77,14 +87,17 @@ fn arithmetic() -> Vec<Definition> {
 
 fn hardware() -> Vec<Definition> {
     fn both(args: &Args<'_>, op: fn(u8, u8) -> u8) -> Value {
-        let bytes: Vec<u8> = args.bytes(0)?.iter().zip(args.bytes(1)?).map(|(a, b)| op(*a, *b)).collect();
+        let bytes: Vec<u8> =
+            args.bytes(0)?.iter().zip(args.bytes(1)?).map(|(a, b)| op(*a, *b)).collect();
         Ok(Datum::Bytea(bytes.into()))
     }
     let mut out: Vec<Definition> = ["macaddr", "macaddr8"]
         .into_iter()
         .flat_map(|ty| {
             [
-                row(&format!("~({ty}) {ty}"), |a| Ok(Datum::Bytea(a.bytes(0)?.iter().map(|b| !b).collect::<Vec<u8>>().into()))),
+                row(&format!("~({ty}) {ty}"), |a| {
+                    Ok(Datum::Bytea(a.bytes(0)?.iter().map(|b| !b).collect::<Vec<u8>>().into()))
+                }),
                 row(&format!("&({ty},{ty}) {ty}"), |a| both(a, |x, y| x & y)),
                 row(&format!("|({ty},{ty}) {ty}"), |a| both(a, |x, y| x | y)),
                 row(&format!("trunc({ty}) {ty}"), |a| {

@@ -1,7 +1,9 @@
-//! `random` and `setseed`: xoroshiro128** seeded as PostgreSQL 15 does, so that a seeded session sees PostgreSQL's own numbers.
+//! `random` and `setseed`: xoroshiro128** seeded as PostgreSQL 15 does, so that a seeded session
+//! sees PostgreSQL's own numbers.
 //!
-//! A session that has called `setseed` has a generator of its own, found by its backend's number; all others draw from the thread's
-//! generator. Only calls that are evaluated where `setseed` was (the coordinator) follow the seed.
+//! A session that has called `setseed` has a generator of its own, found by its backend's number;
+//! all others draw from the thread's generator. Only calls that are evaluated where `setseed` was
+//! (the coordinator) follow the seed.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +16,8 @@ use types::error::ValueError;
 use crate::definition::{Args, Definition, fail, row};
 use crate::error::Result;
 
-/// So many seeded sessions are remembered; the oldest is forgotten first, and draws unseeded numbers again.
+/// So many seeded sessions are remembered; the oldest is forgotten first, and draws unseeded
+/// numbers again.
 const SEEDED_SESSIONS_MAX: usize = 1024;
 
 pub(crate) fn definitions() -> Vec<Definition> {
@@ -70,7 +73,10 @@ fn setseed(args: &Args<'_>) -> Result<Datum, ValueError> {
     let seed = args.float8(0)?;
     if !(-1.0..=1.0).contains(&seed) {
         let shown = if seed.is_nan() { "NaN".to_owned() } else { seed.to_string() };
-        return fail(SqlState::INVALID_PARAMETER_VALUE, format!("setseed parameter {shown} is out of allowed range [-1,1]"));
+        return fail(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("setseed parameter {shown} is out of allowed range [-1,1]"),
+        );
     }
     let session = args.settings().backend_pid;
     let mut seeded = SEEDED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -91,7 +97,10 @@ mod tests {
     fn seeded_numbers_are_postgresqls() {
         let mut generator = Generator::seeded(0.5);
         let numbers = [generator.double(), generator.double(), generator.double()];
-        assert_eq!(numbers, [0.985_167_717_534_799_9, 0.825_301_858_027_981, 0.129_746_100_124_504_16]);
+        assert_eq!(
+            numbers,
+            [0.985_167_717_534_799_9, 0.825_301_858_027_981, 0.129_746_100_124_504_16]
+        );
         assert_eq!(Generator::seeded(-1.0).double(), 0.725_656_831_544_149);
     }
 }

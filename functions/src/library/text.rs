@@ -1,4 +1,5 @@
-//! Functions and operators of text: strings, LIKE, regular expressions, and formatting with templates.
+//! Functions and operators of text: strings, LIKE, regular expressions, and formatting with
+//! templates.
 
 pub(super) mod formatting;
 pub(super) mod kernels;

@@ -1,4 +1,5 @@
-//! The functions and operators of full-text search: of [`values`] alone, and those that analyze [`texts`] under a configuration, which [`objects`] finds.
+//! The functions and operators of full-text search: of [`values`] alone, and those that analyze
+//! [`texts`] under a configuration, which [`objects`] finds.
 
 pub(crate) mod objects;
 mod texts;
@@ -7,5 +8,8 @@ mod values;
 use crate::definition::Definition;
 
 pub(super) fn definitions() -> Vec<Definition> {
-    [objects::definitions(), texts::definitions(), values::definitions()].into_iter().flatten().collect()
+    [objects::definitions(), texts::definitions(), values::definitions()]
+        .into_iter()
+        .flatten()
+        .collect()
 }

@@ -76,8 +76,14 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.push(columns(date_key(Scalar::Timestamptz.into()), midnights).stable().hidden());
     // These have no order.
     out.extend(
-        ["=(hstore,hstore) bool", "<>(hstore,hstore) bool", "=(xid,xid) bool", "<>(xid,xid) bool", "=(cid,cid) bool"]
-            .map(|signature| build(signature, compare)),
+        [
+            "=(hstore,hstore) bool",
+            "<>(hstore,hstore) bool",
+            "=(xid,xid) bool",
+            "<>(xid,xid) bool",
+            "=(cid,cid) bool",
+        ]
+        .map(|signature| build(signature, compare)),
     );
     out
 }
@@ -98,22 +104,34 @@ fn operator(symbol: &str) -> Option<Operator> {
 }
 
 fn compare(build: &Build<'_>, mut args: Vec<TypedExpr>) -> Result<TypedExpr> {
-    let op = operator(build.name).ok_or_else(|| FunctionError::UndefinedOperator(build.name.to_owned()))?;
+    let op = operator(build.name)
+        .ok_or_else(|| FunctionError::UndefinedOperator(build.name.to_owned()))?;
     let (Some(right), Some(left)) = (args.pop(), args.pop()) else {
         return Err(FunctionError::Internal("a comparison has two operands".into()));
     };
     let (left, right) = comparable(build, left, right, op)?;
-    let expr = Expr::BinaryExpr(BinaryExpr { left: Box::new(left.expr), op, right: Box::new(right.expr) });
+    let expr =
+        Expr::BinaryExpr(BinaryExpr { left: Box::new(left.expr), op, right: Box::new(right.expr) });
     Ok(TypedExpr::new(expr, Scalar::Bool))
 }
 
 /// Both operands in one Arrow type whose order is the values'.
-fn comparable(build: &Build<'_>, left: TypedExpr, right: TypedExpr, op: Operator) -> Result<(TypedExpr, TypedExpr)> {
+fn comparable(
+    build: &Build<'_>,
+    left: TypedExpr,
+    right: TypedExpr,
+    op: Operator,
+) -> Result<(TypedExpr, TypedExpr)> {
     let (left, right) = same_type(build, left, right)?;
-    let is_equality = matches!(op, Operator::Eq | Operator::NotEq | Operator::IsDistinctFrom | Operator::IsNotDistinctFrom);
+    let is_equality = matches!(
+        op,
+        Operator::Eq | Operator::NotEq | Operator::IsDistinctFrom | Operator::IsNotDistinctFrom
+    );
     let (left, right) = match left.collation.rules() {
         // Only texts of the same bytes are equal.
-        Some(rules) if is_equality && rules.is_deterministic => (by_code_points(left), by_code_points(right)),
+        Some(rules) if is_equality && rules.is_deterministic => {
+            (by_code_points(left), by_code_points(right))
+        }
         Some(_) => return keyed(left, right),
         None => (left, right),
     };
@@ -131,8 +149,8 @@ fn comparable(build: &Build<'_>, left: TypedExpr, right: TypedExpr, op: Operator
             None => keyed(left, right),
         },
         Scalar::Float4 | Scalar::Float8 => {
-            // A constant that is no zero needs no key, and then neither does the other side: only zeros and NaNs have two forms, and
-            // this crate makes one NaN only.
+            // A constant that is no zero needs no key, and then neither does the other side: only
+            // zeros and NaNs have two forms, and this crate makes one NaN only.
             let plain = |e: &TypedExpr| match constant(&e.expr, e.ty) {
                 Some(Datum::Float8(v)) => v != 0.0,
                 Some(Datum::Float4(v)) => v != 0.0,
@@ -154,9 +172,13 @@ fn keyed(left: TypedExpr, right: TypedExpr) -> Result<(TypedExpr, TypedExpr)> {
     Ok((order_key(left).ok_or_else(undefined)?, order_key(right).ok_or_else(undefined)?))
 }
 
-/// Widens one side of a comparison between types. A constant gives way to the other side where its value allows it, so that a column
-/// stays bare and can be looked up.
-fn same_type(build: &Build<'_>, left: TypedExpr, right: TypedExpr) -> Result<(TypedExpr, TypedExpr)> {
+/// Widens one side of a comparison between types. A constant gives way to the other side where its
+/// value allows it, so that a column stays bare and can be looked up.
+fn same_type(
+    build: &Build<'_>,
+    left: TypedExpr,
+    right: TypedExpr,
+) -> Result<(TypedExpr, TypedExpr)> {
     if left.ty.without_typmod() == right.ty.without_typmod() || left.ty.is_array {
         return Ok((left, right));
     }
@@ -168,25 +190,37 @@ fn same_type(build: &Build<'_>, left: TypedExpr, right: TypedExpr) -> Result<(Ty
     }
     let wider = if rank(left.ty) > rank(right.ty) { left.ty } else { right.ty }.without_typmod();
     let cast = |e: TypedExpr| match e.ty.scalar {
-        Scalar::Date => Ok(fold(TypedExpr::new(FAMILY.call(date_key(wider), vec![e.ty], wider, vec![e.expr]), wider))),
+        Scalar::Date => Ok(fold(TypedExpr::new(
+            FAMILY.call(date_key(wider), vec![e.ty], wider, vec![e.expr]),
+            wider,
+        ))),
         _ => build.resolver.coerce(e, wider, CastContext::Implicit),
     };
     Ok((cast(left)?, cast(right)?))
 }
 
 fn date_key(beside: SqlType) -> &'static str {
-    if beside.scalar == Scalar::Timestamp { "midnight(date) timestamp" } else { "midnight_in_zone(date) timestamptz" }
+    if beside.scalar == Scalar::Timestamp {
+        "midnight(date) timestamp"
+    } else {
+        "midnight_in_zone(date) timestamptz"
+    }
 }
 
-/// Dates as timestamps for a comparison: one beyond these stands between the last of them and infinity.
+/// Dates as timestamps for a comparison: one beyond these stands between the last of them and
+/// infinity.
 fn midnights(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-    kernels::unary::<Date32Type, TimestampMicrosecondType>(&args.args[0], call.result.arrow(), |date| {
-        let midnight = match call.result.scalar {
-            Scalar::Timestamp => datetime::date_to_timestamp(date),
-            _ => datetime::date_to_timestamptz(date, call.settings.format.time_zone),
-        };
-        Ok(midnight.unwrap_or(if date < 0 { i64::MIN + 1 } else { i64::MAX - 1 }))
-    })
+    kernels::unary::<Date32Type, TimestampMicrosecondType>(
+        &args.args[0],
+        call.result.arrow(),
+        |date| {
+            let midnight = match call.result.scalar {
+                Scalar::Timestamp => datetime::date_to_timestamp(date),
+                _ => datetime::date_to_timestamptz(date, call.settings.format.time_zone),
+            };
+            Ok(midnight.unwrap_or(if date < 0 { i64::MIN + 1 } else { i64::MAX - 1 }))
+        },
+    )
 }
 
 fn rank(ty: SqlType) -> u8 {
@@ -197,7 +231,8 @@ fn rank(ty: SqlType) -> u8 {
     }
 }
 
-/// A constant of a wider type as one of `ty`, if it is one: an integer in its range, a midnight as a date.
+/// A constant of a wider type as one of `ty`, if it is one: an integer in its range, a midnight as
+/// a date.
 fn narrowed(expr: &TypedExpr, ty: SqlType) -> Option<TypedExpr> {
     let value = match constant(&expr.expr, expr.ty)? {
         Datum::Int2(v) => i64::from(v),
@@ -219,7 +254,8 @@ fn narrowed(expr: &TypedExpr, ty: SqlType) -> Option<TypedExpr> {
     Some(literal(&narrow, ty.without_typmod()))
 }
 
-/// A `character(n)` against another of the same length, or against a constant that can be padded to it: then equality is bytewise.
+/// A `character(n)` against another of the same length, or against a constant that can be padded to
+/// it: then equality is bytewise.
 fn padded(left: &TypedExpr, right: &TypedExpr) -> Option<(TypedExpr, TypedExpr)> {
     let (a, b) = (left.ty.char_length(), right.ty.char_length());
     if a.is_some() && a == b {

@@ -1,7 +1,9 @@
 //! What stands for a value when it is compared bytewise: in comparisons, sorting and grouping.
 //!
-//! Most types compare as Arrow does. The others get a key: floats (zeros are equal, NaNs are equal), numerics in byte form (without the
-//! display scale), intervals (their length), character(n) (without trailing blanks), citext (in lower case), jsonb and arrays (bytes whose order is theirs).
+//! Most types compare as Arrow does. The others get a key: floats (zeros are equal, NaNs are
+//! equal), numerics in byte form (without the display scale), intervals (their length),
+//! character(n) (without trailing blanks), citext (in lower case), jsonb and arrays (bytes whose
+//! order is theirs).
 
 use std::sync::Arc;
 
@@ -11,7 +13,10 @@ use common::datum::Datum;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, Decimal128Array, Float32Array, Float64Array, StringArray};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryBuilder, Decimal128Array, Float32Array, Float64Array,
+    StringArray,
+};
 use datafusion::arrow::datatypes::{DataType, Float32Type, Float64Type, IntervalMonthDayNanoType};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
@@ -37,7 +42,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
         columns("numeric_key(numeric) bytea", numeric_key).hidden(),
         columns("bpchar_key(bpchar) text", bpchar_key).hidden(),
         row(CITEXT_KEY, |a| text(folded(a.text(0)?))).hidden(),
-        columns_typed("interval_key(interval) numeric", interval_key, |_| DataType::Decimal128(DECIMAL128_DIGITS, 0)).hidden(),
+        columns_typed("interval_key(interval) numeric", interval_key, |_| {
+            DataType::Decimal128(DECIMAL128_DIGITS, 0)
+        })
+        .hidden(),
         columns(VALUE_KEY, byte_key).hidden(),
     ]
 }
@@ -48,7 +56,10 @@ const CITEXT_KEY: &str = "citext_key(citext) text";
 const VALUE_KEY: &str = "value_key(any) bytea";
 
 fn keyed(key: &str, expr: TypedExpr, result: Scalar) -> TypedExpr {
-    TypedExpr::new(FAMILY.call(key, vec![expr.ty.without_typmod()], result.into(), vec![expr.expr]), result)
+    TypedExpr::new(
+        FAMILY.call(key, vec![expr.ty.without_typmod()], result.into(), vec![expr.expr]),
+        result,
+    )
 }
 
 /// Refuses a type whose values ORDER BY cannot sort.
@@ -70,8 +81,13 @@ fn is_unordered(scalar: Scalar) -> bool {
     use Scalar::{Geometry, Json, Jsonpath, Lquery, Ltxtquery, Snapshot, TxidSnapshot, Void};
     match scalar {
         Scalar::Array(of) => is_unordered(of.definition().base.scalar),
-        Scalar::Row(of) if !of.definition().is_anonymous() => of.definition().visible().any(|(_, column)| is_unordered(column.ty.scalar)),
-        _ => matches!(scalar, Json | Jsonpath | Lquery | Ltxtquery | Void | Geometry(_) | Snapshot | TxidSnapshot),
+        Scalar::Row(of) if !of.definition().is_anonymous() => {
+            of.definition().visible().any(|(_, column)| is_unordered(column.ty.scalar))
+        }
+        _ => matches!(
+            scalar,
+            Json | Jsonpath | Lquery | Ltxtquery | Void | Geometry(_) | Snapshot | TxidSnapshot
+        ),
     }
 }
 
@@ -82,18 +98,31 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
     }
     Some(match expr.ty.scalar {
         scalar if is_unordered(scalar) => return None,
-        scalar if expr.ty.is_array || scalar.is_row() || matches!(scalar, Scalar::Jsonb | Scalar::Char) => {
+        scalar
+            if expr.ty.is_array
+                || scalar.is_row()
+                || matches!(scalar, Scalar::Jsonb | Scalar::Char) =>
+        {
             keyed(VALUE_KEY, expr, Scalar::Bytea)
         }
-        Scalar::Range(kind) | Scalar::Multirange(kind) if !kind.is_own_key() => keyed(VALUE_KEY, expr, Scalar::Bytea),
+        Scalar::Range(kind) | Scalar::Multirange(kind) if !kind.is_own_key() => {
+            keyed(VALUE_KEY, expr, Scalar::Bytea)
+        }
         Scalar::Float4 | Scalar::Float8 if is_plain_float(&expr) => expr,
         Scalar::Float4 => keyed("float_key(float4) float4", expr, Scalar::Float4),
         Scalar::Float8 => keyed("float_key(float8) float8", expr, Scalar::Float8),
-        Scalar::Numeric if expr.decimal.is_none() => keyed("numeric_key(numeric) bytea", expr, Scalar::Bytea),
+        Scalar::Numeric if expr.decimal.is_none() => {
+            keyed("numeric_key(numeric) bytea", expr, Scalar::Bytea)
+        }
         Scalar::Bpchar => keyed("bpchar_key(bpchar) text", expr, Scalar::Text),
         Scalar::Citext => crate::literals::fold(keyed(CITEXT_KEY, expr, Scalar::Text)),
         Scalar::Interval => {
-            let key = FAMILY.call("interval_key(interval) numeric", vec![Scalar::Interval.into()], Scalar::Numeric.into(), vec![expr.expr]);
+            let key = FAMILY.call(
+                "interval_key(interval) numeric",
+                vec![Scalar::Interval.into()],
+                Scalar::Numeric.into(),
+                vec![expr.expr],
+            );
             TypedExpr::decimal(key, DecimalForm { precision: DECIMAL128_DIGITS, scale: 0 })
         }
         _ => expr,
@@ -103,7 +132,13 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
 /// The key of texts in the order of a locale.
 pub(crate) fn collated_key(expr: TypedExpr, rules: &CollationDefinition) -> TypedExpr {
     if expr.ty.is_array {
-        let key = FAMILY.call_collated(VALUE_KEY, expr.collation, vec![expr.ty], Scalar::Bytea.into(), vec![expr.expr]);
+        let key = FAMILY.call_collated(
+            VALUE_KEY,
+            expr.collation,
+            vec![expr.ty],
+            Scalar::Bytea.into(),
+            vec![expr.expr],
+        );
         return TypedExpr::new(key, Scalar::Bytea);
     }
     let text = match expr.ty.scalar {
@@ -133,8 +168,11 @@ fn is_float_key(expr: &Expr) -> bool {
 pub(crate) fn without_key(key: TypedExpr) -> TypedExpr {
     if let Expr::ScalarFunction(call) = &key.expr
         && let Some(function) = call.func.inner().downcast_ref::<LiftedFunction>()
-        && let (true, [ty, ..], [arg, ..]) =
-            (function.is_key() || function.is("collation_class"), function.arg_types(), call.args.as_slice())
+        && let (true, [ty, ..], [arg, ..]) = (
+            function.is_key() || function.is("collation_class"),
+            function.arg_types(),
+            call.args.as_slice(),
+        )
     {
         return without_key(TypedExpr::new(arg.clone(), *ty));
     }
@@ -149,11 +187,15 @@ fn float_key(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Column
     on_array(only(args)?, |array| {
         Ok(match array.data_type() {
             DataType::Float32 => {
-                let keys: Float32Array = array.as_primitive::<Float32Type>().unary(|v| if v.is_nan() { f32::NAN } else { v + 0.0 });
+                let keys: Float32Array = array
+                    .as_primitive::<Float32Type>()
+                    .unary(|v| if v.is_nan() { f32::NAN } else { v + 0.0 });
                 Arc::new(keys) as ArrayRef
             }
             _ => {
-                let keys: Float64Array = array.as_primitive::<Float64Type>().unary(|v| if v.is_nan() { f64::NAN } else { v + 0.0 });
+                let keys: Float64Array = array
+                    .as_primitive::<Float64Type>()
+                    .unary(|v| if v.is_nan() { f64::NAN } else { v + 0.0 });
                 Arc::new(keys)
             }
         })
@@ -174,14 +216,20 @@ fn numeric_key(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Colu
 
 fn bpchar_key(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     on_array(only(args)?, |array| {
-        let trimmed: StringArray = array.as_string::<i32>().iter().map(|text| text.map(|t| t.trim_end_matches(' '))).collect();
+        let trimmed: StringArray = array
+            .as_string::<i32>()
+            .iter()
+            .map(|text| text.map(|t| t.trim_end_matches(' ')))
+            .collect();
         Ok(Arc::new(trimmed))
     })
 }
 
 fn interval_key(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     on_array(only(args)?, |array| {
-        let keys: Decimal128Array = array.as_primitive::<IntervalMonthDayNanoType>().unary(|v| interval_of(v).total_micros());
+        let keys: Decimal128Array = array
+            .as_primitive::<IntervalMonthDayNanoType>()
+            .unary(|v| interval_of(v).total_micros());
         Ok(Arc::new(keys.with_precision_and_scale(DECIMAL128_DIGITS, 0)?))
     })
 }
@@ -211,23 +259,40 @@ pub(crate) fn write_key(value: &Datum, ty: SqlType, out: &mut Vec<u8>) -> Result
 }
 
 /// The same with texts in the order of a locale.
-pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collation>, out: &mut Vec<u8>) -> Result<(), ValueError> {
+pub(crate) fn write_key_by(
+    value: &Datum,
+    ty: SqlType,
+    collation: Option<Collation>,
+    out: &mut Vec<u8>,
+) -> Result<(), ValueError> {
     match value {
         Datum::Null => {}
         Datum::Bool(v) => out.push(u8::from(*v)),
         Datum::Int2(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 15)).to_be_bytes()),
-        Datum::Int4(v) | Datum::Date(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 31)).to_be_bytes()),
-        Datum::Int8(v) | Datum::Time(v) | Datum::Timestamp(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 63)).to_be_bytes()),
+        Datum::Int4(v) | Datum::Date(v) => {
+            out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 31)).to_be_bytes())
+        }
+        Datum::Int8(v) | Datum::Time(v) | Datum::Timestamp(v) => {
+            out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 63)).to_be_bytes())
+        }
         Datum::Float4(v) => write_float(f64::from(*v), out),
         Datum::Float8(v) => write_float(*v, out),
         Datum::Numeric(v) => {
             let form = v.sortable();
             out.extend_from_slice(&form[..Numeric::sortable_prefix_len(&form)]);
         }
-        Datum::Text(v) if ty.scalar == Scalar::Jsonb => json_key::encode(v, out).ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?,
-        Datum::Text(v) if ty.scalar == Scalar::Char => out.push(types::value::text_input::byte_of_char(v)),
+        Datum::Text(v) if ty.scalar == Scalar::Jsonb => {
+            json_key::encode(v, out).ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?
+        }
+        Datum::Text(v) if ty.scalar == Scalar::Char => {
+            out.push(types::value::text_input::byte_of_char(v))
+        }
         Datum::Text(v) if ty.scalar == Scalar::Citext => write_text(&folded(v), collation, out)?,
-        Datum::Text(v) => write_text(if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v }, collation, out)?,
+        Datum::Text(v) => write_text(
+            if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v },
+            collation,
+            out,
+        )?,
         Datum::Bytea(v) if let Some(kind) = ty.scalar.range_kind() => {
             let bound = |bytes: &[u8], out: &mut Vec<u8>| {
                 let (value, used) = kind.take_value(bytes)?;
@@ -245,7 +310,9 @@ pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collati
         }
         Datum::Bytea(v) => write_bytes(v, out),
         Datum::Uuid(v) => out.extend_from_slice(v),
-        Datum::Interval(v) => out.extend_from_slice(&(v.total_micros().cast_unsigned() ^ (1 << 127)).to_be_bytes()),
+        Datum::Interval(v) => {
+            out.extend_from_slice(&(v.total_micros().cast_unsigned() ^ (1 << 127)).to_be_bytes())
+        }
         Datum::Oid(v) => out.extend_from_slice(&v.to_be_bytes()),
         Datum::Array(elements) => {
             for element in elements.iter() {
@@ -262,10 +329,15 @@ pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collati
     Ok(())
 }
 
-fn write_text(text: &str, collation: Option<Collation>, out: &mut Vec<u8>) -> Result<(), ValueError> {
+fn write_text(
+    text: &str,
+    collation: Option<Collation>,
+    out: &mut Vec<u8>,
+) -> Result<(), ValueError> {
     match collation.map(Collation::definition) {
         Some(CollationDefinition { locale: Some(locale), is_deterministic, .. }) => {
-            let (write, mut key) = (if *is_deterministic { Rules::write_key } else { Rules::write_class }, Vec::new());
+            let (write, mut key) =
+                (if *is_deterministic { Rules::write_key } else { Rules::write_class }, Vec::new());
             write(&*Rules::of(locale)?, text, &mut key);
             write_bytes(&key, out);
         }

@@ -24,7 +24,8 @@ pub fn is_aggregate(name: &str) -> bool {
     !table::named(name).is_empty()
 }
 
-/// Whether one of the server's own aggregates takes values of these types, and just these; `None`: none does.
+/// Whether one of the server's own aggregates takes values of these types, and just these; `None`:
+/// none does.
 pub fn takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Option<bool> {
     crate::resolve::overloads::takes(cx.casts(), table::named(name), types)
 }
@@ -34,7 +35,8 @@ pub(crate) fn definitions(name: &str) -> &'static [&'static crate::definition::D
     table::named(name)
 }
 
-/// A call that is resolved: the function with its arguments, not yet an aggregate's or a window's expression.
+/// A call that is resolved: the function with its arguments, not yet an aggregate's or a window's
+/// expression.
 pub(crate) struct Resolved {
     pub(crate) function: Arc<AggregateUDF>,
     pub(crate) args: Vec<Expr>,
@@ -48,7 +50,14 @@ pub(crate) struct Resolved {
 pub fn aggregate(cx: &ExprContext<'_>, call: AggregateCall) -> Result<TypedExpr> {
     let filter = call.filter.clone().map(Box::new);
     let resolved = resolve(cx, call)?;
-    let function = AggregateFunction::new_udf(resolved.function, resolved.args, resolved.distinct, filter, Vec::new(), None);
+    let function = AggregateFunction::new_udf(
+        resolved.function,
+        resolved.args,
+        resolved.distinct,
+        filter,
+        Vec::new(),
+        None,
+    );
     let expr = (resolved.shown)(Expr::AggregateFunction(function));
     Ok(TypedExpr { expr, ..resolved.result })
 }
@@ -70,7 +79,10 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
     }
     if call.within_group {
         if call.distinct {
-            return Err(wrong(SqlState::SYNTAX_ERROR, "cannot use DISTINCT with WITHIN GROUP".into()));
+            return Err(wrong(
+                SqlState::SYNTAX_ERROR,
+                "cannot use DISTINCT with WITHIN GROUP".into(),
+            ));
         }
         call.args.extend(call.order_by.iter().map(SortKey::value));
     }
@@ -78,48 +90,85 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
     let candidate = match select(cx.casts(), table::named(&call.name), &types) {
         Selection::Found(candidate) => candidate,
         Selection::Nothing => return Err(undefined(&call.name, &call.args)),
-        Selection::Ambiguous => return Err(FunctionError::AmbiguousFunction(format!("{}({})", call.name, type_list(&call.args)))),
+        Selection::Ambiguous => {
+            return Err(FunctionError::AmbiguousFunction(format!(
+                "{}({})",
+                call.name,
+                type_list(&call.args)
+            )));
+        }
     };
     if table::is_ordered_set(&call.name) != call.within_group {
         let message = match call.within_group {
-            true => format!("{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", call.name),
+            true => format!(
+                "{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
+                call.name
+            ),
             false => format!("WITHIN GROUP is required for ordered-set aggregate {}", call.name),
         };
         return Err(wrong(SqlState::WRONG_OBJECT_TYPE, message));
     }
-    let (args, result) = crate::resolve::overloads::cast_arguments(cx, &candidate, call.args.clone())?;
+    let (args, result) =
+        crate::resolve::overloads::cast_arguments(cx, &candidate, call.args.clone())?;
     let definition = candidate.definition;
-    let collation = crate::collation::of_call(if matches!(&*call.name, "min" | "max") { "<" } else { &call.name }, &args)?;
+    let collation = crate::collation::of_call(
+        if matches!(&*call.name, "min" | "max") { "<" } else { &call.name },
+        &args,
+    )?;
     let implementation = table::implementation(&definition.key);
     let given = args.clone();
     let args = prepare(cx, implementation, args)?;
     match implementation {
         Implementation::Count => {
-            let args = if call.distinct { args.into_iter().map(|a| group_key_expr(cx, a)).collect::<Result<_>>()? } else { args };
+            let args = if call.distinct {
+                args.into_iter().map(|a| group_key_expr(cx, a)).collect::<Result<_>>()?
+            } else {
+                args
+            };
             Ok(count(args.into_iter().map(|a| a.expr).collect(), call.distinct))
         }
         Implementation::Native(function) => {
-            let Some(arg) = args.into_iter().next() else { return Err(undefined(&call.name, &call.args)) };
-            let result = TypedExpr { expr: arg.expr.clone(), ty: result, decimal: arg.decimal, collation };
+            let Some(arg) = args.into_iter().next() else {
+                return Err(undefined(&call.name, &call.args));
+            };
+            let result =
+                TypedExpr { expr: arg.expr.clone(), ty: result, decimal: arg.decimal, collation };
             let (key, shown): (_, fn(Expr) -> Expr) = match (collation.rules(), arg.ty.scalar) {
-                (Some(rules), _) => (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of),
+                (Some(rules), _) => {
+                    (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of)
+                }
                 (_, Scalar::Float8) => (float_extremes::rank(arg.expr), float_extremes::float8_of),
                 (_, Scalar::Float4) => (float_extremes::rank(arg.expr), float_extremes::float4_of),
                 _ => (arg.expr, identity),
             };
             Ok(Resolved { function: function(), args: vec![key], distinct: false, result, shown })
         }
-        Implementation::Rows(_) if matches!(&*call.name, "min" | "max") && collation.rules().is_some() => {
-            Err(FunctionError::Unsupported(format!("{} of arrays in the order of a locale", call.name)))
+        Implementation::Rows(_)
+            if matches!(&*call.name, "min" | "max") && collation.rules().is_some() =>
+        {
+            Err(FunctionError::Unsupported(format!(
+                "{} of arrays in the order of a locale",
+                call.name
+            )))
         }
         Implementation::Rows(kind) => {
             // Sums of floats round at each step.
             let mut order =
-                if kind.ordered || matches!(result.scalar, Scalar::Float4 | Scalar::Float8) { call.order_by } else { Vec::new() };
+                if kind.ordered || matches!(result.scalar, Scalar::Float4 | Scalar::Float8) {
+                    call.order_by
+                } else {
+                    Vec::new()
+                };
             let distinct = call.distinct && kind.counts_duplicates;
-            if distinct && (!order.is_empty() || kind.document.is_some() || collation.rules().is_some()) {
+            if distinct
+                && (!order.is_empty() || kind.document.is_some() || collation.rules().is_some())
+            {
                 // The values are ordered and told apart, not what is made of them.
-                order.extend(given.into_iter().map(|expr| SortKey { expr, descending: false, nulls_first: false }));
+                order.extend(given.into_iter().map(|expr| SortKey {
+                    expr,
+                    descending: false,
+                    nulls_first: false,
+                }));
             }
             let resolved = own(cx, definition, args, result, distinct, order)?;
             Ok(Resolved { result: resolved.result.collated(collation), ..resolved })
@@ -132,25 +181,39 @@ fn count(args: Vec<Expr>, distinct: bool) -> Resolved {
     Resolved { function: count_udaf(), args, distinct, result, shown: identity }
 }
 
-/// Arguments whose text depends on the session's settings are made text before they are collected: accumulators know no settings.
-fn prepare(cx: &ExprContext<'_>, implementation: &Implementation, args: Vec<TypedExpr>) -> Result<Vec<TypedExpr>> {
+/// Arguments whose text depends on the session's settings are made text before they are collected:
+/// accumulators know no settings.
+fn prepare(
+    cx: &ExprContext<'_>,
+    implementation: &Implementation,
+    args: Vec<TypedExpr>,
+) -> Result<Vec<TypedExpr>> {
     let Implementation::Rows(kind) = implementation else { return Ok(args) };
     let Some(document) = kind.document else { return Ok(args) };
     let count = args.len();
     let prepared = args.into_iter().enumerate().map(|(at, arg)| {
         if count == 2 && at == 0 {
-            if arg.ty.is_array || arg.ty.scalar.is_row() || matches!(arg.ty.scalar, Scalar::Json | Scalar::Jsonb) {
+            if arg.ty.is_array
+                || arg.ty.scalar.is_row()
+                || matches!(arg.ty.scalar, Scalar::Json | Scalar::Jsonb)
+            {
                 let message = "key value must be scalar, not array, composite, or json".to_owned();
                 return Err(wrong(SqlState::INVALID_PARAMETER_VALUE, message));
             }
             if matches!(arg.ty.scalar, Scalar::Date | Scalar::Timestamp | Scalar::Timestamptz) {
                 // As documents write them, whatever DateStyle says.
                 let string = crate::resolve::call(cx, document, vec![arg], false)?;
-                return crate::resolve::binary_operator(cx, "#>>", string, crate::literals::unknown_literal("{}".into()));
+                return crate::resolve::binary_operator(
+                    cx,
+                    "#>>",
+                    string,
+                    crate::literals::unknown_literal("{}".into()),
+                );
             }
             coerce(cx, arg, Scalar::Text.into(), CastContext::Explicit)
         } else {
-            let on_a_line = count == 1 && document == "to_json" && (arg.ty.is_array || arg.ty.scalar.is_row());
+            let on_a_line =
+                count == 1 && document == "to_json" && (arg.ty.is_array || arg.ty.scalar.is_row());
             let arg = crate::resolve::call(cx, document, vec![arg], false)?;
             Ok(if on_a_line { crate::library::json::constructors::on_a_line(arg) } else { arg })
         }
@@ -178,5 +241,11 @@ fn own(
     let function = OwnAggregate::new(definition, count, types, result, distinct, directions);
     let args = all.into_iter().map(|a| a.expr).collect();
     let result = TypedExpr::new(lit(0_i64), result);
-    Ok(Resolved { function: Arc::new(AggregateUDF::new_from_impl(function)), args, distinct: false, result, shown: identity })
+    Ok(Resolved {
+        function: Arc::new(AggregateUDF::new_from_impl(function)),
+        args,
+        distinct: false,
+        result,
+        shown: identity,
+    })
 }

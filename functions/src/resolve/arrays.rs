@@ -1,4 +1,5 @@
-//! Arrays as the syntax knows them: `ARRAY[…]`, subscripts, `= ANY`, `<> ALL`, and the keyword VARIADIC.
+//! Arrays as the syntax knows them: `ARRAY[…]`, subscripts, `= ANY`, `<> ALL`, and the keyword
+//! VARIADIC.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -33,7 +34,9 @@ use crate::typed_expr::{TypedExpr, type_word};
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row("array_of(variadic any) any", |a| Ok(Datum::Array(a.values.to_vec().into()))).nullable().hidden(),
+        row("array_of(variadic any) any", |a| Ok(Datum::Array(a.values.to_vec().into())))
+            .nullable()
+            .hidden(),
         row("array_of_arrays(variadic any) any", nested).nullable().hidden(),
         row(ELEMENT, element).hidden(),
         row(SLICE, slice).hidden(),
@@ -50,10 +53,12 @@ pub(crate) fn definitions() -> Vec<Definition> {
 }
 
 /// The operators that ANY and ALL apply to elements one at a time.
-const ELEMENT_OPERATORS: &[&str] = &["=", "<>", "<", "<=", ">", ">=", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*"];
+const ELEMENT_OPERATORS: &[&str] =
+    &["=", "<>", "<", "<=", ">", ">=", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*"];
 
 const ELEMENT: &str = "array_element(anyarray,variadic int4) anyelement";
-/// The text tells which bounds are open: a letter for each, `o` for open. The numbers are the bounds in pairs.
+/// The text tells which bounds are open: a letter for each, `o` for open. The numbers are the
+/// bounds in pairs.
 const SLICE: &str = "array_slice(anyarray,text,variadic int4) anyarray";
 const ASSIGN_ELEMENT: &str = "array_assign_element(anyarray,anyelement,variadic int4) anyarray";
 const ASSIGN_SLICE: &str = "array_assign_slice(anyarray,anyarray,text,variadic int4) anyarray";
@@ -74,7 +79,9 @@ pub fn array_constructor(cx: &ExprContext<'_>, elements: Vec<TypedExpr>) -> Resu
             sqlstate: SqlState::INDETERMINATE_DATATYPE,
             message: "cannot determine type of empty array".to_owned(),
             detail: None,
-            hint: Some("Explicitly cast to the desired type, for example ARRAY[]::integer[].".to_owned()),
+            hint: Some(
+                "Explicitly cast to the desired type, for example ARRAY[]::integer[].".to_owned(),
+            ),
         }));
     }
     let element = common_type(cx, &elements, "ARRAY")?;
@@ -83,22 +90,39 @@ pub fn array_constructor(cx: &ExprContext<'_>, elements: Vec<TypedExpr>) -> Resu
     } else {
         (SqlType::array_of(element), "array_of(variadic any) any")
     };
-    let cast: Vec<TypedExpr> =
-        elements.into_iter().map(|e| coerce(cx, e, element, CastContext::Implicit).map(canonical)).collect::<Result<_>>()?;
+    let cast: Vec<TypedExpr> = elements
+        .into_iter()
+        .map(|e| coerce(cx, e, element, CastContext::Implicit).map(canonical))
+        .collect::<Result<_>>()?;
     let types = vec![element; cast.len()];
     let collation = common_collation(&cast)?;
-    Ok(fold(TypedExpr::new(call_hidden(key, types, ty, cast.into_iter().map(|e| e.expr).collect()), ty)).collated(collation))
+    Ok(fold(TypedExpr::new(
+        call_hidden(key, types, ty, cast.into_iter().map(|e| e.expr).collect()),
+        ty,
+    ))
+    .collated(collation))
 }
 
 fn nested(args: &Args<'_>) -> Result<Datum, ValueError> {
-    let parts: Vec<Option<&Array>> = args.values.iter().map(|v| if let Datum::Array(array) = v { Some(array) } else { None }).collect();
+    let parts: Vec<Option<&Array>> = args
+        .values
+        .iter()
+        .map(|v| if let Datum::Array(array) = v { Some(array) } else { None })
+        .collect();
     array::nest(&parts).map(Datum::Array)
 }
 
 /// `array[i]`, `array[i][j]`, `array[l:u]`; `jsonb[key][key]` is `#>`.
-pub fn subscript(cx: &ExprContext<'_>, value: TypedExpr, subscripts: Vec<Subscript>) -> Result<TypedExpr> {
+pub fn subscript(
+    cx: &ExprContext<'_>,
+    value: TypedExpr,
+    subscripts: Vec<Subscript>,
+) -> Result<TypedExpr> {
     if value.ty.scalar == Scalar::Jsonb && !value.ty.is_array {
-        let steps = subscripts.into_iter().map(|subscript| json_step(cx, subscript)).collect::<Result<_>>()?;
+        let steps = subscripts
+            .into_iter()
+            .map(|subscript| json_step(cx, subscript))
+            .collect::<Result<_>>()?;
         return binary_operator(cx, "#>", value, array_constructor(cx, steps)?);
     }
     if value.ty == Scalar::Hstore.into() {
@@ -114,14 +138,22 @@ pub fn subscript(cx: &ExprContext<'_>, value: TypedExpr, subscripts: Vec<Subscri
     }
     let array = subscriptable(value)?;
     if subscripts.len() > DIMENSIONS_MAX {
-        let message = format!("number of array dimensions ({}) exceeds the maximum allowed ({DIMENSIONS_MAX})", subscripts.len());
-        return Err(FunctionError::WrongUse { sqlstate: SqlState::PROGRAM_LIMIT_EXCEEDED, message });
+        let message = format!(
+            "number of array dimensions ({}) exceeds the maximum allowed ({DIMENSIONS_MAX})",
+            subscripts.len()
+        );
+        return Err(FunctionError::WrongUse {
+            sqlstate: SqlState::PROGRAM_LIMIT_EXCEEDED,
+            message,
+        });
     }
     let (ty, collation) = (array.ty, array.collation);
     if let Some(indexes) = indexes(&subscripts) {
         let element = ty.element();
         let (types, args) = with_numbers(cx, vec![array], indexes)?;
-        return Ok(TypedExpr::new(call_hidden(ELEMENT, types, element, args), element).collated(collation));
+        return Ok(
+            TypedExpr::new(call_hidden(ELEMENT, types, element, args), element).collated(collation)
+        );
     }
     let (open, bounds) = bounds(subscripts);
     let (types, args) = with_numbers(cx, vec![array, open], bounds)?;
@@ -157,10 +189,20 @@ pub fn assign_subscript(
     column: &str,
 ) -> Result<TypedExpr> {
     if array.ty == Scalar::Hstore.into() {
-        let args = [array, hstore_key(cx, &subscripts)?, coerce(cx, value, Scalar::Text.into(), CastContext::Assignment)?];
-        let (types, args): (Vec<SqlType>, _) = args.into_iter().map(|arg| (arg.ty.without_typmod(), arg.expr)).unzip();
+        let args = [
+            array,
+            hstore_key(cx, &subscripts)?,
+            coerce(cx, value, Scalar::Text.into(), CastContext::Assignment)?,
+        ];
+        let (types, args): (Vec<SqlType>, _) =
+            args.into_iter().map(|arg| (arg.ty.without_typmod(), arg.expr)).unzip();
         return Ok(TypedExpr::new(
-            call_hidden(crate::library::extensions::hstore::ASSIGN, types, Scalar::Hstore.into(), args),
+            call_hidden(
+                crate::library::extensions::hstore::ASSIGN,
+                types,
+                Scalar::Hstore.into(),
+                args,
+            ),
             Scalar::Hstore,
         ));
     }
@@ -174,7 +216,8 @@ pub fn assign_subscript(
     let value = coerce(cx, value, part, CastContext::Assignment).map_err(|error| match error {
         FunctionError::CannotCast { .. } => FunctionError::TypeMismatch {
             message: format!(
-                "subscripted assignment to \"{column}\" requires type {} but expression is of type {}",
+                "subscripted assignment to \"{column}\" requires type {} but expression is of \
+                 type {}",
                 type_word(part),
                 type_word(from)
             ),
@@ -200,7 +243,12 @@ pub fn assign_subscript(
 }
 
 /// The jsonb after `json[key][…] = value`.
-fn assign_in_json(cx: &ExprContext<'_>, json: TypedExpr, subscripts: Vec<Subscript>, value: TypedExpr) -> Result<TypedExpr> {
+fn assign_in_json(
+    cx: &ExprContext<'_>,
+    json: TypedExpr,
+    subscripts: Vec<Subscript>,
+    value: TypedExpr,
+) -> Result<TypedExpr> {
     let (mut steps, mut kinds) = (Vec::with_capacity(subscripts.len()), String::new());
     for subscript in subscripts {
         let is_number = matches!(&subscript, Subscript::Index(step) if matches!(step.ty.scalar, Scalar::Int2 | Scalar::Int4));
@@ -211,15 +259,29 @@ fn assign_in_json(cx: &ExprContext<'_>, json: TypedExpr, subscripts: Vec<Subscri
     let types = vec![json.ty, steps.ty, Scalar::Text.into(), value.ty];
     let kinds = literal(&Datum::Text(kinds), Scalar::Text.into());
     let args = vec![json.expr, steps.expr, kinds.expr, value.expr];
-    Ok(TypedExpr::new(call_hidden("jsonb_assign(jsonb,text[],text,jsonb) jsonb", types, Scalar::Jsonb.into(), args), Scalar::Jsonb))
+    Ok(TypedExpr::new(
+        call_hidden(
+            "jsonb_assign(jsonb,text[],text,jsonb) jsonb",
+            types,
+            Scalar::Jsonb.into(),
+            args,
+        ),
+        Scalar::Jsonb,
+    ))
 }
 
 /// A subscript of a jsonb as a step of a path.
 fn json_step(cx: &ExprContext<'_>, subscript: Subscript) -> Result<TypedExpr> {
     let Subscript::Index(index) = subscript else {
-        return Err(FunctionError::TypeMismatch { message: "jsonb subscript does not support slices".to_owned(), hint: None });
+        return Err(FunctionError::TypeMismatch {
+            message: "jsonb subscript does not support slices".to_owned(),
+            hint: None,
+        });
     };
-    if ![Scalar::Int4, Scalar::Text].into_iter().any(|ty| crate::resolve::overloads::casts_implicitly(index.ty, ty.into())) {
+    if ![Scalar::Int4, Scalar::Text]
+        .into_iter()
+        .any(|ty| crate::resolve::overloads::casts_implicitly(index.ty, ty.into()))
+    {
         let message = format!("subscript type {} is not supported", type_word(index.ty));
         return Err(FunctionError::TypeMismatch {
             message,
@@ -232,18 +294,29 @@ fn json_step(cx: &ExprContext<'_>, subscript: Subscript) -> Result<TypedExpr> {
 fn subscriptable(value: TypedExpr) -> Result<TypedExpr> {
     if value.ty.is_array {
         // Its parts are no values of a domain over arrays.
-        return Ok(if value.ty.is_domain_over_arrays() { TypedExpr { ty: value.ty.without_alias(), ..value } } else { value });
+        return Ok(if value.ty.is_domain_over_arrays() {
+            TypedExpr { ty: value.ty.without_alias(), ..value }
+        } else {
+            value
+        });
     }
-    let message = format!("cannot subscript type {} because it does not support subscripting", type_word(value.ty));
+    let message = format!(
+        "cannot subscript type {} because it does not support subscripting",
+        type_word(value.ty)
+    );
     Err(FunctionError::TypeMismatch { message, hint: None })
 }
 
 /// The subscripts when none is a slice.
 fn indexes(subscripts: &[Subscript]) -> Option<Vec<TypedExpr>> {
-    subscripts.iter().map(|s| if let Subscript::Index(index) = s { Some(index.clone()) } else { None }).collect()
+    subscripts
+        .iter()
+        .map(|s| if let Subscript::Index(index) = s { Some(index.clone()) } else { None })
+        .collect()
 }
 
-/// Which bounds are open, and the bounds in pairs. Among slices, a plain index is the end of a slice from 1.
+/// Which bounds are open, and the bounds in pairs. Among slices, a plain index is the end of a
+/// slice from 1.
 fn bounds(subscripts: Vec<Subscript>) -> (TypedExpr, Vec<TypedExpr>) {
     let number = |value| literal(&Datum::Int4(value), Scalar::Int4.into());
     let (mut open, mut all) = (String::new(), Vec::new());
@@ -261,18 +334,29 @@ fn bounds(subscripts: Vec<Subscript>) -> (TypedExpr, Vec<TypedExpr>) {
 }
 
 /// The types and expressions of a call: first these, then the numbers as integers.
-fn with_numbers(cx: &ExprContext<'_>, first: Vec<TypedExpr>, numbers: Vec<TypedExpr>) -> Result<(Vec<SqlType>, Vec<Expr>)> {
+fn with_numbers(
+    cx: &ExprContext<'_>,
+    first: Vec<TypedExpr>,
+    numbers: Vec<TypedExpr>,
+) -> Result<(Vec<SqlType>, Vec<Expr>)> {
     let mut all = first;
     for number in numbers {
-        let number = coerce(cx, number, Scalar::Int4.into(), CastContext::Assignment).map_err(|error| match error {
-            FunctionError::CannotCast { .. } => {
-                FunctionError::TypeMismatch { message: "array subscript must have type integer".into(), hint: None }
-            }
-            other => other,
-        })?;
+        let number =
+            coerce(cx, number, Scalar::Int4.into(), CastContext::Assignment).map_err(|error| {
+                match error {
+                    FunctionError::CannotCast { .. } => FunctionError::TypeMismatch {
+                        message: "array subscript must have type integer".into(),
+                        hint: None,
+                    },
+                    other => other,
+                }
+            })?;
         all.push(number);
     }
-    Ok((all.iter().map(|e| e.ty.without_typmod()).collect(), all.into_iter().map(|e| e.expr).collect()))
+    Ok((
+        all.iter().map(|e| e.ty.without_typmod()).collect(),
+        all.into_iter().map(|e| e.expr).collect(),
+    ))
 }
 
 fn numbers(args: &Args<'_>, from: usize) -> Result<Vec<i32>, ValueError> {
@@ -286,7 +370,11 @@ fn element(args: &Args<'_>) -> Result<Datum, ValueError> {
 
 /// The bounds behind the text that tells which are open.
 fn bounds_of(args: &Args<'_>, text: usize) -> Result<Vec<array::Bounds>, ValueError> {
-    let mut bounds = args.text(text)?.chars().zip(numbers(args, text + 1)?).map(|(open, bound)| (open != 'o').then_some(bound));
+    let mut bounds = args
+        .text(text)?
+        .chars()
+        .zip(numbers(args, text + 1)?)
+        .map(|(open, bound)| (open != 'o').then_some(bound));
     let mut out = Vec::new();
     while let (Some(low), Some(high)) = (bounds.next(), bounds.next()) {
         out.push((low, high));
@@ -301,9 +389,16 @@ fn slice(args: &Args<'_>) -> Result<Datum, ValueError> {
 /// An array that is NULL is empty before an assignment.
 fn assigned<'a>(args: &Args<'a>, from: usize) -> Result<Cow<'a, Array>, ValueError> {
     if (from..args.len()).any(|at| args.is_null(at)) {
-        return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null");
+        return fail(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "array subscript in assignment must not be null",
+        );
     }
-    if args.is_null(0) { Ok(Cow::Owned(Array::default())) } else { args.array(0).map(Cow::Borrowed) }
+    if args.is_null(0) {
+        Ok(Cow::Owned(Array::default()))
+    } else {
+        args.array(0).map(Cow::Borrowed)
+    }
 }
 
 fn assign_element(args: &Args<'_>) -> Result<Datum, ValueError> {
@@ -320,15 +415,29 @@ fn assign_slice(args: &Args<'_>) -> Result<Datum, ValueError> {
 }
 
 /// `left op ANY (array)`, or `ALL`.
-pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr, all: bool) -> Result<TypedExpr> {
+pub fn any_all(
+    cx: &ExprContext<'_>,
+    left: TypedExpr,
+    op: &str,
+    array: TypedExpr,
+    all: bool,
+) -> Result<TypedExpr> {
     let op = if op == "!=" { "<>" } else { op };
     // Patterns are applied here to texts as they are.
-    let is_text = |ty: SqlType| matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name | Scalar::Unknown);
-    if !ELEMENT_OPERATORS.contains(&op) || op.contains('~') && !(is_text(left.ty) && is_text(array.ty)) {
-        return Err(FunctionError::Unsupported(format!("{op} {}", if all { "ALL" } else { "ANY" })));
+    let is_text = |ty: SqlType| {
+        matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name | Scalar::Unknown)
+    };
+    if !ELEMENT_OPERATORS.contains(&op)
+        || op.contains('~') && !(is_text(left.ty) && is_text(array.ty))
+    {
+        return Err(FunctionError::Unsupported(format!(
+            "{op} {}",
+            if all { "ALL" } else { "ANY" }
+        )));
     }
     let array = if array.is_unknown() {
-        let element = if left.is_unknown() { Scalar::Text.into() } else { left.ty.without_typmod() };
+        let element =
+            if left.is_unknown() { Scalar::Text.into() } else { left.ty.without_typmod() };
         coerce(cx, array, SqlType::array_of(element), CastContext::Implicit)?
     } else {
         array
@@ -346,32 +455,58 @@ pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr
         true => Some(element.without_typmod()),
         false => operand_type(cx, op, [left.ty, element]).or_else(|| of_two(left.ty, element)),
     };
-    let undefined = || FunctionError::UndefinedOperator(format!("{} {op} {}", type_word(left.ty), type_word(element)));
+    let undefined = || {
+        FunctionError::UndefinedOperator(format!(
+            "{} {op} {}",
+            type_word(left.ty),
+            type_word(element)
+        ))
+    };
     let common = common.ok_or_else(undefined)?;
     // The operator must exist for the elements.
     binary_operator(cx, op, null(common), null(common))?;
     let left = canonical(coerce(cx, left, common, CastContext::Implicit)?);
     let array_type = SqlType::array_of(common);
-    let array = if array.ty.without_typmod() == array_type { array } else { coerce(cx, array, array_type, CastContext::Implicit)? };
+    let array = if array.ty.without_typmod() == array_type {
+        array
+    } else {
+        coerce(cx, array, array_type, CastContext::Implicit)?
+    };
     let quantifier = if all { "all" } else { "any" };
     let key = format!("{quantifier} {op}(any,anyarray) bool");
-    let expr = call_collated(&key, collation, vec![common, array_type], Scalar::Bool.into(), vec![left.expr, array.expr]);
+    let expr = call_collated(
+        &key,
+        collation,
+        vec![common, array_type],
+        Scalar::Bool.into(),
+        vec![left.expr, array.expr],
+    );
     Ok(TypedExpr::new(expr, Scalar::Bool))
 }
 
 /// The one type in which an operator takes both operands: `"char"` and varchar compare as texts.
 fn operand_type(cx: &ExprContext<'_>, op: &str, types: [SqlType; 2]) -> Option<SqlType> {
-    let Selection::Found(candidate) = select_operator(cx.casts(), &crate::resolve::registry::named(op, cx.extensions()), &types) else {
+    let Selection::Found(candidate) =
+        select_operator(cx.casts(), &crate::resolve::registry::named(op, cx.extensions()), &types)
+    else {
         return None;
     };
     match candidate.definition.args.as_slice() {
-        [ArgType::Exact(left), ArgType::Exact(right)] if !left.scalar.is_row() => of_two(*left, *right),
+        [ArgType::Exact(left), ArgType::Exact(right)] if !left.scalar.is_row() => {
+            of_two(*left, *right)
+        }
         _ => None,
     }
 }
 
 /// `= ANY` and `<> ALL` of constants as an IN list, whose comparisons may be looked up.
-fn as_list(cx: &ExprContext<'_>, left: &TypedExpr, op: &str, array: &TypedExpr, all: bool) -> Result<Option<TypedExpr>> {
+fn as_list(
+    cx: &ExprContext<'_>,
+    left: &TypedExpr,
+    op: &str,
+    array: &TypedExpr,
+    all: bool,
+) -> Result<Option<TypedExpr>> {
     const LIST_MAX: usize = 1000;
     if !matches!((op, all), ("=", false) | ("<>", true)) {
         return Ok(None);
@@ -380,12 +515,21 @@ fn as_list(cx: &ExprContext<'_>, left: &TypedExpr, op: &str, array: &TypedExpr, 
     if values.is_empty() || values.len() > LIST_MAX {
         return Ok(None);
     }
-    let elements = values.iter().map(|value| literal(value, array.ty.element()).collated(array.collation)).collect();
+    let elements = values
+        .iter()
+        .map(|value| literal(value, array.ty.element()).collated(array.collation))
+        .collect();
     in_list(cx, left, elements, all)
 }
 
-/// `left IN (elements)` as DataFusion's list, when all elements compare with one form of the left side; `None` otherwise.
-pub fn in_list(cx: &ExprContext<'_>, left: &TypedExpr, elements: Vec<TypedExpr>, negated: bool) -> Result<Option<TypedExpr>> {
+/// `left IN (elements)` as DataFusion's list, when all elements compare with one form of the left
+/// side; `None` otherwise.
+pub fn in_list(
+    cx: &ExprContext<'_>,
+    left: &TypedExpr,
+    elements: Vec<TypedExpr>,
+    negated: bool,
+) -> Result<Option<TypedExpr>> {
     let mut side: Option<Expr> = None;
     let mut list = Vec::with_capacity(elements.len());
     for element in elements {
@@ -398,28 +542,41 @@ pub fn in_list(cx: &ExprContext<'_>, left: &TypedExpr, elements: Vec<TypedExpr>,
         list.push(*comparison.right);
     }
     let Some(side) = side else { return Ok(None) };
-    Ok(Some(TypedExpr::new(Expr::InList(InList { expr: Box::new(side), list, negated }), Scalar::Bool)))
+    Ok(Some(TypedExpr::new(
+        Expr::InList(InList { expr: Box::new(side), list, negated }),
+        Scalar::Bool,
+    )))
 }
 
-/// ANY or ALL. Rows that follow each other with one array read it once; for `= ANY` and `<> ALL` all but the first look their values up in it.
+/// ANY or ALL. Rows that follow each other with one array read it once; for `= ANY` and `<> ALL`
+/// all but the first look their values up in it.
 fn quantified(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     let ([values, arrays], &[ty, array_type]) = (args.args.as_slice(), call.arg_types) else {
         return Err(internal("ANY has two operands"));
     };
     let rows = if matches!(arrays, ColumnarValue::Scalar(_)) { 1 } else { args.number_rows };
     let (values, arrays) = (values.to_array(args.number_rows)?, arrays.to_array(rows)?);
-    let forms = arrays.as_binary_opt::<i32>().ok_or_else(|| internal("an array travels as bytes"))?;
+    let forms =
+        arrays.as_binary_opt::<i32>().ok_or_else(|| internal("an array travels as bytes"))?;
     let key = |value: &Datum| {
         let mut key = Vec::new();
-        write_key_by(value, ty, call.collation, &mut key).map(|()| (!value.is_null()).then_some(key)).map_err(raise)
+        write_key_by(value, ty, call.collation, &mut key)
+            .map(|()| (!value.is_null()).then_some(key))
+            .map_err(raise)
     };
     let (mut array, mut keys) = (Datum::Null, HashSet::new());
     let answer = |row: usize| {
-        let is_new = row == 0 || row < rows && (forms.is_null(row), forms.value(row)) != (forms.is_null(row - 1), forms.value(row - 1));
+        let is_new = row == 0
+            || row < rows
+                && (forms.is_null(row), forms.value(row))
+                    != (forms.is_null(row - 1), forms.value(row - 1));
         if is_new {
             (array, keys) = (cell(&arrays, row, array_type).map_err(raise_row)?, HashSet::new());
         }
-        let (value, Datum::Array(elements)) = (cell(&values, row, ty).map_err(raise_row)?, &array) else { return Ok(None) };
+        let (value, Datum::Array(elements)) = (cell(&values, row, ty).map_err(raise_row)?, &array)
+        else {
+            return Ok(None);
+        };
         if is_new || value.is_null() || !matches!(call.name, "any =" | "all <>") {
             return one_by_one(call, &value, elements).map_err(raise);
         }
@@ -429,11 +586,18 @@ fn quantified(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Co
         let is_there = keys.contains(&key(&value)?);
         Ok((is_there || !keys.contains(&None)).then_some(is_there == (call.name == "any =")))
     };
-    Ok(ColumnarValue::Array(Arc::new((0..args.number_rows).map(answer).collect::<DataFusionResult<BooleanArray>>()?)))
+    Ok(ColumnarValue::Array(Arc::new(
+        (0..args.number_rows).map(answer).collect::<DataFusionResult<BooleanArray>>()?,
+    )))
 }
 
-/// Applies the operator to each element: true or false as soon as one decides, NULL if a NULL could have.
-fn one_by_one(call: &Call<'_>, value: &Datum, elements: &[Datum]) -> Result<Option<bool>, ValueError> {
+/// Applies the operator to each element: true or false as soon as one decides, NULL if a NULL could
+/// have.
+fn one_by_one(
+    call: &Call<'_>,
+    value: &Datum,
+    elements: &[Datum],
+) -> Result<Option<bool>, ValueError> {
     let (quantifier, op) = call.name.split_once(' ').unwrap_or(("any", call.name));
     let (deciding, mut unknown) = (quantifier == "any", false);
     if value.is_null() {
@@ -480,15 +644,28 @@ fn geometric_index(cx: &ExprContext<'_>, subscripts: &[Subscript]) -> Result<Opt
 }
 
 /// `figure[i]`
-fn geometric_part(cx: &ExprContext<'_>, figure: TypedExpr, subscripts: &[Subscript], part: SqlType) -> Result<TypedExpr> {
+fn geometric_part(
+    cx: &ExprContext<'_>,
+    figure: TypedExpr,
+    subscripts: &[Subscript],
+    part: SqlType,
+) -> Result<TypedExpr> {
     Ok(match geometric_index(cx, subscripts)? {
-        Some(index) => TypedExpr::new(call_hidden(PART, vec![figure.ty, index.ty], part, vec![figure.expr, index.expr]), part),
+        Some(index) => TypedExpr::new(
+            call_hidden(PART, vec![figure.ty, index.ty], part, vec![figure.expr, index.expr]),
+            part,
+        ),
         None => null(part),
     })
 }
 
 /// The figure after `figure[i] = value`.
-fn with_geometric_part(cx: &ExprContext<'_>, figure: TypedExpr, subscripts: &[Subscript], value: TypedExpr) -> Result<TypedExpr> {
+fn with_geometric_part(
+    cx: &ExprContext<'_>,
+    figure: TypedExpr,
+    subscripts: &[Subscript],
+    value: TypedExpr,
+) -> Result<TypedExpr> {
     let ty = figure.ty;
     let Some(index) = geometric_index(cx, subscripts)? else {
         return Err(FunctionError::WrongUse {
@@ -497,5 +674,8 @@ fn with_geometric_part(cx: &ExprContext<'_>, figure: TypedExpr, subscripts: &[Su
         });
     };
     let types = vec![ty, value.ty, index.ty];
-    Ok(TypedExpr::new(call_hidden(WITH_PART, types, ty, vec![figure.expr, value.expr, index.expr]), ty))
+    Ok(TypedExpr::new(
+        call_hidden(WITH_PART, types, ty, vec![figure.expr, value.expr, index.expr]),
+        ty,
+    ))
 }

@@ -1,8 +1,9 @@
 //! Casts of expressions, which also decide the type of unknown literals and untyped parameters.
 //!
-//! A cast that only renames the type costs nothing, and one that cannot fail is Arrow's. The others are functions of this crate
-//! ([`crate::casts::kernel`]). These differ between explicit casts and assignments (text that is too long is truncated or rejected), and those whose
-//! result depends on session settings are not computed before execution.
+//! A cast that only renames the type costs nothing, and one that cannot fail is Arrow's. The others
+//! are functions of this crate ([`crate::casts::kernel`]). These differ between explicit casts and
+//! assignments (text that is too long is truncated or rejected), and those whose result depends on
+//! session settings are not computed before execution.
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
@@ -26,23 +27,40 @@ use crate::literals::{constant, decide_parameter, literal, null, open_parameter,
 use crate::typed_expr::{DecimalForm, TypedExpr, type_word};
 use crate::user_casts::{Method, UserCast};
 
-/// Casts an expression; 42846 where there is no such cast in this context. Unless the cast is explicit, a numeric without modifier
-/// comes out in the byte form, so that expressions cast to one type have one Arrow type.
-pub fn cast(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+/// Casts an expression; 42846 where there is no such cast in this context. Unless the cast is
+/// explicit, a numeric without modifier comes out in the byte form, so that expressions cast to one
+/// type have one Arrow type.
+pub fn cast(
+    cx: &ExprContext<'_>,
+    expr: TypedExpr,
+    to: SqlType,
+    context: CastContext,
+) -> Result<TypedExpr> {
     let cast = coerce(cx, expr, to, context)?;
     Ok(if context == CastContext::Explicit { cast } else { canonical(cast) })
 }
 
 /// Casts an expression; a numeric without modifier may come out in any form.
-pub(crate) fn coerce(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+pub(crate) fn coerce(
+    cx: &ExprContext<'_>,
+    expr: TypedExpr,
+    to: SqlType,
+    context: CastContext,
+) -> Result<TypedExpr> {
     // A domain's own collation counts unless COLLATE names another.
-    let of_domain = to.domain_collation().filter(|_| !matches!(expr.collation, Derivation::Explicit(_)));
+    let of_domain =
+        to.domain_collation().filter(|_| !matches!(expr.collation, Derivation::Explicit(_)));
     let collation = of_domain.map_or(expr.collation, Derivation::Implicit);
     let cast = converted(cx, expr, to, context)?;
     Ok(TypedExpr { ty: SqlType { alias: to.alias, ..cast.ty }, ..cast }.collated(collation))
 }
 
-fn converted(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+fn converted(
+    cx: &ExprContext<'_>,
+    expr: TypedExpr,
+    to: SqlType,
+    context: CastContext,
+) -> Result<TypedExpr> {
     if expr.is_unknown() {
         return decide(cx, expr, to, context);
     }
@@ -60,21 +78,34 @@ fn converted(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastCo
 }
 
 /// A cast of the server's own.
-fn built_in(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+fn built_in(
+    cx: &ExprContext<'_>,
+    expr: TypedExpr,
+    to: SqlType,
+    context: CastContext,
+) -> Result<TypedExpr> {
     let from = expr.ty;
-    let refused = || FunctionError::CannotCast { from: from.without_typmod(), to: to.without_typmod() };
-    let (weakest, path) = paths::find(from, to).filter(|_| to.scalar != Scalar::Unknown).ok_or_else(refused)?;
+    let refused =
+        || FunctionError::CannotCast { from: from.without_typmod(), to: to.without_typmod() };
+    let (weakest, path) =
+        paths::find(from, to).filter(|_| to.scalar != Scalar::Unknown).ok_or_else(refused)?;
     if weakest > context {
         return Err(refused());
     }
     // A name that is a constant is looked up now, so that the workers can compute with it.
-    if matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary) && paths::is_text(from) && constant(&expr.expr, from).is_some() {
+    if matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary)
+        && paths::is_text(from)
+        && constant(&expr.expr, from).is_some()
+    {
         return decide(cx, TypedExpr::new(expr.expr, Scalar::Unknown), to, context);
     }
     if !matches!(path, Path::Settings | Path::Catalog)
         && let Some(value) = constant(&expr.expr, from)
     {
-        let env = CastEnvironment { format: &cx.settings.format, explicit: context == CastContext::Explicit };
+        let env = CastEnvironment {
+            format: &cx.settings.format,
+            explicit: context == CastContext::Explicit,
+        };
         // One that fails may stand in a branch that is never taken.
         if let Ok(cast) = cast_value(&value, from, to, &env) {
             return Ok(constant_of(&cast, to));
@@ -82,11 +113,14 @@ fn built_in(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastCon
     }
     Ok(match path {
         Path::Relabel if keeps_values(from, to) => {
-            let decimal = if to.scalar == Scalar::Numeric && !to.is_array { expr.decimal } else { None };
+            let decimal =
+                if to.scalar == Scalar::Numeric && !to.is_array { expr.decimal } else { None };
             TypedExpr { decimal, ..TypedExpr::new(expr.expr, to) }
         }
         Path::Widen => native(expr.expr, to.arrow(), to),
-        Path::Value if to.scalar == Scalar::Numeric && to.typmod < 0 && integer_digits(from).is_some() => {
+        Path::Value
+            if to.scalar == Scalar::Numeric && to.typmod < 0 && integer_digits(from).is_some() =>
+        {
             let form = DecimalForm { precision: integer_digits(from).unwrap_or(19), scale: 0 };
             TypedExpr::decimal(Expr::Cast(Cast::new(Box::new(expr.expr), form.arrow())), form)
         }
@@ -109,18 +143,30 @@ fn keeps_values(from: SqlType, to: SqlType) -> bool {
     from.scalar == to.scalar && from.typmod == to.typmod
 }
 
-fn by_function(expr: Expr, from: SqlType, to: SqlType, path: Path, context: CastContext) -> TypedExpr {
-    let key = match (context == CastContext::Explicit, matches!(path, Path::Settings | Path::Catalog)) {
-        (true, false) => "cast(any) any",
-        (true, true) => "cast_by_settings(any) any",
-        (false, false) => "assign(any) any",
-        (false, true) => "assign_by_settings(any) any",
-    };
+fn by_function(
+    expr: Expr,
+    from: SqlType,
+    to: SqlType,
+    path: Path,
+    context: CastContext,
+) -> TypedExpr {
+    let key =
+        match (context == CastContext::Explicit, matches!(path, Path::Settings | Path::Catalog)) {
+            (true, false) => "cast(any) any",
+            (true, true) => "cast_by_settings(any) any",
+            (false, false) => "assign(any) any",
+            (false, true) => "assign_by_settings(any) any",
+        };
     TypedExpr::new(kernel::FAMILY.call(key, vec![from], to, vec![expr]), to)
 }
 
 /// Decides an expression of type unknown.
-fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+fn decide(
+    cx: &ExprContext<'_>,
+    expr: TypedExpr,
+    to: SqlType,
+    context: CastContext,
+) -> Result<TypedExpr> {
     if to.scalar == Scalar::Unknown {
         return Ok(expr);
     }
@@ -130,14 +176,26 @@ fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastConte
     }
     match constant(&expr.expr, expr.ty) {
         Some(Datum::Null) => Ok(null(to)),
-        Some(Datum::Text(text)) if !to.is_array && matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary) => {
+        Some(Datum::Text(text))
+            if !to.is_array && matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary) =>
+        {
             Ok(constant_of(&Datum::Oid(search_object_named(cx.settings, to.scalar, &text)?.0), to))
         }
         Some(Datum::Text(text)) => {
-            let bare = if to.scalar == Scalar::Interval && !to.is_array { to } else { to.without_typmod() };
+            let bare = if to.scalar == Scalar::Interval && !to.is_array {
+                to
+            } else {
+                to.without_typmod()
+            };
             let value = match text_input::parse(&text, bare, &cx.settings.format) {
                 Err(_) if object_names::are_in(to) && to.scalar != Scalar::Record => {
-                    return Ok(by_function(expr.expr, Scalar::Text.into(), to, Path::Catalog, context));
+                    return Ok(by_function(
+                        expr.expr,
+                        Scalar::Text.into(),
+                        to,
+                        Path::Catalog,
+                        context,
+                    ));
                 }
                 read => read?,
             };
@@ -145,9 +203,17 @@ fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastConte
             // Elements of a domain are read as it reads them, which cuts nothing off.
             let is_of_domains = to.is_array && to.alias.is_some() && !to.is_domain_over_arrays();
             let explicit = context == CastContext::Explicit && !is_of_domains;
-            Ok(constant_of(&typmod::apply_typmod(value, to, explicit).map_err(FunctionError::Computed)?, to))
+            Ok(constant_of(
+                &typmod::apply_typmod(value, to, explicit).map_err(FunctionError::Computed)?,
+                to,
+            ))
         }
-        _ => coerce(cx, TypedExpr::new(expr.expr, Scalar::Text), to, context.max(CastContext::Explicit)),
+        _ => coerce(
+            cx,
+            TypedExpr::new(expr.expr, Scalar::Text),
+            to,
+            context.max(CastContext::Explicit),
+        ),
     }
 }
 
@@ -155,31 +221,46 @@ fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastConte
 fn refuse_new_label(cx: &ExprContext<'_>, text: &str, to: SqlType) -> Result<()> {
     let Scalar::Enum(of) = to.scalar else { return Ok(()) };
     let is_new = |label: &common::enums::EnumLabel| cx.settings.new_labels.contains(&label.oid);
-    if cx.settings.new_labels.is_empty() || to.is_array || !of.definition().label_named(text).is_some_and(is_new) {
+    if cx.settings.new_labels.is_empty()
+        || to.is_array
+        || !of.definition().label_named(text).is_some_and(is_new)
+    {
         return Ok(());
     }
     Err(FunctionError::Value(ValueError::Other {
         sqlstate: SqlState::UNSAFE_NEW_ENUM_VALUE_USAGE,
-        message: format!("unsafe use of new value \"{text}\" of enum type {}", of.definition().display_name),
+        message: format!(
+            "unsafe use of new value \"{text}\" of enum type {}",
+            of.definition().display_name
+        ),
         detail: None,
         hint: Some("New enum values must be committed before they can be used.".to_owned()),
     }))
 }
 
 /// Casts as an assignment to a column does.
-pub fn assignment_cast(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, column: &str) -> Result<TypedExpr> {
+pub fn assignment_cast(
+    cx: &ExprContext<'_>,
+    expr: TypedExpr,
+    to: SqlType,
+    column: &str,
+) -> Result<TypedExpr> {
     let from = expr.ty;
     match cast(cx, expr, to, CastContext::Assignment) {
         Err(FunctionError::CannotCast { .. }) => Err(FunctionError::TypeMismatch {
-            message: format!("column \"{column}\" is of type {} but expression is of type {}", to.plain_name(), from.plain_name()),
+            message: format!(
+                "column \"{column}\" is of type {} but expression is of type {}",
+                to.plain_name(),
+                from.plain_name()
+            ),
             hint: Some("You will need to rewrite or cast the expression.".to_owned()),
         }),
         other => other,
     }
 }
 
-/// An expression of type unknown where any type is taken: as [`settle_unknown`], but that a parameter stays open, which is an error unless it is
-/// decided before.
+/// An expression of type unknown where any type is taken: as [`settle_unknown`], but that a
+/// parameter stays open, which is an error unless it is decided before.
 pub fn leave_open(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr> {
     let Some(index) = open_parameter(&expr) else { return settle_unknown(cx, expr) };
     match cx.parameters.get(index) {
@@ -193,19 +274,39 @@ pub fn leave_open(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr> {
 
 /// An expression of type unknown becomes text: output columns, legs of a set operation.
 pub fn settle_unknown(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr> {
-    if expr.is_unknown() { cast(cx, expr, Scalar::Text.into(), CastContext::Implicit) } else { Ok(expr) }
+    if expr.is_unknown() {
+        cast(cx, expr, Scalar::Text.into(), CastContext::Implicit)
+    } else {
+        Ok(expr)
+    }
 }
 
 /// A row as one of a type with a name, column by column.
-pub(crate) fn cast_row(cx: &ExprContext<'_>, row: &TypedExpr, to: SqlType, context: CastContext) -> Result<Option<TypedExpr>> {
-    let (Some(target), true) = (to.row_definition(), row.ty.scalar.is_row() && !row.ty.is_array) else { return Ok(None) };
-    if target.is_anonymous() || row.ty == to || row.ty.row_definition().is_some_and(|from| !from.is_anonymous()) {
+pub(crate) fn cast_row(
+    cx: &ExprContext<'_>,
+    row: &TypedExpr,
+    to: SqlType,
+    context: CastContext,
+) -> Result<Option<TypedExpr>> {
+    let (Some(target), true) = (to.row_definition(), row.ty.scalar.is_row() && !row.ty.is_array)
+    else {
+        return Ok(None);
+    };
+    if target.is_anonymous()
+        || row.ty == to
+        || row.ty.row_definition().is_some_and(|from| !from.is_anonymous())
+    {
         return Ok(None);
     }
     let Some(entries) = row_entries(row) else { return Ok(None) };
     let refused = |detail: &str| {
         let message = format!("cannot cast type record to {}", type_word(to));
-        FunctionError::Value(ValueError::Other { sqlstate: SqlState::CANNOT_COERCE, message, detail: Some(detail.to_owned()), hint: None })
+        FunctionError::Value(ValueError::Other {
+            sqlstate: SqlState::CANNOT_COERCE,
+            message,
+            detail: Some(detail.to_owned()),
+            hint: None,
+        })
     };
     let mut cast = Vec::with_capacity(entries.len());
     let mut given = entries.into_iter();
@@ -230,7 +331,13 @@ pub(crate) fn cast_row(cx: &ExprContext<'_>, row: &TypedExpr, to: SqlType, conte
 
 impl UserCast {
     /// The cast value.
-    pub(crate) fn apply(&self, cx: &ExprContext<'_>, value: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+    pub(crate) fn apply(
+        &self,
+        cx: &ExprContext<'_>,
+        value: TypedExpr,
+        to: SqlType,
+        context: CastContext,
+    ) -> Result<TypedExpr> {
         if self.context > context {
             return Err(FunctionError::CannotCast { from: self.from, to: self.to });
         }
@@ -238,7 +345,11 @@ impl UserCast {
             Method::Relabel => value,
             Method::ThroughText => {
                 let text = built_in(cx, value, Scalar::Text.into(), CastContext::Explicit)?;
-                return if to == text.ty { Ok(text) } else { built_in(cx, text, to, CastContext::Explicit) };
+                return if to == text.ty {
+                    Ok(text)
+                } else {
+                    built_in(cx, text, to, CastContext::Explicit)
+                };
             }
             Method::Function(function, parameters) => {
                 let is_written = Datum::Bool(context == CastContext::Explicit);

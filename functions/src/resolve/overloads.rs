@@ -1,8 +1,9 @@
 //! Which definition a call means: PostgreSQL's rules for functions and operators.
 //!
-//! An exact match wins. Else the candidates that the arguments cast to implicitly are narrowed down, by the number of exact matches, then
-//! of preferred types; open arguments then count for strings, or for the type category that all candidates agree on, or for the type of
-//! the arguments that are decided.
+//! An exact match wins. Else the candidates that the arguments cast to implicitly are narrowed
+//! down, by the number of exact matches, then of preferred types; open arguments then count for
+//! strings, or for the type category that all candidates agree on, or for the type of the arguments
+//! that are decided.
 
 use common::types::{Scalar, SqlType};
 
@@ -47,38 +48,57 @@ pub(crate) enum Selection {
 }
 
 /// Selects among the definitions of one name; `made` are the casts that users made.
-pub(crate) fn select(made: &UserCasts, definitions: &[&'static Definition], inputs: &[SqlType]) -> Selection {
+pub(crate) fn select(
+    made: &UserCasts,
+    definitions: &[&'static Definition],
+    inputs: &[SqlType],
+) -> Selection {
     select_among(made, definitions, Vec::new(), inputs)
 }
 
 /// The same with further candidates, which those with the same arguments hide.
-pub(crate) fn select_among(made: &UserCasts, definitions: &[&'static Definition], others: Vec<Candidate>, inputs: &[SqlType]) -> Selection {
+pub(crate) fn select_among(
+    made: &UserCasts,
+    definitions: &[&'static Definition],
+    others: Vec<Candidate>,
+    inputs: &[SqlType],
+) -> Selection {
     let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
-    let (variadic, mut spread): (Vec<Candidate>, Vec<Candidate>) =
-        definitions.iter().filter_map(|d| spread(d, inputs.len())).partition(|c| c.definition.variadic);
+    let (variadic, mut spread): (Vec<Candidate>, Vec<Candidate>) = definitions
+        .iter()
+        .filter_map(|d| spread(d, inputs.len()))
+        .partition(|c| c.definition.variadic);
     for other in variadic.into_iter().chain(others) {
         if !spread.iter().any(|known| known.args == other.args) {
             spread.push(other);
         }
     }
-    if let Some(exact) = spread.iter().find(|c| c.args.iter().zip(&inputs).all(|(a, i)| *a == ArgType::Exact(*i))) {
+    if let Some(exact) =
+        spread.iter().find(|c| c.args.iter().zip(&inputs).all(|(a, i)| *a == ArgType::Exact(*i)))
+    {
         return Selection::Found(exact.clone());
     }
-    let fitting: Vec<Candidate> = spread.into_iter().filter(|c| fits(made, &c.args, &inputs)).collect();
+    let fitting: Vec<Candidate> =
+        spread.into_iter().filter(|c| fits(made, &c.args, &inputs)).collect();
     choose(made, fitting, &inputs)
 }
 
 /// Whether a definition takes just these types.
 pub(crate) fn is_exact(definitions: &[&'static Definition], inputs: &[SqlType]) -> bool {
     let exact = |d: &&'static Definition| {
-        let takes = |(arg, input): (&ArgType, &SqlType)| *arg == ArgType::Exact(input.without_typmod());
+        let takes =
+            |(arg, input): (&ArgType, &SqlType)| *arg == ArgType::Exact(input.without_typmod());
         d.args.len() == inputs.len() && d.args.iter().zip(inputs).all(takes)
     };
     definitions.iter().any(exact)
 }
 
 /// Whether one of them takes values of these types, and just these; `None`: none does.
-pub(crate) fn takes(made: &UserCasts, definitions: &[&'static Definition], types: &[SqlType]) -> Option<bool> {
+pub(crate) fn takes(
+    made: &UserCasts,
+    definitions: &[&'static Definition],
+    types: &[SqlType],
+) -> Option<bool> {
     match select(made, definitions, types) {
         Selection::Found(_) => Some(is_exact(definitions, types)),
         Selection::Ambiguous => Some(false),
@@ -87,7 +107,11 @@ pub(crate) fn takes(made: &UserCasts, definitions: &[&'static Definition], types
 }
 
 /// As [`select`], for a call whose last argument is an array with the keyword VARIADIC.
-pub(crate) fn select_variadic(made: &UserCasts, definitions: &[&'static Definition], inputs: &[SqlType]) -> Selection {
+pub(crate) fn select_variadic(
+    made: &UserCasts,
+    definitions: &[&'static Definition],
+    inputs: &[SqlType],
+) -> Selection {
     let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
     let spread = |definition: &&'static Definition| {
         let mut args = definition.args.clone();
@@ -102,7 +126,11 @@ pub(crate) fn select_variadic(made: &UserCasts, definitions: &[&'static Definiti
 }
 
 /// As [`select`], for an operator: an open operand is first taken to be of the other's type.
-pub(crate) fn select_operator(made: &UserCasts, definitions: &[&'static Definition], inputs: &[SqlType]) -> Selection {
+pub(crate) fn select_operator(
+    made: &UserCasts,
+    definitions: &[&'static Definition],
+    inputs: &[SqlType],
+) -> Selection {
     select_operator_among(made, definitions, Vec::new(), inputs)
 }
 
@@ -118,7 +146,8 @@ pub(crate) fn select_operator_among(
         && open(left) != open(right)
     {
         let known = if open(left) { *right } else { *left }.without_typmod();
-        let is_exact = |args: &[ArgType]| args.len() == 2 && args.iter().all(|a| *a == ArgType::Exact(known));
+        let is_exact =
+            |args: &[ArgType]| args.len() == 2 && args.iter().all(|a| *a == ArgType::Exact(known));
         if let Some(definition) = definitions.iter().find(|d| is_exact(&d.args)) {
             return Selection::Found(Candidate::of(definition, definition.args.clone()));
         }
@@ -151,10 +180,13 @@ fn fits(made: &UserCasts, args: &[ArgType], inputs: &[SqlType]) -> bool {
         ArgType::Exact(ty) => casts_implicitly(*input, *ty) || made.is_implicit(*input, *ty),
         ArgType::AnyArray | ArgType::AnyCompatibleArray => input.is_array || is_open(*input),
         ArgType::AnyEnum => {
-            matches!(input.scalar, Scalar::Enum(_)) && !input.is_array || is_open(*input) && inputs.iter().any(|i| !is_open(*i))
+            matches!(input.scalar, Scalar::Enum(_)) && !input.is_array
+                || is_open(*input) && inputs.iter().any(|i| !is_open(*i))
         }
         ArgType::AnyNonArray | ArgType::AnyCompatibleNonArray => !input.is_array,
-        ArgType::AnyRange | ArgType::AnyCompatibleRange => is_open(*input) || !input.is_array && matches!(input.scalar, Scalar::Range(_)),
+        ArgType::AnyRange | ArgType::AnyCompatibleRange => {
+            is_open(*input) || !input.is_array && matches!(input.scalar, Scalar::Range(_))
+        }
         ArgType::AnyMultirange | ArgType::AnyCompatibleMultirange => {
             is_open(*input) || !input.is_array && matches!(input.scalar, Scalar::Multirange(_))
         }
@@ -164,7 +196,8 @@ fn fits(made: &UserCasts, args: &[ArgType], inputs: &[SqlType]) -> bool {
 
 /// Whether the cast needs not be written.
 pub fn casts_implicitly(from: SqlType, to: SqlType) -> bool {
-    is_open(from) || paths::find(from, to).is_some_and(|(context, _)| context == CastContext::Implicit)
+    is_open(from)
+        || paths::find(from, to).is_some_and(|(context, _)| context == CastContext::Implicit)
 }
 
 fn choose(made: &UserCasts, mut candidates: Vec<Candidate>, inputs: &[SqlType]) -> Selection {
@@ -178,7 +211,8 @@ fn choose(made: &UserCasts, mut candidates: Vec<Candidate>, inputs: &[SqlType]) 
     if candidates.len() > 1 {
         let preferred = |c: &Candidate| {
             score(c, inputs, |arg, input| {
-                arg == ArgType::Exact(input) || category(arg) == category(ArgType::Exact(input)) && is_preferred(arg)
+                arg == ArgType::Exact(input)
+                    || category(arg) == category(ArgType::Exact(input)) && is_preferred(arg)
             })
         };
         keep_best(&mut candidates, preferred);
@@ -190,11 +224,24 @@ fn choose(made: &UserCasts, mut candidates: Vec<Candidate>, inputs: &[SqlType]) 
     if candidates.len() > 1 && !opens.is_empty() && opens.len() < inputs.len() {
         keep_by_known_type(made, &mut candidates, inputs);
     }
-    if candidates.len() == 1 { Selection::Found(candidates.remove(0)) } else { Selection::Ambiguous }
+    if candidates.len() == 1 {
+        Selection::Found(candidates.remove(0))
+    } else {
+        Selection::Ambiguous
+    }
 }
 
-fn score(candidate: &Candidate, inputs: &[SqlType], counts: impl Fn(ArgType, SqlType) -> bool) -> usize {
-    candidate.args.iter().zip(inputs).filter(|(arg, input)| !is_open(**input) && counts(**arg, **input)).count()
+fn score(
+    candidate: &Candidate,
+    inputs: &[SqlType],
+    counts: impl Fn(ArgType, SqlType) -> bool,
+) -> usize {
+    candidate
+        .args
+        .iter()
+        .zip(inputs)
+        .filter(|(arg, input)| !is_open(**input) && counts(**arg, **input))
+        .count()
 }
 
 fn keep_best(candidates: &mut Vec<Candidate>, score: impl Fn(&Candidate) -> usize) {
@@ -214,7 +261,8 @@ fn is_preferred(arg: ArgType) -> bool {
     matches!(arg, ArgType::Exact(ty) if !ty.is_array && ty.scalar.is_preferred())
 }
 
-/// Open arguments are strings if any candidate takes a string there, else of the category on which all agree.
+/// Open arguments are strings if any candidate takes a string there, else of the category on which
+/// all agree.
 fn keep_by_category(candidates: &mut Vec<Candidate>, opens: &[usize]) {
     let mut slots = Vec::with_capacity(opens.len());
     for &at in opens {
@@ -224,11 +272,14 @@ fn keep_by_category(candidates: &mut Vec<Candidate>, opens: &[usize]) {
             return;
         }
         let wanted = if string { 'S' } else { first };
-        let preferred = candidates.iter().any(|c| category(c.args[at]) == wanted && is_preferred(c.args[at]));
+        let preferred =
+            candidates.iter().any(|c| category(c.args[at]) == wanted && is_preferred(c.args[at]));
         slots.push((at, wanted, preferred));
     }
     let keeps = |c: &Candidate| {
-        slots.iter().all(|(at, wanted, preferred)| category(c.args[*at]) == *wanted && (!preferred || is_preferred(c.args[*at])))
+        slots.iter().all(|(at, wanted, preferred)| {
+            category(c.args[*at]) == *wanted && (!preferred || is_preferred(c.args[*at]))
+        })
     };
     if candidates.iter().any(keeps) {
         candidates.retain(keeps);
@@ -262,8 +313,13 @@ impl Signature {
     pub(crate) fn of(candidate: &Candidate, inputs: &[SqlType]) -> Result<Self> {
         let polymorphs = Polymorphs::of(&candidate.args, inputs).unwrap_or_default();
         let polymorphic = |arg: ArgType| polymorphs.concrete(arg);
-        let target = |arg: &ArgType| if *arg == ArgType::Any { Ok(None) } else { polymorphic(*arg).map(Some) };
-        Ok(Self { args: candidate.args.iter().map(target).collect::<Result<_>>()?, result: polymorphic(candidate.definition.result)? })
+        let target = |arg: &ArgType| {
+            if *arg == ArgType::Any { Ok(None) } else { polymorphic(*arg).map(Some) }
+        };
+        Ok(Self {
+            args: candidate.args.iter().map(target).collect::<Result<_>>()?,
+            result: polymorphic(candidate.definition.result)?,
+        })
     }
 
     /// That of the definition that is chosen for arguments of these types.
@@ -276,7 +332,11 @@ impl Signature {
 }
 
 /// Casts the arguments to the candidate's types; answers them and the type of the result.
-pub(crate) fn cast_arguments(cx: &ExprContext<'_>, candidate: &Candidate, args: Vec<TypedExpr>) -> Result<(Vec<TypedExpr>, SqlType)> {
+pub(crate) fn cast_arguments(
+    cx: &ExprContext<'_>,
+    candidate: &Candidate,
+    args: Vec<TypedExpr>,
+) -> Result<(Vec<TypedExpr>, SqlType)> {
     let inputs: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
     let signature = Signature::of(candidate, &inputs)?;
     let mut cast = Vec::with_capacity(args.len());
@@ -287,7 +347,8 @@ pub(crate) fn cast_arguments(cx: &ExprContext<'_>, candidate: &Candidate, args: 
         };
         // The modifier stays on: rules may use it.
         // Nor does a row become any record: its type tells the names of its columns.
-        let is_record = target == Scalar::Record.into() && arg.ty.scalar.is_row() && !arg.ty.is_array;
+        let is_record =
+            target == Scalar::Record.into() && arg.ty.scalar.is_row() && !arg.ty.is_array;
         cast.push(if is_record {
             arg
         } else if arg.ty.without_typmod() == target {
@@ -300,7 +361,12 @@ pub(crate) fn cast_arguments(cx: &ExprContext<'_>, candidate: &Candidate, args: 
 }
 
 /// Casts the arguments to the candidate's types and makes the call.
-pub(crate) fn apply(cx: &ExprContext<'_>, candidate: &Candidate, args: Vec<TypedExpr>, name: &str) -> Result<TypedExpr> {
+pub(crate) fn apply(
+    cx: &ExprContext<'_>,
+    candidate: &Candidate,
+    args: Vec<TypedExpr>,
+    name: &str,
+) -> Result<TypedExpr> {
     let definition = candidate.definition;
     let (mut cast, result) = cast_arguments(cx, candidate, args)?;
     let collation = collation::of_call(&definition.name, &cast)?;
@@ -314,6 +380,8 @@ pub(crate) fn apply(cx: &ExprContext<'_>, candidate: &Candidate, args: Vec<Typed
     text_search::objects::add_definitions(cx.settings, definition, &mut cast);
     let types = cast.iter().map(|a| a.ty.without_typmod()).collect();
     let function = LiftedFunction::new(definition, types, result);
-    let function = if candidate.spreads { function.spreading() } else { function }.collated(collation.collation());
-    Ok(TypedExpr::new(function.of(cast.into_iter().map(|a| a.expr).collect()), result).collated(collation))
+    let function = if candidate.spreads { function.spreading() } else { function }
+        .collated(collation.collation());
+    Ok(TypedExpr::new(function.of(cast.into_iter().map(|a| a.expr).collect()), result)
+        .collated(collation))
 }

@@ -1,4 +1,5 @@
-//! All built-in definitions, by name and by key, and the DataFusion object for a unique name (`udf_names`) in a serialised plan.
+//! All built-in definitions, by name and by key, and the DataFusion object for a unique name
+//! (`udf_names`) in a serialised plan.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -57,12 +58,23 @@ fn all() -> Vec<Definition> {
 pub(crate) fn named(name: &str, extensions: Extensions) -> Cow<'static, [&'static Definition]> {
     let all = REGISTRY.by_name.get(name).map_or(&[][..], Vec::as_slice);
     let is_visible = |definition: &&Definition| extensions.has(definition.extension);
-    if all.iter().all(is_visible) { all.into() } else { all.iter().copied().filter(is_visible).collect() }
+    if all.iter().all(is_visible) {
+        all.into()
+    } else {
+        all.iter().copied().filter(is_visible).collect()
+    }
 }
 
 /// The extensions that have a function or an operator of that name.
 pub fn extensions_with(name: &str) -> impl Iterator<Item = Extension> {
-    let of_name = |name: &str| REGISTRY.by_name.get(name).into_iter().flatten().filter_map(|definition| definition.extension);
+    let of_name = |name: &str| {
+        REGISTRY
+            .by_name
+            .get(name)
+            .into_iter()
+            .flatten()
+            .filter_map(|definition| definition.extension)
+    };
     let others: &[Extension] = match name {
         "min" | "max" | "citext" => &[Extension::Citext],
         "gen_random_uuid" => &[Extension::Pgcrypto],
@@ -87,13 +99,20 @@ pub struct ExtensionFunction {
 
 /// The functions of all extensions, but for polymorphic ones, in the order of their signatures.
 pub fn extension_functions() -> Vec<ExtensionFunction> {
-    let mut visible: Vec<_> = REGISTRY.by_name.values().flatten().filter(|definition| !is_operator_symbol(&definition.name)).collect();
+    let mut visible: Vec<_> = REGISTRY
+        .by_name
+        .values()
+        .flatten()
+        .filter(|definition| !is_operator_symbol(&definition.name))
+        .collect();
     visible.sort_by_key(|definition| &definition.key);
     let exact = |arg: &ArgType| if let ArgType::Exact(ty) = arg { Some(*ty) } else { None };
     let described = |definition: &&'static Definition| {
         let (of_set, result) = (definition.name.strip_prefix(PREFIX), exact(&definition.result)?);
         Some(ExtensionFunction {
-            extension: definition.extension.or((definition.name == "uuid_generate_v4").then_some(Extension::UuidOssp))?,
+            extension: definition
+                .extension
+                .or((definition.name == "uuid_generate_v4").then_some(Extension::UuidOssp))?,
             name: of_set.unwrap_or(&definition.name),
             arguments: definition.args.iter().map(exact).collect::<Option<_>>()?,
             result: of_set.map_or(result, |name| row_type(name, result)),
@@ -111,12 +130,23 @@ fn by_key(key: &str) -> &'static Definition {
 }
 
 /// A call of a definition that only this crate's rules use.
-pub(crate) fn call_hidden(key: &str, arg_types: Vec<SqlType>, result: SqlType, args: Vec<Expr>) -> Expr {
+pub(crate) fn call_hidden(
+    key: &str,
+    arg_types: Vec<SqlType>,
+    result: SqlType,
+    args: Vec<Expr>,
+) -> Expr {
     call_collated(key, Derivation::Default, arg_types, result, args)
 }
 
 /// The same in a collation.
-pub(crate) fn call_collated(key: &str, collation: Derivation, arg_types: Vec<SqlType>, result: SqlType, args: Vec<Expr>) -> Expr {
+pub(crate) fn call_collated(
+    key: &str,
+    collation: Derivation,
+    arg_types: Vec<SqlType>,
+    result: SqlType,
+    args: Vec<Expr>,
+) -> Expr {
     LiftedFunction::new(by_key(key), arg_types, result).collated(collation.collation()).of(args)
 }
 
@@ -129,10 +159,13 @@ pub fn scalar_udf(unique_name: &str) -> Option<Arc<ScalarUDF>> {
     Some(Arc::new(function.into_udf()))
 }
 
-/// The name and the result's type of a function that [`crate::context::CatalogLookup::ask`] answers.
+/// The name and the result's type of a function that [`crate::context::CatalogLookup::ask`]
+/// answers.
 pub fn asking_function(function: &ScalarUDF) -> Option<(&'static str, SqlType)> {
     match function.as_async().and_then(|_| REGISTRY.by_key.get(function.name()))? {
-        Definition { name, body: Body::Ask, result: ArgType::Exact(result), .. } => Some((name, *result)),
+        Definition { name, body: Body::Ask, result: ArgType::Exact(result), .. } => {
+            Some((name, *result))
+        }
         _ => None,
     }
 }
@@ -147,7 +180,9 @@ fn lifted(unique_name: &str) -> Option<LiftedFunction> {
     let (args, result) = types.split_once('>')?;
     let definition = REGISTRY.by_key.get(key)?;
     if let Some(args) = args.strip_prefix(SPREAD) {
-        return Some(LiftedFunction::new(definition, read_types(args)?, read_type(result)?).spreading());
+        return Some(
+            LiftedFunction::new(definition, read_types(args)?, read_type(result)?).spreading(),
+        );
     }
     Some(LiftedFunction::new(definition, read_types(args)?, read_type(result)?))
 }

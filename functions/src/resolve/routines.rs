@@ -1,7 +1,7 @@
 //! Resolves calls of user-defined functions and operators.
 //!
-//! Each becomes a definition like the built-in ones, so that one set of rules chooses among both. Definitions live as long as the process; a changed
-//! function gets a new one.
+//! Each becomes a definition like the built-in ones, so that one set of rules chooses among both.
+//! Definitions live as long as the process; a changed function gets a new one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,9 @@ use crate::definition::{ArgType, Body, Definition};
 use crate::error::{FunctionError, Result};
 use crate::library::container::{multiranges, ranges};
 use crate::lifted::LiftedFunction;
-use crate::resolve::overloads::{Candidate, Selection, cast_arguments, select_among, select_operator_among};
+use crate::resolve::overloads::{
+    Candidate, Selection, cast_arguments, select_among, select_operator_among,
+};
 use crate::resolve::polymorphic_types::Polymorphs;
 use crate::resolve::registry;
 use crate::routines::{Callee, Operator, Parameter, Routine, RoutineType};
@@ -50,12 +52,17 @@ impl Parameter {
 impl Routine {
     fn definition(&self) -> &'static Definition {
         static KNOWN: Mutex<BTreeMap<String, &'static Definition>> = Mutex::new(BTreeMap::new());
-        let args: Vec<ArgType> = self.parameters.iter().map(|parameter| parameter.ty.signature()).collect();
+        let args: Vec<ArgType> =
+            self.parameters.iter().map(|parameter| parameter.ty.signature()).collect();
         let result = self.result.signature();
         // A type's versions are equal, but have other labels or columns.
-        let version = |ty: &ArgType| if let ArgType::Exact(ty) = ty { version_of(*ty) } else { (0, 0) };
+        let version =
+            |ty: &ArgType| if let ArgType::Exact(ty) = ty { version_of(*ty) } else { (0, 0) };
         let versions: Vec<_> = args.iter().chain([&result]).map(version).collect();
-        let key = format!("routine {}: {}({args:?}) {result:?} {versions:?} {} {}", self.oid, self.name, self.returns_set, self.is_strict);
+        let key = format!(
+            "routine {}: {}({args:?}) {result:?} {versions:?} {} {}",
+            self.oid, self.name, self.returns_set, self.is_strict
+        );
         let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = known.get(&key) {
             return found;
@@ -82,12 +89,16 @@ impl Routine {
         let is_open = self.outputs.iter().any(|ty| matches!(ty, RoutineType::Polymorphic(_)));
         let Some(row) = result.row_definition().filter(|_| is_open) else { return Ok(result) };
         let polymorphs = Polymorphs::of(&self.definition().args, given).unwrap_or_default();
-        let column = |(column, ty): (&Attribute, &RoutineType)| Ok((column.name.clone(), polymorphs.concrete(ty.signature())?));
-        let columns = row.attributes.iter().zip(&self.outputs).map(column).collect::<Result<Vec<_>>>()?;
+        let column = |(column, ty): (&Attribute, &RoutineType)| {
+            Ok((column.name.clone(), polymorphs.concrete(ty.signature())?))
+        };
+        let columns =
+            row.attributes.iter().zip(&self.outputs).map(column).collect::<Result<Vec<_>>>()?;
         Ok(Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into())
     }
 
-    /// Which parameter each argument is for, when so many have no name and the others these; `None` when it cannot be called so.
+    /// Which parameter each argument is for, when so many have no name and the others these; `None`
+    /// when it cannot be called so.
     fn places(&self, positional: usize, named: &[&str]) -> Option<Vec<usize>> {
         let last = self.parameters.len().checked_sub(1);
         let mut places: Vec<usize> = (0..positional).collect();
@@ -96,20 +107,25 @@ impl Routine {
             places.iter_mut().for_each(|place| *place = (*place).min(last));
         }
         for name in named {
-            let place = self.parameters.iter().position(|parameter| parameter.name.as_deref() == Some(*name))?;
+            let place = self
+                .parameters
+                .iter()
+                .position(|parameter| parameter.name.as_deref() == Some(*name))?;
             if places.contains(&place) {
                 return None;
             }
             places.push(place);
         }
-        let is_complete = (0..self.parameters.len()).all(|at| places.contains(&at) || self.parameters[at].default.is_some());
+        let is_complete = (0..self.parameters.len())
+            .all(|at| places.contains(&at) || self.parameters[at].default.is_some());
         is_complete.then_some(places)
     }
 }
 
 /// The function that a call means.
 pub enum Chosen {
-    /// With the parameter of each argument; whether the last ones are elements of the last parameter's array.
+    /// With the parameter of each argument; whether the last ones are elements of the last
+    /// parameter's array.
     Routine {
         routine: Arc<Routine>,
         places: Vec<usize>,
@@ -121,7 +137,8 @@ pub enum Chosen {
     Ambiguous,
 }
 
-/// Chooses among functions of one name, and the server's own of that name (`own`), if there are any. `variadic`: the keyword stands before the last argument.
+/// Chooses among functions of one name, and the server's own of that name (`own`), if there are
+/// any. `variadic`: the keyword stands before the last argument.
 pub fn choose(
     cx: &ExprContext<'_>,
     routines: &[Arc<Routine>],
@@ -133,11 +150,20 @@ pub fn choose(
     let positional = types.len() - names.len();
     let mut ways = Vec::new();
     // Of those that differ by a domain only, the first one wins.
-    let others = |routine: &Routine| routine.parameters.iter().zip(types).filter(|(parameter, ty)| !parameter.is_called(**ty)).count();
+    let others = |routine: &Routine| {
+        routine
+            .parameters
+            .iter()
+            .zip(types)
+            .filter(|(parameter, ty)| !parameter.is_called(**ty))
+            .count()
+    };
     let mut routines: Vec<&Arc<Routine>> = routines.iter().collect();
     routines.sort_by_key(|routine| (routine.is_variadic, others(routine)));
     // Where arguments have names, none are gathered into an array.
-    for routine in routines.into_iter().filter(|routine| !routine.is_variadic || variadic || names.is_empty()) {
+    for routine in
+        routines.into_iter().filter(|routine| !routine.is_variadic || variadic || names.is_empty())
+    {
         let Some(places) = routine.places(positional, names) else { continue };
         let last = routine.parameters.len().saturating_sub(1);
         let spreads = routine.is_variadic && !variadic && places.contains(&last);
@@ -156,8 +182,13 @@ pub fn choose(
         .unwrap_or_default();
     let candidates = ways.iter().map(|(candidate, ..)| candidate.clone()).collect();
     match select_among(cx.casts(), &own, candidates, types) {
-        Selection::Found(found) => match ways.into_iter().find(|(candidate, ..)| std::ptr::eq(candidate.definition, found.definition)) {
-            Some((_, routine, places, spreads)) => Chosen::Routine { routine: Arc::clone(routine), places, spreads },
+        Selection::Found(found) => match ways
+            .into_iter()
+            .find(|(candidate, ..)| std::ptr::eq(candidate.definition, found.definition))
+        {
+            Some((_, routine, places, spreads)) => {
+                Chosen::Routine { routine: Arc::clone(routine), places, spreads }
+            }
             None => Chosen::BuiltIn,
         },
         Selection::Nothing => Chosen::Nothing,
@@ -165,7 +196,8 @@ pub fn choose(
     }
 }
 
-/// The operator that operands of these types mean; `Ok(None)`: one of the server's own, which count if `with_own`, or none.
+/// The operator that operands of these types mean; `Ok(None)`: one of the server's own, which count
+/// if `with_own`, or none.
 pub fn choose_operator(
     cx: &ExprContext<'_>,
     operators: &[Arc<Operator>],
@@ -173,15 +205,26 @@ pub fn choose_operator(
     types: &[SqlType],
 ) -> Result<Option<Arc<Operator>>, Ambiguous> {
     let Some(first) = operators.first() else { return Ok(None) };
-    let own = if with_own { registry::named(&first.signature.name, cx.extensions()) } else { Default::default() };
+    let own = if with_own {
+        registry::named(&first.signature.name, cx.extensions())
+    } else {
+        Default::default()
+    };
     let candidate = |operator: &Arc<Operator>| {
         let definition = operator.signature.definition();
-        (definition.args.len() == types.len()).then(|| Candidate::of(definition, definition.args.clone()))
+        (definition.args.len() == types.len())
+            .then(|| Candidate::of(definition, definition.args.clone()))
     };
-    match select_operator_among(cx.casts(), &own, operators.iter().filter_map(candidate).collect(), types) {
-        Selection::Found(found) => {
-            Ok(operators.iter().find(|operator| std::ptr::eq(operator.signature.definition(), found.definition)).cloned())
-        }
+    match select_operator_among(
+        cx.casts(),
+        &own,
+        operators.iter().filter_map(candidate).collect(),
+        types,
+    ) {
+        Selection::Found(found) => Ok(operators
+            .iter()
+            .find(|operator| std::ptr::eq(operator.signature.definition(), found.definition))
+            .cloned()),
         Selection::Nothing => Ok(None),
         Selection::Ambiguous => Err(Ambiguous),
     }
@@ -191,23 +234,37 @@ pub fn choose_operator(
 #[derive(Clone, Copy, Debug)]
 pub struct Ambiguous;
 
-/// A call with a value for each parameter. A set is a list of `row`s, which may be more than the function says of its result.
-pub fn call(cx: &ExprContext<'_>, routine: &Routine, args: Vec<TypedExpr>, row: Option<SqlType>) -> Result<TypedExpr> {
+/// A call with a value for each parameter. A set is a list of `row`s, which may be more than the
+/// function says of its result.
+pub fn call(
+    cx: &ExprContext<'_>,
+    routine: &Routine,
+    args: Vec<TypedExpr>,
+    row: Option<SqlType>,
+) -> Result<TypedExpr> {
     let definition = routine.definition();
-    let (cast, result) = cast_arguments(cx, &Candidate::of(definition, definition.args.clone()), args)?;
+    let (cast, result) =
+        cast_arguments(cx, &Candidate::of(definition, definition.args.clone()), args)?;
     let types: Vec<SqlType> = cast.iter().map(|arg| arg.ty.without_typmod()).collect();
     let result = row.map_or_else(|| routine.with_outputs(result, &types), Ok)?;
     let collation = crate::collation::common_collation(&cast)?;
     let args = cast.into_iter().map(|arg| crate::casts::canonical(arg).expr).collect();
     let call = match result.scalar {
-        Scalar::Range(_) if routine.is_constructor => registry::call_hidden(ranges::CONSTRUCTOR, types, result, args),
-        Scalar::Multirange(_) if routine.is_constructor => registry::call_hidden(multiranges::CONSTRUCTOR, types, result, args),
-        _ => LiftedFunction::new(definition, types, result).collated(collation.collation()).of(args),
+        Scalar::Range(_) if routine.is_constructor => {
+            registry::call_hidden(ranges::CONSTRUCTOR, types, result, args)
+        }
+        Scalar::Multirange(_) if routine.is_constructor => {
+            registry::call_hidden(multiranges::CONSTRUCTOR, types, result, args)
+        }
+        _ => {
+            LiftedFunction::new(definition, types, result).collated(collation.collation()).of(args)
+        }
     };
     Ok(TypedExpr::new(call, result).collated(collation))
 }
 
-/// The call of a statement's locking query, which gives `row`s. No user-defined function has so small an oid.
+/// The call of a statement's locking query, which gives `row`s. No user-defined function has so
+/// small an oid.
 pub fn call_locking(number: common::ids::Oid, args: Vec<TypedExpr>, row: SqlType) -> TypedExpr {
     let routine = Routine {
         oid: number,
@@ -232,8 +289,13 @@ pub fn call_locking(number: common::ids::Oid, args: Vec<TypedExpr>, row: SqlType
     TypedExpr::new(LiftedFunction::new(routine.definition(), types, row).of(args), row)
 }
 
-/// The type that one of a signature with these parameters is when values of these types are given; `None` when nothing tells.
-pub fn concrete(parameters: &[RoutineType], wanted: &RoutineType, given: &[SqlType]) -> Option<SqlType> {
+/// The type that one of a signature with these parameters is when values of these types are given;
+/// `None` when nothing tells.
+pub fn concrete(
+    parameters: &[RoutineType],
+    wanted: &RoutineType,
+    given: &[SqlType],
+) -> Option<SqlType> {
     let mut args: Vec<ArgType> = parameters.iter().map(RoutineType::signature).collect();
     // The rest of the values are the last parameter's elements.
     if let Some(last) = args.last().copied().filter(|_| given.len() > args.len()) {
@@ -244,9 +306,11 @@ pub fn concrete(parameters: &[RoutineType], wanted: &RoutineType, given: &[SqlTy
 
 /// A call of an aggregate for an array of the values of the rows.
 pub fn call_aggregate(routine: &Routine, rows: TypedExpr, given: &[SqlType]) -> Result<TypedExpr> {
-    let parameters: Vec<RoutineType> = routine.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
-    let result = concrete(&parameters, &routine.result, given).ok_or(FunctionError::UndecidedPolymorphic)?;
-    let call =
-        LiftedFunction::new(routine.definition(), vec![rows.ty.without_typmod()], result).of(vec![crate::casts::canonical(rows).expr]);
+    let parameters: Vec<RoutineType> =
+        routine.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
+    let result =
+        concrete(&parameters, &routine.result, given).ok_or(FunctionError::UndecidedPolymorphic)?;
+    let call = LiftedFunction::new(routine.definition(), vec![rows.ty.without_typmod()], result)
+        .of(vec![crate::casts::canonical(rows).expr]);
     Ok(TypedExpr::new(call, result))
 }

@@ -19,7 +19,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
     vec![row(CHECKED, |a| checked(a.int8(0)?, a.text(1)?)).hidden()]
 }
 
-/// A bigint as the count of a clause, `LIMIT` or `OFFSET`: 2201W or 2201X when it is negative, now or once it is known.
+/// A bigint as the count of a clause, `LIMIT` or `OFFSET`: 2201W or 2201X when it is negative, now
+/// or once it is known.
 pub fn row_count(count: TypedExpr, clause: &str) -> Result<TypedExpr> {
     if let Some(Datum::Int8(known)) = constant(&count.expr, count.ty) {
         checked(known, clause)?;
@@ -28,11 +29,26 @@ pub fn row_count(count: TypedExpr, clause: &str) -> Result<TypedExpr> {
     if !has_subquery(&count.expr) && !count.expr.contains_outer() && !count.expr.is_volatile() {
         return Ok(count);
     }
-    Ok(TypedExpr::new(call_hidden(CHECKED, vec![count.ty, Scalar::Text.into()], count.ty, vec![count.expr, lit(clause)]), count.ty))
+    Ok(TypedExpr::new(
+        call_hidden(
+            CHECKED,
+            vec![count.ty, Scalar::Text.into()],
+            count.ty,
+            vec![count.expr, lit(clause)],
+        ),
+        count.ty,
+    ))
 }
 
 fn checked(count: i64, clause: &str) -> Result<Datum, ValueError> {
-    let code =
-        if clause == "LIMIT" { SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE } else { SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE };
-    if count < 0 { fail(code, format!("{clause} must not be negative")) } else { Ok(Datum::Int8(count)) }
+    let code = if clause == "LIMIT" {
+        SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE
+    } else {
+        SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE
+    };
+    if count < 0 {
+        fail(code, format!("{clause} must not be negative"))
+    } else {
+        Ok(Datum::Int8(count))
+    }
 }

@@ -13,11 +13,19 @@ const SEED: &str = "sample_seed(float8) float8";
 pub(crate) fn definitions() -> Vec<Definition> {
     let percentage = row(PERCENTAGE, |a| match a.value(0) {
         Datum::Float4(percent) if (0.0..=100.0).contains(percent) => Ok(Datum::Float4(*percent)),
-        Datum::Null => fail(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "TABLESAMPLE parameter cannot be null"),
-        _ => fail(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "sample percentage must be between 0 and 100"),
+        Datum::Null => {
+            fail(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "TABLESAMPLE parameter cannot be null")
+        }
+        _ => fail(
+            SqlState::INVALID_TABLESAMPLE_ARGUMENT,
+            "sample percentage must be between 0 and 100",
+        ),
     });
     let seed = row(SEED, |a| match a.value(0) {
-        Datum::Null => fail(SqlState::INVALID_TABLESAMPLE_REPEAT, "TABLESAMPLE REPEATABLE parameter cannot be null"),
+        Datum::Null => fail(
+            SqlState::INVALID_TABLESAMPLE_REPEAT,
+            "TABLESAMPLE REPEATABLE parameter cannot be null",
+        ),
         seed => Ok(seed.clone()),
     });
     vec![percentage.nullable().hidden(), seed.nullable().hidden()]

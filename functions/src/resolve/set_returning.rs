@@ -11,7 +11,9 @@ use common::user_types::extensions::Extensions;
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{Definition, parse_type};
 use crate::error::{FunctionError, Result};
-use crate::library::container::record_sets::{ACCESS_COLUMNS, ACCESS_LISTS, EACH, NUMBERED, OPTIONS, RECORDS, defined_key, key};
+use crate::library::container::record_sets::{
+    ACCESS_COLUMNS, ACCESS_LISTS, EACH, NUMBERED, OPTIONS, RECORDS, defined_key, key,
+};
 use crate::library::system::catalog_records;
 use crate::literals::{literal, null};
 use crate::resolve::coercion::coerce;
@@ -30,7 +32,11 @@ pub fn is_set_returning(name: &str, extensions: Extensions) -> bool {
 }
 
 /// Resolves a call of a set-returning function.
-pub fn set_returning(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> Result<SetReturning> {
+pub fn set_returning(
+    cx: &ExprContext<'_>,
+    name: &str,
+    args: Vec<TypedExpr>,
+) -> Result<SetReturning> {
     if let Some(records) = record_set(cx, name, &args) {
         return records;
     }
@@ -39,9 +45,17 @@ pub fn set_returning(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> 
     match select(cx.casts(), &named(name, cx.extensions()), &types) {
         Selection::Found(candidate) => {
             let expr = apply(cx, &candidate, args, name)?;
-            let named_columns = OUTPUTS.iter().find(|(known, _)| *known == name && candidate.definition.key.ends_with(" record[]"));
-            let ty = named_columns.map_or_else(|| row_type(name, expr.ty), |(_, columns)| row_of(columns));
-            Ok(SetReturning { expr, columns: vec![(column_name(name).to_owned(), ty)], of_records: false, as_row: None })
+            let named_columns = OUTPUTS.iter().find(|(known, _)| {
+                *known == name && candidate.definition.key.ends_with(" record[]")
+            });
+            let ty = named_columns
+                .map_or_else(|| row_type(name, expr.ty), |(_, columns)| row_of(columns));
+            Ok(SetReturning {
+                expr,
+                columns: vec![(column_name(name).to_owned(), ty)],
+                of_records: false,
+                as_row: None,
+            })
         }
         Selection::Nothing => Err(FunctionError::UndefinedFunction(shown)),
         Selection::Ambiguous => Err(FunctionError::AmbiguousFunction(shown)),
@@ -51,21 +65,31 @@ pub fn set_returning(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> 
 /// The columns of the functions that answer an array of rows.
 const OUTPUTS: [(&str, &str); 5] = [
     ("each", "key text,value text"),
-    ("ts_debug", "alias text,description text,token text,dictionaries regdictionary[],dictionary regdictionary,lexemes text[]"),
+    (
+        "ts_debug",
+        "alias text,description text,token text,dictionaries regdictionary[],dictionary \
+         regdictionary,lexemes text[]",
+    ),
     ("ts_parse", "tokid int4,token text"),
     ("ts_token_type", "tokid int4,alias text,description text"),
     ("unnest", "lexeme text,positions int2[],weights text[]"),
 ];
 
 fn row_of(columns: &str) -> SqlType {
-    let columns = columns.split(',').filter_map(|column| column.split_once(' ')).map(|(name, ty)| (name.to_owned(), parse_type(ty)));
+    let columns = columns
+        .split(',')
+        .filter_map(|column| column.split_once(' '))
+        .map(|(name, ty)| (name.to_owned(), parse_type(ty)));
     Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into()
 }
 
 /// The name of the only column, where it is not the function's.
 fn column_name(name: &str) -> &'static str {
     match name {
-        "jsonb_array_elements" | "json_array_elements" | "jsonb_array_elements_text" | "json_array_elements_text" => "value",
+        "jsonb_array_elements"
+        | "json_array_elements"
+        | "jsonb_array_elements_text"
+        | "json_array_elements_text" => "value",
         "pg_partition_ancestors" => "relid",
         _ => "",
     }
@@ -85,14 +109,27 @@ pub fn is_defined_record_set(name: &str) -> bool {
 }
 
 /// The call of a function that answers records; `None` for other names.
-fn record_set(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<Result<SetReturning>> {
+fn record_set(
+    cx: &ExprContext<'_>,
+    name: &str,
+    args: &[TypedExpr],
+) -> Option<Result<SetReturning>> {
     if is_defined_record_set(name) {
-        let message = "a column definition list is required for functions returning \"record\"".to_owned();
+        let message =
+            "a column definition list is required for functions returning \"record\"".to_owned();
         return Some(Err(FunctionError::WrongUse { sqlstate: SqlState::SYNTAX_ERROR, message }));
     }
     match name {
         NUMBERED => return Some(numbered_call(name, args)),
-        OPTIONS => return Some(array_call(cx, name, args, Scalar::Text, &[("option_name", Scalar::Text), ("option_value", Scalar::Text)])),
+        OPTIONS => {
+            return Some(array_call(
+                cx,
+                name,
+                args,
+                Scalar::Text,
+                &[("option_name", Scalar::Text), ("option_value", Scalar::Text)],
+            ));
+        }
         ACCESS_LISTS => return Some(array_call(cx, name, args, Scalar::Text, &ACCESS_COLUMNS)),
         _ => {}
     }
@@ -104,14 +141,25 @@ fn record_set(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<Re
 }
 
 /// The call of a function with the columns that the query defines.
-pub fn defined_record_set(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr], columns: Vec<(String, SqlType)>) -> Result<SetReturning> {
-    let argument = RECORDS.iter().find(|(record, _)| *record == name).map_or(Scalar::Json, |(_, argument)| *argument);
+pub fn defined_record_set(
+    cx: &ExprContext<'_>,
+    name: &str,
+    args: &[TypedExpr],
+    columns: Vec<(String, SqlType)>,
+) -> Result<SetReturning> {
+    let argument = RECORDS
+        .iter()
+        .find(|(record, _)| *record == name)
+        .map_or(Scalar::Json, |(_, argument)| *argument);
     let document = only_document(cx, name, args, argument)?;
     let mut types = vec![document.ty];
     let mut all = vec![document.expr];
     for (column, ty) in &columns {
         types.extend([Scalar::Text.into(), *ty]);
-        all.extend([literal(&Datum::Text(column.clone()), Scalar::Text.into()).expr, null(*ty).expr]);
+        all.extend([
+            literal(&Datum::Text(column.clone()), Scalar::Text.into()).expr,
+            null(*ty).expr,
+        ]);
     }
     let result = SqlType::array_of(Scalar::Record.into());
     Ok(SetReturning {
@@ -123,7 +171,12 @@ pub fn defined_record_set(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr], 
 }
 
 /// The document that such a function takes.
-fn only_document(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr], argument: Scalar) -> Result<TypedExpr> {
+fn only_document(
+    cx: &ExprContext<'_>,
+    name: &str,
+    args: &[TypedExpr],
+    argument: Scalar,
+) -> Result<TypedExpr> {
     let undefined = || FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)));
     let [document] = args else { return Err(undefined()) };
     let ty: SqlType = argument.into();
@@ -133,10 +186,19 @@ fn only_document(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr], argument:
     coerce(cx, document.clone(), ty, CastContext::Implicit)
 }
 
-fn each_call(cx: &ExprContext<'_>, name: &str, argument: Scalar, value: Scalar, args: &[TypedExpr]) -> Result<SetReturning> {
+fn each_call(
+    cx: &ExprContext<'_>,
+    name: &str,
+    argument: Scalar,
+    value: Scalar,
+    args: &[TypedExpr],
+) -> Result<SetReturning> {
     let document = only_document(cx, name, args, argument)?;
     let result = SqlType::array_of(Scalar::Record.into());
-    let expr = TypedExpr::new(call_hidden(&key(name, argument), vec![document.ty], result, vec![document.expr]), result);
+    let expr = TypedExpr::new(
+        call_hidden(&key(name, argument), vec![document.ty], result, vec![document.expr]),
+        result,
+    );
     let columns = vec![("key".into(), Scalar::Text.into()), ("value".into(), value.into())];
     Ok(SetReturning { expr, columns, of_records: true, as_row: None })
 }
@@ -147,38 +209,63 @@ fn numbered_call(name: &str, args: &[TypedExpr]) -> Result<SetReturning> {
         return Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(args))));
     };
     let (element, result) = (array.ty.element(), SqlType::array_of(Scalar::Record.into()));
-    let call = call_hidden(&defined_key(name), vec![array.ty, element], result, vec![array.expr.clone(), null(element).expr]);
+    let call = call_hidden(
+        &defined_key(name),
+        vec![array.ty, element],
+        result,
+        vec![array.expr.clone(), null(element).expr],
+    );
     let columns = vec![("x".to_owned(), element), ("n".to_owned(), Scalar::Int4.into())];
     Ok(SetReturning { expr: TypedExpr::new(call, result), columns, of_records: true, as_row: None })
 }
 
 /// The call of a function over an array of that type.
-fn array_call(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr], element: Scalar, columns: &[(&str, Scalar)]) -> Result<SetReturning> {
+fn array_call(
+    cx: &ExprContext<'_>,
+    name: &str,
+    args: &[TypedExpr],
+    element: Scalar,
+    columns: &[(&str, Scalar)],
+) -> Result<SetReturning> {
     let array = match args {
-        [array] if array.ty.is_array && array.ty.element().without_typmod() == element.into() => array,
-        [open] if open.is_unknown() => &coerce(cx, open.clone(), SqlType::array_of(element.into()), CastContext::Implicit)?,
+        [array] if array.ty.is_array && array.ty.element().without_typmod() == element.into() => {
+            array
+        }
+        [open] if open.is_unknown() => {
+            &coerce(cx, open.clone(), SqlType::array_of(element.into()), CastContext::Implicit)?
+        }
         _ => return Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)))),
     };
     let result = SqlType::array_of(Scalar::Record.into());
-    let expr = TypedExpr::new(call_hidden(&defined_key(name), vec![array.ty], result, vec![array.expr.clone()]), result);
+    let expr = TypedExpr::new(
+        call_hidden(&defined_key(name), vec![array.ty], result, vec![array.expr.clone()]),
+        result,
+    );
     let columns = columns.iter().map(|(name, ty)| ((*name).to_owned(), (*ty).into())).collect();
     Ok(SetReturning { expr, columns, of_records: true, as_row: None })
 }
 
 /// A call of a catalog function that returns records; `None` for other names.
-fn catalog_record(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<Result<SetReturning>> {
+fn catalog_record(
+    cx: &ExprContext<'_>,
+    name: &str,
+    args: &[TypedExpr],
+) -> Option<Result<SetReturning>> {
     let record = catalog_records::named(name)?;
     let undefined = || FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)));
     if args.len() != record.arguments.len() {
         return Some(Err(undefined()));
     }
     let given = args.iter().zip(record.arguments);
-    let given = given.map(|(value, ty)| coerce(cx, value.clone(), ty.ty(), CastContext::Implicit).map_err(|_| undefined()));
+    let given = given.map(|(value, ty)| {
+        coerce(cx, value.clone(), ty.ty(), CastContext::Implicit).map_err(|_| undefined())
+    });
     Some(given.collect::<Result<Vec<TypedExpr>>>().map(|given| {
         let result = SqlType::array_of(Scalar::Record.into());
         let (types, values) = given.into_iter().map(|value| (value.ty, value.expr)).unzip();
         let expr = TypedExpr::new(call_hidden(&defined_key(name), types, result, values), result);
-        let columns = record.columns.iter().map(|(name, ty)| ((*name).to_owned(), ty.ty())).collect();
+        let columns =
+            record.columns.iter().map(|(name, ty)| ((*name).to_owned(), ty.ty())).collect();
         SetReturning { expr, columns, of_records: true, as_row: None }
     }))
 }

@@ -1,4 +1,5 @@
-//! The expressions that ORDER BY sorts by and GROUP BY groups by; the keys themselves are in [`crate::operators::keys`].
+//! The expressions that ORDER BY sorts by and GROUP BY groups by; the keys themselves are in
+//! [`crate::operators::keys`].
 
 use common::ranges::RangeKind;
 use common::types::Scalar;
@@ -20,8 +21,8 @@ pub fn sort_key_expr(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr>
     order_key(expr).filter(|_| has_order).ok_or(FunctionError::Unordered(ty))
 }
 
-/// What tells equal values in GROUP BY, DISTINCT and the like; 42883 for types without an equality. It need not be of the value's type: who shows a
-/// value of the group takes the first.
+/// What tells equal values in GROUP BY, DISTINCT and the like; 42883 for types without an equality.
+/// It need not be of the value's type: who shows a value of the group takes the first.
 pub fn group_key_expr(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr> {
     let expr = settle_unknown(cx, expr)?;
     let ty = expr.ty;
@@ -29,8 +30,11 @@ pub fn group_key_expr(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr
         return Ok(collated_key(expr, rules));
     }
     // All values of character(n) end with as many blanks as they need.
-    let is_own_key =
-        if ty.is_array { has_one_form(ty.scalar) } else { ty.scalar == Scalar::Char || ty.scalar == Scalar::Bpchar && ty.typmod >= 0 };
+    let is_own_key = if ty.is_array {
+        has_one_form(ty.scalar)
+    } else {
+        ty.scalar == Scalar::Char || ty.scalar == Scalar::Bpchar && ty.typmod >= 0
+    };
     // A collation that keeps different texts apart does not matter here.
     let expr = TypedExpr { collation: Derivation::Default, ..expr };
     if is_own_key { Ok(expr) } else { order_key(expr).ok_or(FunctionError::Incomparable(ty)) }

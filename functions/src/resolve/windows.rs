@@ -22,7 +22,8 @@ use crate::windows::{NO_NUMBER, Ranking, RankingFunction, WindowCall, shift};
 
 /// Whether the name is a window function's that is no aggregate.
 pub fn is_window(name: &str) -> bool {
-    Ranking::of(name).is_some() || matches!(name, "lag" | "lead" | "first_value" | "last_value" | "nth_value")
+    Ranking::of(name).is_some()
+        || matches!(name, "lag" | "lead" | "first_value" | "last_value" | "nth_value")
 }
 
 /// The expression of a window call, with PostgreSQL's result type.
@@ -47,9 +48,14 @@ pub fn window(cx: &ExprContext<'_>, call: WindowCall) -> Result<TypedExpr> {
         // DataFusion takes the number of `nth_value` as a constant.
         let counts = name == "nth_value" && !matches!(args.get(1), Some(Expr::Literal(..)));
         let is_own = counts || call.sought.is_some();
-        match call.exclusion.or(is_own.then_some(Exclusion::NoOthers)).filter(|_| !matches!(name.as_str(), "lag" | "lead")) {
+        match call
+            .exclusion
+            .or(is_own.then_some(Exclusion::NoOthers))
+            .filter(|_| !matches!(name.as_str(), "lag" | "lead"))
+        {
             Some(exclusion) => {
-                let (function, args) = exclusion::value(exclusion, call.sought.as_ref(), &name, args);
+                let (function, args) =
+                    exclusion::value(exclusion, call.sought.as_ref(), &name, args);
                 (function, args, result)
             }
             None => (function, args, result),
@@ -59,11 +65,24 @@ pub fn window(cx: &ExprContext<'_>, call: WindowCall) -> Result<TypedExpr> {
 }
 
 fn unsupported<T>(message: &str) -> Result<T> {
-    Err(FunctionError::WrongUse { sqlstate: SqlState::FEATURE_NOT_SUPPORTED, message: message.to_owned() })
+    Err(FunctionError::WrongUse {
+        sqlstate: SqlState::FEATURE_NOT_SUPPORTED,
+        message: message.to_owned(),
+    })
 }
 
-fn finish(function: WindowFunctionDefinition, args: Vec<Expr>, result: TypedExpr, call: &WindowCall, distinct: bool) -> TypedExpr {
-    let sort = |key: &SortKey| Sort { expr: key.expr.expr.clone(), asc: !key.descending, nulls_first: key.nulls_first };
+fn finish(
+    function: WindowFunctionDefinition,
+    args: Vec<Expr>,
+    result: TypedExpr,
+    call: &WindowCall,
+    distinct: bool,
+) -> TypedExpr {
+    let sort = |key: &SortKey| Sort {
+        expr: key.expr.expr.clone(),
+        asc: !key.descending,
+        nulls_first: key.nulls_first,
+    };
     let params = WindowFunctionParams {
         args,
         partition_by: call.partition_by.clone(),
@@ -73,7 +92,10 @@ fn finish(function: WindowFunctionDefinition, args: Vec<Expr>, result: TypedExpr
         null_treatment: None,
         distinct,
     };
-    TypedExpr { expr: Expr::WindowFunction(Box::new(WindowFunction { fun: function, params })), ..result }
+    TypedExpr {
+        expr: Expr::WindowFunction(Box::new(WindowFunction { fun: function, params })),
+        ..result
+    }
 }
 
 fn over_aggregate(cx: &ExprContext<'_>, call: WindowCall) -> Result<TypedExpr> {
@@ -81,17 +103,29 @@ fn over_aggregate(cx: &ExprContext<'_>, call: WindowCall) -> Result<TypedExpr> {
         return unsupported("DISTINCT is not implemented for window functions");
     }
     if call.function.within_group {
-        return unsupported(&format!("OVER is not supported for ordered-set aggregate {}", call.function.name));
+        return unsupported(&format!(
+            "OVER is not supported for ordered-set aggregate {}",
+            call.function.name
+        ));
     }
     if !call.function.order_by.is_empty() {
         return unsupported("aggregate ORDER BY is not implemented for window functions");
     }
     let resolved = crate::resolve::aggregates::resolve(cx, call.function.clone())?;
     let shown = |call: TypedExpr| TypedExpr { expr: (resolved.shown)(call.expr.clone()), ..call };
-    if let Some(exclusion) = call.exclusion.or(call.sought.is_some().then_some(Exclusion::NoOthers)) {
-        let (function, args) =
-            exclusion::aggregate(exclusion, call.sought.as_ref(), resolved.function, resolved.args, call.function.filter.clone());
-        let unfiltered = WindowCall { function: AggregateCall { filter: None, ..call.function.clone() }, ..call };
+    if let Some(exclusion) = call.exclusion.or(call.sought.is_some().then_some(Exclusion::NoOthers))
+    {
+        let (function, args) = exclusion::aggregate(
+            exclusion,
+            call.sought.as_ref(),
+            resolved.function,
+            resolved.args,
+            call.function.filter.clone(),
+        );
+        let unfiltered = WindowCall {
+            function: AggregateCall { filter: None, ..call.function.clone() },
+            ..call
+        };
         return Ok(shown(finish(function, args, resolved.result, &unfiltered, false)));
     }
     let function = WindowFunctionDefinition::AggregateUDF(resolved.function);
@@ -109,9 +143,13 @@ fn ranking_call(cx: &ExprContext<'_>, ranking: Ranking, args: Vec<TypedExpr>) ->
     if args.len() != wanted {
         return undefined(ranking.name(), &args);
     }
-    let args: Vec<TypedExpr> =
-        args.into_iter().map(|a| coerce(cx, a, Scalar::Int4.into(), CastContext::Implicit)).collect::<Result<_>>()?;
-    let udf = WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(RankingFunction::new(ranking))));
+    let args: Vec<TypedExpr> = args
+        .into_iter()
+        .map(|a| coerce(cx, a, Scalar::Int4.into(), CastContext::Implicit))
+        .collect::<Result<_>>()?;
+    let udf = WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(
+        RankingFunction::new(ranking),
+    )));
     Ok((udf, args.into_iter().map(|a| a.expr).collect(), null(ranking.result())))
 }
 
@@ -136,8 +174,8 @@ fn value_call(cx: &ExprContext<'_>, name: &str, mut args: Vec<TypedExpr>) -> Res
     }
     if let Some(default) = default {
         let (unified, _) = crate::resolve::common_types::unify(cx, vec![value, default], name)?;
-        let [first, second] =
-            <[TypedExpr; 2]>::try_from(one_form(unified)).map_err(|_| FunctionError::Internal("two expressions stay two".into()))?;
+        let [first, second] = <[TypedExpr; 2]>::try_from(one_form(unified))
+            .map_err(|_| FunctionError::Internal("two expressions stay two".into()))?;
         value = first;
         rest.push(second.expr);
     }
@@ -145,7 +183,8 @@ fn value_call(cx: &ExprContext<'_>, name: &str, mut args: Vec<TypedExpr>) -> Res
         "first_value" => nth_value::first_value_udwf(),
         "last_value" => nth_value::last_value_udwf(),
         "nth_value" => nth_value::nth_value_udwf(),
-        _ => shift::by_name(name).ok_or_else(|| FunctionError::Internal(format!("no window function {name}")))?,
+        _ => shift::by_name(name)
+            .ok_or_else(|| FunctionError::Internal(format!("no window function {name}")))?,
     };
     let result = TypedExpr { ty: value.ty.without_typmod(), ..value.clone() };
     let mut all = vec![value.expr];
@@ -156,9 +195,10 @@ fn value_call(cx: &ExprContext<'_>, name: &str, mut args: Vec<TypedExpr>) -> Res
 /// The second argument of `nth_value`, as a bigint.
 fn number(count: TypedExpr) -> Result<Expr> {
     match constant(&count.expr, count.ty) {
-        Some(Datum::Int4(n)) if n <= 0 => {
-            Err(FunctionError::WrongUse { sqlstate: SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE, message: NO_NUMBER.to_owned() })
-        }
+        Some(Datum::Int4(n)) if n <= 0 => Err(FunctionError::WrongUse {
+            sqlstate: SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE,
+            message: NO_NUMBER.to_owned(),
+        }),
         Some(Datum::Int4(n)) => Ok(literal(&Datum::Int8(i64::from(n)), Scalar::Int8.into()).expr),
         _ => Ok(datafusion::logical_expr::cast(count.expr, DataType::Int64)),
     }

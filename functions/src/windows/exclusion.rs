@@ -1,5 +1,6 @@
-//! Window frames that DataFusion does not know, those with EXCLUDE and those that [`super::frames`] finds: a window function that computes an
-//! aggregate, or takes a value, over the rows of each row's frame that are left. Its name tells which, for plans that travel.
+//! Window frames that DataFusion does not know, those with EXCLUDE and those that [`super::frames`]
+//! finds: a window function that computes an aggregate, or takes a value, over the rows of each
+//! row's frame that are left. Its name tells which, for plans that travel.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,9 +13,12 @@ use datafusion::arrow::compute::{filter, partition};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
-use datafusion::logical_expr::function::{AccumulatorArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs};
+use datafusion::logical_expr::function::{
+    AccumulatorArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs,
+};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, Expr, PartitionEvaluator, Signature, Volatility, WindowFunctionDefinition, WindowUDF, WindowUDFImpl,
+    Accumulator, AggregateUDF, Expr, PartitionEvaluator, Signature, Volatility,
+    WindowFunctionDefinition, WindowUDF, WindowUDFImpl,
 };
 use datafusion::physical_expr::PhysicalExpr;
 use types::error::ValueError;
@@ -41,7 +45,9 @@ pub enum Exclusion {
 impl Exclusion {
     /// By the words behind EXCLUDE.
     pub fn of(words: &str) -> Option<Self> {
-        [Self::NoOthers, Self::CurrentRow, Self::Group, Self::Ties].into_iter().find(|exclusion| exclusion.words() == words)
+        [Self::NoOthers, Self::CurrentRow, Self::Group, Self::Ties]
+            .into_iter()
+            .find(|exclusion| exclusion.words() == words)
     }
 
     fn words(self) -> &'static str {
@@ -85,10 +91,18 @@ pub(crate) fn aggregate(
     let filtered = condition.is_some();
     args.extend(condition);
     args.extend(frame.iter().flat_map(|frame| frame.columns.clone()));
-    (definition(Excluding::new(exclusion, frame.map(|frame| frame.shape), Inner::Aggregate { function, filtered })), args)
+    (
+        definition(Excluding::new(
+            exclusion,
+            frame.map(|frame| frame.shape),
+            Inner::Aggregate { function, filtered },
+        )),
+        args,
+    )
 }
 
-/// `first_value`, `last_value` or `nth_value` over what the frame leaves; `nth_value` has the number as its second argument.
+/// `first_value`, `last_value` or `nth_value` over what the frame leaves; `nth_value` has the
+/// number as its second argument.
 pub(crate) fn value(
     exclusion: Exclusion,
     frame: Option<&SoughtFrame>,
@@ -121,11 +135,19 @@ pub(crate) fn by_name(name: &str) -> Option<Arc<WindowUDF>> {
                 None => (false, other.strip_prefix("all:")?),
             };
             let own = crate::aggregates::udf_by_name(name);
-            let native = || datafusion::functions_aggregate::all_default_aggregate_functions().into_iter().find(|f| f.name() == name);
+            let native = || {
+                datafusion::functions_aggregate::all_default_aggregate_functions()
+                    .into_iter()
+                    .find(|f| f.name() == name)
+            };
             Inner::Aggregate { function: own.or_else(native)?, filtered }
         }
     };
-    Some(Arc::new(WindowUDF::new_from_impl(Excluding::new(Exclusion::of(exclusion)?, frame, inner))))
+    Some(Arc::new(WindowUDF::new_from_impl(Excluding::new(
+        Exclusion::of(exclusion)?,
+        frame,
+        inner,
+    ))))
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -151,13 +173,21 @@ struct Excluding {
 impl Excluding {
     fn new(exclusion: Exclusion, frame: Option<Shape>, inner: Inner) -> Self {
         let of = match &inner {
-            Inner::Aggregate { function, filtered } => format!("{}:{}", if *filtered { "filtered" } else { "all" }, function.name()),
+            Inner::Aggregate { function, filtered } => {
+                format!("{}:{}", if *filtered { "filtered" } else { "all" }, function.name())
+            }
             Inner::Last => "last".to_owned(),
             Inner::Nth => "nth".to_owned(),
         };
         let shape = frame.map_or_else(|| GIVEN.to_owned(), Shape::word);
         let name = format!("{PREFIX}{}:{shape}:{of}", exclusion.words());
-        Self { name, exclusion, frame, inner, signature: Signature::user_defined(Volatility::Immutable) }
+        Self {
+            name,
+            exclusion,
+            frame,
+            inner,
+            signature: Signature::user_defined(Volatility::Immutable),
+        }
     }
 }
 
@@ -178,15 +208,22 @@ impl WindowUDFImpl for Excluding {
         let fields = args.input_fields();
         let ty = match &self.inner {
             Inner::Aggregate { function, filtered } => {
-                let own = &fields[..fields.len() - usize::from(*filtered) - self.frame.map_or(0, Shape::columns)];
+                let own = &fields[..fields.len()
+                    - usize::from(*filtered)
+                    - self.frame.map_or(0, Shape::columns)];
                 function.return_field(own)?.data_type().clone()
             }
-            Inner::Last | Inner::Nth => fields.first().map_or(DataType::Null, |field| field.data_type().clone()),
+            Inner::Last | Inner::Nth => {
+                fields.first().map_or(DataType::Null, |field| field.data_type().clone())
+            }
         };
         Ok(Arc::new(Field::new(args.name(), ty, true)))
     }
 
-    fn partition_evaluator(&self, args: PartitionEvaluatorArgs<'_>) -> DataFusionResult<Box<dyn PartitionEvaluator>> {
+    fn partition_evaluator(
+        &self,
+        args: PartitionEvaluatorArgs<'_>,
+    ) -> DataFusionResult<Box<dyn PartitionEvaluator>> {
         Ok(Box::new(Evaluator {
             exclusion: self.exclusion,
             frame: self.frame,
@@ -225,15 +262,26 @@ impl PartitionEvaluator for Evaluator {
     }
 
     /// `values` are the arguments, and behind them what the window is ordered by.
-    fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> DataFusionResult<ScalarValue> {
+    fn evaluate(
+        &mut self,
+        values: &[ArrayRef],
+        range: &Range<usize>,
+    ) -> DataFusionResult<ScalarValue> {
         interrupt::ticks(1 + range.len());
-        let (arguments, order) = values.split_at_checked(self.expressions.len()).ok_or_else(|| internal("a window lacks its arguments"))?;
+        let (arguments, order) = values
+            .split_at_checked(self.expressions.len())
+            .ok_or_else(|| internal("a window lacks its arguments"))?;
         let row = self.row;
         self.row += 1;
-        let (arguments, limits) = arguments.split_at(arguments.len().saturating_sub(self.frame.map_or(0, Shape::columns)));
+        let (arguments, limits) = arguments
+            .split_at(arguments.len().saturating_sub(self.frame.map_or(0, Shape::columns)));
         let rows = arguments.iter().chain(limits).next().map_or(range.end.max(row + 1), Array::len);
         if row == 0 {
-            self.peers = if order.is_empty() { std::iter::once(0..rows).collect() } else { partition(order)?.ranges() };
+            self.peers = if order.is_empty() {
+                std::iter::once(0..rows).collect()
+            } else {
+                partition(order)?.ranges()
+            };
         }
         let group = self.peers.partition_point(|peers| peers.end <= row);
         if let Some(shape) = self.frame {
@@ -249,12 +297,22 @@ impl PartitionEvaluator for Evaluator {
             }
             Inner::Last => self.taken(arguments, rest.into_iter().flatten().rev(), 1),
             Inner::Nth => {
-                let number = arguments.get(1).and_then(|n| n.as_primitive_opt::<Int64Type>()).filter(|n| n.is_valid(row));
+                let number = arguments
+                    .get(1)
+                    .and_then(|n| n.as_primitive_opt::<Int64Type>())
+                    .filter(|n| n.is_valid(row));
                 let number = number.map(|n| n.value(row));
                 if number.is_some_and(|n| n <= 0) {
-                    return Err(raise(ValueError::new(SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE, super::NO_NUMBER)));
+                    return Err(raise(ValueError::new(
+                        SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE,
+                        super::NO_NUMBER,
+                    )));
                 }
-                self.taken(arguments, rest.into_iter().flatten(), number.and_then(|n| usize::try_from(n).ok()).unwrap_or(0))
+                self.taken(
+                    arguments,
+                    rest.into_iter().flatten(),
+                    number.and_then(|n| usize::try_from(n).ok()).unwrap_or(0),
+                )
             }
         }
     }
@@ -275,14 +333,25 @@ impl Evaluator {
             if !filtered {
                 return Ok(columns);
             }
-            let condition: BooleanArray = slice(&arguments[own]).as_boolean().iter().map(|holds| Some(holds == Some(true))).collect();
-            columns.iter().map(|column| Ok(filter(column, &condition)?)).collect::<DataFusionResult<_>>()
+            let condition: BooleanArray = slice(&arguments[own])
+                .as_boolean()
+                .iter()
+                .map(|holds| Some(holds == Some(true)))
+                .collect();
+            columns
+                .iter()
+                .map(|column| Ok(filter(column, &condition)?))
+                .collect::<DataFusionResult<_>>()
         };
-        let (first, others) = rest.split_first().map_or((0..0, rest), |(first, others)| (first.clone(), others));
-        // The rows before are aggregated already, if none has left that the aggregate cannot give back.
+        let (first, others) =
+            rest.split_first().map_or((0..0, rest), |(first, others)| (first.clone(), others));
+        // The rows before are aggregated already, if none has left that the aggregate cannot give
+        // back.
         let goes_on = |(running, rows): &mut (Box<dyn Accumulator>, Range<usize>)| {
-            let keeps =
-                rows.start == first.start || rows.start < first.start && first.start <= rows.end && running.supports_retract_batch();
+            let keeps = rows.start == first.start
+                || rows.start < first.start
+                    && first.start <= rows.end
+                    && running.supports_retract_batch();
             keeps && rows.end <= first.end
         };
         let (mut accumulator, done) = match self.running.take_if(goes_on) {
@@ -303,7 +372,11 @@ impl Evaluator {
         Ok(value)
     }
 
-    fn accumulator(&self, function: &AggregateUDF, own: usize) -> DataFusionResult<Box<dyn Accumulator>> {
+    fn accumulator(
+        &self,
+        function: &AggregateUDF,
+        own: usize,
+    ) -> DataFusionResult<Box<dyn Accumulator>> {
         function.create_sliding_accumulator(AccumulatorArgs {
             return_field: function.return_field(&self.fields[..own])?,
             schema: &Schema::empty(),
@@ -318,8 +391,14 @@ impl Evaluator {
     }
 
     /// The value of the `number`-th of the rows.
-    fn taken(&self, arguments: &[ArrayRef], mut rows: impl Iterator<Item = usize>, number: usize) -> DataFusionResult<ScalarValue> {
-        let value = arguments.first().ok_or_else(|| internal("a value function has an argument"))?;
+    fn taken(
+        &self,
+        arguments: &[ArrayRef],
+        mut rows: impl Iterator<Item = usize>,
+        number: usize,
+    ) -> DataFusionResult<ScalarValue> {
+        let value =
+            arguments.first().ok_or_else(|| internal("a value function has an argument"))?;
         match number.checked_sub(1).and_then(|before| rows.nth(before)) {
             Some(row) => ScalarValue::try_from_array(value, row),
             None => ScalarValue::try_from(value.data_type()),
@@ -337,6 +416,9 @@ mod tests {
         assert_eq!(Exclusion::Group.rest(&(0..5), 2, &(1..4)), [0..1, 4..5]);
         assert_eq!(Exclusion::Ties.rest(&(0..5), 2, &(1..4)), [0..1, 2..3, 4..5]);
         assert_eq!(Exclusion::Group.rest(&(2..3), 2, &(1..4)), Vec::<Range<usize>>::new());
-        assert_eq!(Exclusion::CurrentRow.rest(&(3..5), 2, &(1..4)), std::iter::once(3..5).collect::<Vec<_>>());
+        assert_eq!(
+            Exclusion::CurrentRow.rest(&(3..5), 2, &(1..4)),
+            std::iter::once(3..5).collect::<Vec<_>>()
+        );
     }
 }

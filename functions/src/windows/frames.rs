@@ -1,8 +1,9 @@
-//! Frames that DataFusion does not find: those of distances between values, which PostgreSQL measures type by type, and those whose offsets are
-//! known only when the statement runs.
+//! Frames that DataFusion does not find: those of distances between values, which PostgreSQL
+//! measures type by type, and those whose offsets are known only when the statement runs.
 //!
-//! A distance is not looked for among the values themselves. Each row has a *place* and, for each end of its frame that is a distance, a *limit*:
-//! bytes in the order of the values, computed by functions that stand among the window function's arguments ([`definitions`]). The rows of a
+//! A distance is not looked for among the values themselves. Each row has a *place* and, for each
+//! end of its frame that is a distance, a *limit*: bytes in the order of the values, computed by
+//! functions that stand among the window function's arguments ([`definitions`]). The rows of a
 //! partition are in the order of their places, so that the ends of their frames move one way only.
 
 use std::ops::Range;
@@ -54,20 +55,32 @@ pub struct SoughtFrame {
 
 impl SoughtFrame {
     /// Of RANGE with distances, `order` is what the window is ordered by.
-    pub fn new(units: FrameUnits, start: &FrameEnd, end: &FrameEnd, order: Option<&SortKey>) -> Result<Self> {
+    pub fn new(
+        units: FrameUnits,
+        start: &FrameEnd,
+        end: &FrameEnd,
+        order: Option<&SortKey>,
+    ) -> Result<Self> {
         let is_descending = order.is_some_and(|order| order.descending);
         let shape = Shape { units, start: Side::of(start), end: Side::of(end), is_descending };
         let mut columns = Vec::with_capacity(3);
         let value = match units {
             FrameUnits::Range => {
-                let order = order.ok_or_else(|| FunctionError::Internal("a distance without an order".to_owned()))?;
+                let order = order.ok_or_else(|| {
+                    FunctionError::Internal("a distance without an order".to_owned())
+                })?;
                 Some(crate::casts::canonical(order.value()))
             }
             FrameUnits::Rows | FrameUnits::Groups => None,
         };
         if let Some(value) = &value {
             let types = vec![value.ty.without_typmod()];
-            columns.push(FAMILY.call("frame_place(any) bytea", types, Scalar::Bytea.into(), vec![value.expr.clone()]));
+            columns.push(FAMILY.call(
+                "frame_place(any) bytea",
+                types,
+                Scalar::Bytea.into(),
+                vec![value.expr.clone()],
+            ));
         }
         for (side, is_end) in [(start, false), (end, true)] {
             let (offset, precedes) = match side {
@@ -80,13 +93,30 @@ impl SoughtFrame {
             columns.push(match &value {
                 None => {
                     let types = vec![Scalar::Int8.into(), flag];
-                    FAMILY.call("frame_offset(int8,bool) int8", types, Scalar::Int8.into(), vec![offset.expr, lit(is_end)])
+                    FAMILY.call(
+                        "frame_offset(int8,bool) int8",
+                        types,
+                        Scalar::Int8.into(),
+                        vec![offset.expr, lit(is_end)],
+                    )
                 }
                 Some(value) => {
-                    let types = vec![value.ty.without_typmod(), offset.ty.without_typmod(), flag, flag, flag];
-                    let flags = [lit(precedes != is_descending), lit(is_end != is_descending), lit(is_end)];
+                    let types = vec![
+                        value.ty.without_typmod(),
+                        offset.ty.without_typmod(),
+                        flag,
+                        flag,
+                        flag,
+                    ];
+                    let flags =
+                        [lit(precedes != is_descending), lit(is_end != is_descending), lit(is_end)];
                     let args = [value.expr.clone(), offset.expr].into_iter().chain(flags).collect();
-                    FAMILY.call("frame_limit(any,any,bool,bool,bool) bytea", types, Scalar::Bytea.into(), args)
+                    FAMILY.call(
+                        "frame_limit(any,any,bool,bool,bool) bytea",
+                        types,
+                        Scalar::Bytea.into(),
+                        args,
+                    )
                 }
             });
         }
@@ -104,7 +134,12 @@ enum Side {
 }
 
 impl Side {
-    const ALL: [(Self, char); 4] = [(Self::Unbounded, 'u'), (Self::CurrentRow, 'c'), (Self::Preceding, 'p'), (Self::Following, 'f')];
+    const ALL: [(Self, char); 4] = [
+        (Self::Unbounded, 'u'),
+        (Self::CurrentRow, 'c'),
+        (Self::Preceding, 'p'),
+        (Self::Following, 'f'),
+    ];
 
     fn of(end: &FrameEnd) -> Self {
         match end {
@@ -138,11 +173,15 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    const UNITS: [(FrameUnits, char); 3] = [(FrameUnits::Rows, 'r'), (FrameUnits::Range, 'v'), (FrameUnits::Groups, 'g')];
+    const UNITS: [(FrameUnits, char); 3] =
+        [(FrameUnits::Rows, 'r'), (FrameUnits::Range, 'v'), (FrameUnits::Groups, 'g')];
 
     /// How names in plans spell it.
     pub(crate) fn word(self) -> String {
-        let units = Self::UNITS.into_iter().find(|(units, _)| *units == self.units).map_or('r', |(_, letter)| letter);
+        let units = Self::UNITS
+            .into_iter()
+            .find(|(units, _)| *units == self.units)
+            .map_or('r', |(_, letter)| letter);
         let order = if self.is_descending { 'd' } else { 'a' };
         [units, self.start.letter(), self.end.letter(), order].into_iter().collect()
     }
@@ -158,11 +197,13 @@ impl Shape {
 
     /// How many columns tell the frame.
     pub(crate) fn columns(self) -> usize {
-        usize::from(self.units == FrameUnits::Range) + usize::from(self.start.has_offset()) + usize::from(self.end.has_offset())
+        usize::from(self.units == FrameUnits::Range)
+            + usize::from(self.start.has_offset())
+            + usize::from(self.end.has_offset())
     }
 
-    /// The frame of a row. `peers` are the groups of rows that the order does not tell apart, `group` is the row's; `last` is the frame of the row
-    /// before.
+    /// The frame of a row. `peers` are the groups of rows that the order does not tell apart,
+    /// `group` is the row's; `last` is the frame of the row before.
     pub(crate) fn frame(
         self,
         columns: &[ArrayRef],
@@ -188,21 +229,31 @@ impl Shape {
                     }
                 }
                 (Side::Preceding | Side::Following, FrameUnits::Range) => {
-                    let (places, limits) = (columns.first().ok_or_else(missing)?, offsets.next().ok_or_else(missing)?);
+                    let (places, limits) =
+                        (columns.first().ok_or_else(missing)?, offsets.next().ok_or_else(missing)?);
                     let from = if is_end { last.end } else { last.start };
                     self.limit(places, limits, row, (peers, &own), from, is_end)
                 }
                 (Side::Preceding | Side::Following, _) => {
-                    let offset = offsets.next().ok_or_else(missing)?.as_primitive::<Int64Type>().value(row);
+                    let offset =
+                        offsets.next().ok_or_else(missing)?.as_primitive::<Int64Type>().value(row);
                     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
-                    let (at, past) = if self.units == FrameUnits::Rows { (row, rows) } else { (group, peers.len()) };
+                    let (at, past) = if self.units == FrameUnits::Rows {
+                        (row, rows)
+                    } else {
+                        (group, peers.len())
+                    };
                     // The first row, or group, that is no longer before the end.
                     let moved = if side == Side::Preceding {
                         (at + usize::from(is_end)).saturating_sub(offset)
                     } else {
                         at.saturating_add(offset).saturating_add(usize::from(is_end)).min(past)
                     };
-                    if self.units == FrameUnits::Rows { moved } else { peers.get(moved).map_or(rows, |group| group.start) }
+                    if self.units == FrameUnits::Rows {
+                        moved
+                    } else {
+                        peers.get(moved).map_or(rows, |group| group.start)
+                    }
                 }
             };
         }
@@ -222,12 +273,18 @@ impl Shape {
         if places.is_null(row) {
             return if is_end { own.end } else { own.start };
         }
-        let values = |group: Option<&Range<usize>>| group.filter(|group| places.is_null(group.start)).cloned();
+        let values = |group: Option<&Range<usize>>| {
+            group.filter(|group| places.is_null(group.start)).cloned()
+        };
         let first = values(peers.first()).map_or(0, |nulls| nulls.end);
         let past = values(peers.last()).map_or(places.len(), |nulls| nulls.start);
         let (places, limit) = (places.as_binary::<i32>(), limits.as_binary::<i32>().value(row));
         let is_before = |row: usize| {
-            let place = if self.is_descending { limit.cmp(places.value(row)) } else { places.value(row).cmp(limit) };
+            let place = if self.is_descending {
+                limit.cmp(places.value(row))
+            } else {
+                places.value(row).cmp(limit)
+            };
             if is_end { place.is_le() } else { place.is_lt() }
         };
         (from.max(first)..past).find(|row| !is_before(*row)).unwrap_or(past)
@@ -247,7 +304,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("frame_offset(int8,bool) int8", |a| match a.value(0) {
             Datum::Null => null_offset(a.bool(1)?),
             Datum::Int8(n) if *n < 0 => {
-                let message = format!("frame {} offset must not be negative", if a.bool(1)? { "ending" } else { "starting" });
+                let message = format!(
+                    "frame {} offset must not be negative",
+                    if a.bool(1)? { "ending" } else { "starting" }
+                );
                 fail(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message)
             }
             offset => Ok(offset.clone()),
@@ -259,7 +319,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
 
 /// NULL for an offset.
 fn null_offset(is_end: bool) -> Result<Datum, ValueError> {
-    let message = format!("frame {} offset must not be null", if is_end { "ending" } else { "starting" });
+    let message =
+        format!("frame {} offset must not be null", if is_end { "ending" } else { "starting" });
     fail(SqlState::NULL_VALUE_NOT_ALLOWED, message)
 }
 
@@ -301,10 +362,11 @@ fn whole(value: &Datum) -> Option<i128> {
     }
 }
 
-/// `frame_limit(value, distance, is_less, is_upper, is_end)`: the place that far below or above a value; `is_upper`: of what is searched, the places
-/// up to there count.
+/// `frame_limit(value, distance, is_less, is_upper, is_end)`: the place that far below or above a
+/// value; `is_upper`: of what is searched, the places up to there count.
 fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
-    let (value, distance, is_less, is_upper) = (args.value(0), args.value(1), args.bool(2)?, args.bool(3)?);
+    let (value, distance, is_less, is_upper) =
+        (args.value(0), args.value(1), args.bool(2)?, args.bool(3)?);
     if distance.is_null() {
         return null_offset(args.bool(4)?);
     }
@@ -312,10 +374,13 @@ fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
         return Ok(Datum::Null);
     }
     // The difference of infinities is none: everything is as near, but for what is no number.
-    let everything = |infinity: Datum| Ok(Datum::Bytea(if is_upper { place(&infinity)? } else { vec![BELOW] }.into()));
+    let everything = |infinity: Datum| {
+        Ok(Datum::Bytea(if is_upper { place(&infinity)? } else { vec![BELOW] }.into()))
+    };
     let moved = match (value, distance) {
         (Datum::Float4(_) | Datum::Float8(_), Datum::Float8(distance)) => {
-            let value = if let Datum::Float4(value) = value { f64::from(*value) } else { args.float8(0)? };
+            let value =
+                if let Datum::Float4(value) = value { f64::from(*value) } else { args.float8(0)? };
             check(!distance.is_nan() && *distance >= 0.0)?;
             if distance.is_infinite() && value.is_infinite() && is_less == (value > 0.0) {
                 return everything(Datum::Float8(f64::INFINITY));
@@ -324,7 +389,11 @@ fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
         }
         (Datum::Numeric(value), Datum::Numeric(distance)) => {
             check(!is_nan(distance) && *distance >= Numeric::zero())?;
-            let moved = if is_less { decimal::sub(value, distance)? } else { decimal::add(value, distance)? };
+            let moved = if is_less {
+                decimal::sub(value, distance)?
+            } else {
+                decimal::add(value, distance)?
+            };
             if is_nan(&moved) && !is_nan(value) {
                 return everything(Datum::Numeric(Numeric::Infinity));
             }
@@ -332,7 +401,8 @@ fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
         }
         (_, Datum::Interval(distance)) => moved_in_time(args, value, *distance, is_less)?,
         _ => {
-            let (value, distance) = (whole(value).unwrap_or_default(), whole(distance).unwrap_or_default());
+            let (value, distance) =
+                (whole(value).unwrap_or_default(), whole(distance).unwrap_or_default());
             check(distance >= 0)?;
             let moved = if is_less { value - distance } else { value + distance };
             let mut key = vec![AMONG];
@@ -343,9 +413,21 @@ fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
     Ok(Datum::Bytea(place(&moved)?.into()))
 }
 
-/// A point in time, or an interval, moved by a distance. Of times of the day, only the distance's own time counts, and no clock turns round.
-fn moved_in_time(args: &Args<'_>, value: &Datum, distance: Interval, is_less: bool) -> Result<Datum, ValueError> {
-    let clock = |time: i64| if is_less { time.saturating_sub(distance.micros) } else { time.saturating_add(distance.micros) };
+/// A point in time, or an interval, moved by a distance. Of times of the day, only the distance's
+/// own time counts, and no clock turns round.
+fn moved_in_time(
+    args: &Args<'_>,
+    value: &Datum,
+    distance: Interval,
+    is_less: bool,
+) -> Result<Datum, ValueError> {
+    let clock = |time: i64| {
+        if is_less {
+            time.saturating_sub(distance.micros)
+        } else {
+            time.saturating_add(distance.micros)
+        }
+    };
     let is_clock = matches!(value, Datum::Time(_) | Datum::Bytea(_));
     check(if is_clock { distance.micros >= 0 } else { distance.total_micros() >= 0 })?;
     let zone = args.settings().format.time_zone;
@@ -354,20 +436,38 @@ fn moved_in_time(args: &Args<'_>, value: &Datum, distance: Interval, is_less: bo
         Datum::Bytea(bytes) => {
             /// Further away than any two times; the sum with an offset stays a number.
             const FAR: i64 = i64::MAX / 2;
-            let time =
-                TimeTz::from_bytes(bytes).ok_or_else(|| ValueError::new(SqlState::INTERNAL_ERROR, "a time has an unexpected form"))?;
-            Datum::Bytea(TimeTz { time: clock(time.time).clamp(-FAR, FAR), ..time }.to_bytes().to_vec().into())
+            let time = TimeTz::from_bytes(bytes).ok_or_else(|| {
+                ValueError::new(SqlState::INTERNAL_ERROR, "a time has an unexpected form")
+            })?;
+            Datum::Bytea(
+                TimeTz { time: clock(time.time).clamp(-FAR, FAR), ..time }
+                    .to_bytes()
+                    .to_vec()
+                    .into(),
+            )
         }
-        Datum::Interval(value) => {
-            Datum::Interval(if is_less { interval::sub(*value, distance)? } else { interval::add(*value, distance)? })
-        }
-        Datum::Timestamp(time) if args.ty(0).scalar == Scalar::Timestamptz => Datum::Timestamp(match is_less {
-            true => datetime::sub_interval_tz(*time, distance, zone)?,
-            false => datetime::add_interval_tz(*time, distance, zone)?,
+        Datum::Interval(value) => Datum::Interval(if is_less {
+            interval::sub(*value, distance)?
+        } else {
+            interval::add(*value, distance)?
         }),
+        Datum::Timestamp(time) if args.ty(0).scalar == Scalar::Timestamptz => {
+            Datum::Timestamp(match is_less {
+                true => datetime::sub_interval_tz(*time, distance, zone)?,
+                false => datetime::add_interval_tz(*time, distance, zone)?,
+            })
+        }
         _ => {
-            let time = if let Datum::Date(date) = value { datetime::date_to_timestamp(*date)? } else { args.timestamp(0)? };
-            Datum::Timestamp(if is_less { datetime::sub_interval(time, distance)? } else { datetime::add_interval(time, distance)? })
+            let time = if let Datum::Date(date) = value {
+                datetime::date_to_timestamp(*date)?
+            } else {
+                args.timestamp(0)?
+            };
+            Datum::Timestamp(if is_less {
+                datetime::sub_interval(time, distance)?
+            } else {
+                datetime::add_interval(time, distance)?
+            })
         }
     })
 }
@@ -380,5 +480,8 @@ fn check(is_distance: bool) -> Result<(), ValueError> {
     if is_distance {
         return Ok(());
     }
-    fail(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, "invalid preceding or following size in window function")
+    fail(
+        SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE,
+        "invalid preceding or following size in window function",
+    )
 }

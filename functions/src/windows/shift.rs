@@ -1,4 +1,5 @@
-//! `lag` and `lead`: the value so many rows before or behind. How many, and what stands in for a row that is not there, is told for each row.
+//! `lag` and `lead`: the value so many rows before or behind. How many, and what stands in for a
+//! row that is not there, is told for each row.
 
 use std::sync::Arc;
 
@@ -7,7 +8,9 @@ use datafusion::arrow::compute::interleave;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int32Type};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
-use datafusion::logical_expr::{PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl};
+use datafusion::logical_expr::{
+    PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl,
+};
 
 use crate::error::internal;
 
@@ -42,7 +45,10 @@ pub(crate) fn by_name(name: &str) -> Option<Arc<WindowUDF>> {
         "lead" => Direction::Lead,
         _ => return None,
     };
-    Some(Arc::new(WindowUDF::new_from_impl(Shift { direction, signature: Signature::user_defined(Volatility::Immutable) })))
+    Some(Arc::new(WindowUDF::new_from_impl(Shift {
+        direction,
+        signature: Signature::user_defined(Volatility::Immutable),
+    })))
 }
 
 impl WindowUDFImpl for Shift {
@@ -58,12 +64,16 @@ impl WindowUDFImpl for Shift {
         Ok(arg_types.to_vec())
     }
 
-    fn partition_evaluator(&self, _: PartitionEvaluatorArgs<'_>) -> DataFusionResult<Box<dyn PartitionEvaluator>> {
+    fn partition_evaluator(
+        &self,
+        _: PartitionEvaluatorArgs<'_>,
+    ) -> DataFusionResult<Box<dyn PartitionEvaluator>> {
         Ok(Box::new(Shifting(self.direction)))
     }
 
     fn field(&self, args: WindowUDFFieldArgs<'_>) -> DataFusionResult<FieldRef> {
-        let ty = args.input_fields().first().map_or(DataType::Null, |field| field.data_type().clone());
+        let ty =
+            args.input_fields().first().map_or(DataType::Null, |field| field.data_type().clone());
         Ok(Arc::new(Field::new(args.name(), ty, true)))
     }
 }
@@ -72,7 +82,8 @@ impl WindowUDFImpl for Shift {
 struct Shifting(Direction);
 
 impl PartitionEvaluator for Shifting {
-    /// `values` are the value, the distance and what stands in for a row that is not there; the last two may be left out.
+    /// `values` are the value, the distance and what stands in for a row that is not there; the
+    /// last two may be left out.
     fn evaluate_all(&mut self, values: &[ArrayRef], num_rows: usize) -> DataFusionResult<ArrayRef> {
         let value = values.first().ok_or_else(|| internal("a value function has an argument"))?;
         let distances = values.get(1).map(|distances| distances.as_primitive::<Int32Type>());
@@ -85,7 +96,10 @@ impl PartitionEvaluator for Shifting {
                 None => 1,
             };
             let distance = if self.0 == Direction::Lag { -distance } else { distance };
-            let other = i64::try_from(row).ok().and_then(|row| usize::try_from(row + distance).ok()).filter(|other| *other < num_rows);
+            let other = i64::try_from(row)
+                .ok()
+                .and_then(|row| usize::try_from(row + distance).ok())
+                .filter(|other| *other < num_rows);
             match other {
                 Some(other) => (0, other),
                 None if default.is_some() => (2, row),
@@ -93,7 +107,8 @@ impl PartitionEvaluator for Shifting {
             }
         };
         let places: Vec<(usize, usize)> = (0..num_rows).map(place).collect();
-        let sources: Vec<&dyn Array> = [value, &nothing].into_iter().chain(default).map(AsRef::as_ref).collect();
+        let sources: Vec<&dyn Array> =
+            [value, &nothing].into_iter().chain(default).map(AsRef::as_ref).collect();
         Ok(interleave(&sources, &places)?)
     }
 }

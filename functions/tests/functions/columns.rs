@@ -18,11 +18,13 @@ use functions::resolve;
 use functions::typed_expr::TypedExpr;
 
 fn batch() -> RecordBatch {
-    let texts = StringArray::from(vec![Some("Žlutý kůň"), None, Some("  ab "), Some(""), Some("a%b")]);
+    let texts =
+        StringArray::from(vec![Some("Žlutý kůň"), None, Some("  ab "), Some(""), Some("a%b")]);
     let patterns = StringArray::from(vec![Some("ž.*k"), Some("x"), None, Some("^$"), Some("b$")]);
     let numbers = Int32Array::from(vec![Some(2), Some(1), Some(3), None, Some(-1)]);
     let doubles = Float64Array::from(vec![Some(2.25), None, Some(0.0), Some(f64::NAN), Some(16.0)]);
-    let columns: Vec<ArrayRef> = vec![Arc::new(texts), Arc::new(patterns), Arc::new(numbers), Arc::new(doubles)];
+    let columns: Vec<ArrayRef> =
+        vec![Arc::new(texts), Arc::new(patterns), Arc::new(numbers), Arc::new(doubles)];
     let field = |name: &str, ty: DataType| Field::new(name, ty, true);
     let schema = Schema::new(vec![
         field("t", DataType::Utf8),
@@ -50,14 +52,24 @@ fn values(name: &str, args: &[&str]) -> Vec<String> {
     let cx = ExprContext { settings: &settings, parameters: &parameters };
     let args: Vec<TypedExpr> = args.iter().map(|text| argument(text)).collect();
     let bound = match args.as_slice() {
-        [left, right] if !name.starts_with(char::is_alphabetic) => resolve::binary_operator(&cx, name, left.clone(), right.clone()),
+        [left, right] if !name.starts_with(char::is_alphabetic) => {
+            resolve::binary_operator(&cx, name, left.clone(), right.clone())
+        }
         _ => resolve::call(&cx, name, args, false),
     };
     let bound = bound.expect("the call resolves");
     let batch = batch();
     let schema = DFSchema::try_from(batch.schema()).expect("distinct names");
-    let planned = create_physical_expr(&bound.expr, &schema, &ExecutionProps::new(), &PhysicalPlanningContext::default());
-    let array = planned.and_then(|p| p.evaluate(&batch)).and_then(|v| v.into_array(batch.num_rows())).expect("values");
+    let planned = create_physical_expr(
+        &bound.expr,
+        &schema,
+        &ExecutionProps::new(),
+        &PhysicalPlanningContext::default(),
+    );
+    let array = planned
+        .and_then(|p| p.evaluate(&batch))
+        .and_then(|v| v.into_array(batch.num_rows()))
+        .expect("values");
     let shown = |row| match cell(&array, row, bound.ty).expect("a cell") {
         value if value.is_null() => "NULL".to_owned(),
         value => types::value::text_output::to_text(&value, bound.ty, &settings.format),
@@ -88,7 +100,10 @@ fn patterns() {
     assert_eq!(values("~~", &["t", "'%a%'"]), ["f", "NULL", "t", "f", "t"]);
     assert_eq!(values("~~", &["t", "t"]), ["t", "NULL", "t", "t", "t"]);
     assert_eq!(values("!~~*", &["t", "'ŽL%'"]), ["f", "NULL", "t", "t", "t"]);
-    assert_eq!(values("regexp_replace", &["t", "'.$'", "'-'"]), ["Žlutý ků-", "NULL", "  ab-", "", "a%-"]);
+    assert_eq!(
+        values("regexp_replace", &["t", "'.$'", "'-'"]),
+        ["Žlutý ků-", "NULL", "  ab-", "", "a%-"]
+    );
     assert_eq!(values("regexp_match", &["t", "'(b)'"]), ["NULL", "NULL", "{b}", "NULL", "{b}"]);
 }
 

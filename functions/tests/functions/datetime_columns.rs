@@ -29,9 +29,42 @@ fn settings() -> SessionSettings {
 
 /// Rows of one column each: values as text, `None` for NULL.
 const COLUMNS: &[(&str, Scalar, [Option<&str>; 6])] = &[
-    ("d", Scalar::Date, [Some("2024-02-29"), None, Some("1999-12-31"), Some("0044-03-15 BC"), Some("2000-01-01"), Some("infinity")]),
-    ("e", Scalar::Date, [Some("2023-01-31"), Some("2020-02-02"), None, Some("1970-01-01"), Some("2000-01-02"), Some("2000-03-01")]),
-    ("t", Scalar::Time, [Some("10:11:12.5"), None, Some("00:00"), Some("23:59:59.999999"), Some("12:00"), Some("01:00")]),
+    (
+        "d",
+        Scalar::Date,
+        [
+            Some("2024-02-29"),
+            None,
+            Some("1999-12-31"),
+            Some("0044-03-15 BC"),
+            Some("2000-01-01"),
+            Some("infinity"),
+        ],
+    ),
+    (
+        "e",
+        Scalar::Date,
+        [
+            Some("2023-01-31"),
+            Some("2020-02-02"),
+            None,
+            Some("1970-01-01"),
+            Some("2000-01-02"),
+            Some("2000-03-01"),
+        ],
+    ),
+    (
+        "t",
+        Scalar::Time,
+        [
+            Some("10:11:12.5"),
+            None,
+            Some("00:00"),
+            Some("23:59:59.999999"),
+            Some("12:00"),
+            Some("01:00"),
+        ],
+    ),
     (
         "ts",
         Scalar::Timestamp,
@@ -59,12 +92,27 @@ const COLUMNS: &[(&str, Scalar, [Option<&str>; 6])] = &[
     (
         "i",
         Scalar::Interval,
-        [Some("1 mon 2 days 03:04:05.6"), Some("-1 year"), None, Some("25:00:00"), Some("40 days"), Some("-00:00:00.000001")],
+        [
+            Some("1 mon 2 days 03:04:05.6"),
+            Some("-1 year"),
+            None,
+            Some("25:00:00"),
+            Some("40 days"),
+            Some("-00:00:00.000001"),
+        ],
     ),
     ("n", Scalar::Int4, [Some("1"), Some("-30"), None, Some("0"), Some("7"), Some("365")]),
     ("f", Scalar::Float8, [Some("1.5"), Some("-2"), None, Some("0.1"), Some("3"), Some("1e3")]),
-    ("u", Scalar::Text, [Some("month"), None, Some("hour"), Some("week"), Some("century"), Some("epoch")]),
-    ("z", Scalar::Text, [Some("UTC"), Some("Asia/Tokyo"), None, Some("MSK"), Some("+3"), Some("UTC")]),
+    (
+        "u",
+        Scalar::Text,
+        [Some("month"), None, Some("hour"), Some("week"), Some("century"), Some("epoch")],
+    ),
+    (
+        "z",
+        Scalar::Text,
+        [Some("UTC"), Some("Asia/Tokyo"), None, Some("MSK"), Some("+3"), Some("UTC")],
+    ),
 ];
 
 fn value(text: Option<&str>, ty: SqlType) -> Datum {
@@ -75,11 +123,19 @@ fn value(text: Option<&str>, ty: SqlType) -> Datum {
 fn argument(cx: &ExprContext<'_>, word: &str, row: Option<usize>) -> TypedExpr {
     match (COLUMNS.iter().find(|(name, ..)| *name == word), row) {
         (Some((name, scalar, _)), None) => TypedExpr::new(col(*name), *scalar),
-        (Some((_, scalar, rows)), Some(row)) => resolve::literal(&value(rows[row], (*scalar).into()), (*scalar).into()),
+        (Some((_, scalar, rows)), Some(row)) => {
+            resolve::literal(&value(rows[row], (*scalar).into()), (*scalar).into())
+        }
         (None, _) => match word.split_once("::") {
             Some((text, ty)) => {
                 let ty = types::system::object_names::type_by_name(ty).unwrap();
-                resolve::cast(cx, resolve::unknown_literal(text.to_owned()), ty, CastContext::Explicit).unwrap()
+                resolve::cast(
+                    cx,
+                    resolve::unknown_literal(text.to_owned()),
+                    ty,
+                    CastContext::Explicit,
+                )
+                .unwrap()
             }
             None => resolve::unknown_literal(word.to_owned()),
         },
@@ -89,9 +145,13 @@ fn argument(cx: &ExprContext<'_>, word: &str, row: Option<usize>) -> TypedExpr {
 fn bind(cx: &ExprContext<'_>, call: &[&str], row: Option<usize>) -> TypedExpr {
     let args: Vec<TypedExpr> = call[1..].iter().map(|word| argument(cx, word, row)).collect();
     match (call[0], args.as_slice()) {
-        ("cast", [value, _]) => {
-            resolve::cast(cx, value.clone(), types::system::object_names::type_by_name(call[2]).unwrap(), CastContext::Explicit).unwrap()
-        }
+        ("cast", [value, _]) => resolve::cast(
+            cx,
+            value.clone(),
+            types::system::object_names::type_by_name(call[2]).unwrap(),
+            CastContext::Explicit,
+        )
+        .unwrap(),
         (op, [left, right]) if !op.starts_with(|c: char| c.is_alphabetic()) => {
             resolve::binary_operator(cx, op, left.clone(), right.clone()).unwrap()
         }
@@ -106,7 +166,8 @@ fn run(expr: &Expr, batch: &RecordBatch) -> Result<ArrayRef, String> {
     props.config_options = Some(Arc::new(config));
     let schema = DFSchema::try_from(batch.schema().as_ref().clone()).unwrap();
     let run = || {
-        let physical = create_physical_expr(expr, &schema, &props, &PhysicalPlanningContext::default())?;
+        let physical =
+            create_physical_expr(expr, &schema, &props, &PhysicalPlanningContext::default())?;
         physical.evaluate(batch)?.into_array(batch.num_rows())
     };
     run().map_err(|error: datafusion::error::DataFusionError| error.to_string())
@@ -114,17 +175,25 @@ fn run(expr: &Expr, batch: &RecordBatch) -> Result<ArrayRef, String> {
 
 #[test]
 fn columns_answer_what_constants_answer() {
-    let fields: Vec<Field> = COLUMNS.iter().map(|(name, scalar, _)| Field::new(*name, SqlType::from(*scalar).arrow(), true)).collect();
+    let fields: Vec<Field> = COLUMNS
+        .iter()
+        .map(|(name, scalar, _)| Field::new(*name, SqlType::from(*scalar).arrow(), true))
+        .collect();
     let arrays: Vec<ArrayRef> = COLUMNS
         .iter()
         .map(|(_, scalar, rows)| {
-            let values: Vec<Datum> = rows.iter().map(|text| value(*text, (*scalar).into())).collect();
+            let values: Vec<Datum> =
+                rows.iter().map(|text| value(*text, (*scalar).into())).collect();
             array_from((*scalar).into(), &values).unwrap()
         })
         .collect();
     let batch = RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).unwrap();
-    let one = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &RecordBatchOptions::new().with_row_count(Some(1)))
-        .unwrap();
+    let one = RecordBatch::try_new_with_options(
+        Arc::new(Schema::empty()),
+        Vec::new(),
+        &RecordBatchOptions::new().with_row_count(Some(1)),
+    )
+    .unwrap();
     let settings = settings();
     let parameters = ParameterTypes::default();
     let cx = ExprContext { settings: &settings, parameters: &parameters };
@@ -140,7 +209,8 @@ fn columns_answer_what_constants_answer() {
         }
         for row in 0..batch.num_rows() {
             let constant = bind(&cx, &words, Some(row));
-            let expected = run(&constant.expr, &one).map(|array| cell(&array, 0, constant.ty).unwrap());
+            let expected =
+                run(&constant.expr, &one).map(|array| cell(&array, 0, constant.ty).unwrap());
             let found = answer.clone().map(|array| cell(&array, row, bound.ty).unwrap());
             let show = |value: &Result<Datum, String>| match value {
                 Ok(value) if value.is_null() => "NULL".to_owned(),
@@ -148,7 +218,11 @@ fn columns_answer_what_constants_answer() {
                 Err(error) => error.clone(),
             };
             if show(&expected) != show(&found) {
-                wrong.push(format!("{line}, row {row}: {} and not {}", show(&found), show(&expected)));
+                wrong.push(format!(
+                    "{line}, row {row}: {} and not {}",
+                    show(&found),
+                    show(&expected)
+                ));
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Expressions against what PostgreSQL 15 answers: each pair of lines in `tests/expressions/*.txt` is an expression and its type and value, or
-//! its error.
+//! Expressions against what PostgreSQL 15 answers: each pair of lines in `tests/expressions/*.txt`
+//! is an expression and its type and value, or its error.
 
 #![allow(clippy::unwrap_used, reason = "all of this is tests")]
 
@@ -24,7 +24,11 @@ use functions::resolve::{self, registry};
 const NOW: i64 = 1_709_642_096_789_000;
 
 fn settings() -> SessionSettings {
-    let mut settings = SessionSettings { transaction_micros: NOW, statement_micros: NOW, ..SessionSettings::default() };
+    let mut settings = SessionSettings {
+        transaction_micros: NOW,
+        statement_micros: NOW,
+        ..SessionSettings::default()
+    };
     settings.format.transaction_micros = NOW;
     settings
 }
@@ -45,7 +49,8 @@ fn check_names(expr: &datafusion::logical_expr::Expr) {
     use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
     expr.apply(|e| {
         if let datafusion::logical_expr::Expr::ScalarFunction(call) = e {
-            let found = registry::scalar_udf(call.func.name()).unwrap_or_else(|| panic!("{} is not found", call.func.name()));
+            let found = registry::scalar_udf(call.func.name())
+                .unwrap_or_else(|| panic!("{} is not found", call.func.name()));
             assert_eq!(found.as_ref(), call.func.as_ref(), "{}", call.func.name());
         }
         Ok(TreeNodeRecursion::Continue)
@@ -70,9 +75,15 @@ fn evaluate(text: &str) -> String {
     props.config_options = Some(Arc::new(config));
     let schema = DFSchema::empty();
     let run = || {
-        let physical = create_physical_expr(&bound.expr, &schema, &props, &PhysicalPlanningContext::default())?;
+        let physical = create_physical_expr(
+            &bound.expr,
+            &schema,
+            &props,
+            &PhysicalPlanningContext::default(),
+        )?;
         let options = RecordBatchOptions::new().with_row_count(Some(1));
-        let batch = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
+        let batch =
+            RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
         let array = physical.evaluate(&batch)?.into_array(1)?;
         let array = set_as_array(array, bound.ty);
         assert_eq!(*array.data_type(), bound.arrow(), "Arrow type of {text}");
@@ -81,8 +92,11 @@ fn evaluate(text: &str) -> String {
     match run() {
         Ok(array) => {
             let value = cell(&array, 0, bound.ty).unwrap();
-            let shown =
-                if value.is_null() { "NULL".to_owned() } else { types::value::text_output::to_text(&value, bound.ty, &settings.format) };
+            let shown = if value.is_null() {
+                "NULL".to_owned()
+            } else {
+                types::value::text_output::to_text(&value, bound.ty, &settings.format)
+            };
             format!("{} | {shown}", type_name(bound.ty))
         }
         Err(error) => message(&error),
@@ -110,11 +124,17 @@ fn expressions_answer_what_postgresql_answers() {
     let mut count = 0;
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|f| f.unwrap().path()).collect();
     files.sort();
-    for file in files.iter().filter(|f| only.as_ref().is_none_or(|o| f.to_string_lossy().contains(o.as_str()))) {
+    for file in files
+        .iter()
+        .filter(|f| only.as_ref().is_none_or(|o| f.to_string_lossy().contains(o.as_str())))
+    {
         let text = std::fs::read_to_string(file).unwrap();
-        let lines: Vec<&str> = text.lines().filter(|l| !l.is_empty() && !l.starts_with("-- ")).collect();
+        let lines: Vec<&str> =
+            text.lines().filter(|l| !l.is_empty() && !l.starts_with("-- ")).collect();
         for pair in lines.chunks(2) {
-            let [expression, expected] = pair else { panic!("an expression without its value in {}", file.display()) };
+            let [expression, expected] = pair else {
+                panic!("an expression without its value in {}", file.display())
+            };
             count += 1;
             let found = evaluate(expression);
             let expected = expected.strip_prefix("=> ").unwrap();

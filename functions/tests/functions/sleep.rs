@@ -18,7 +18,8 @@ async fn sleep(seconds: f64) {
     let argument = resolve::literal(&Datum::Float8(seconds), Scalar::Float8.into());
     let call = resolve::call(&cx, "pg_sleep", vec![argument], false).unwrap();
     let plan = LogicalPlanBuilder::empty(true).project(vec![call.expr]).unwrap().build().unwrap();
-    let batches = SessionContext::new().execute_logical_plan(plan).await.unwrap().collect().await.unwrap();
+    let batches =
+        SessionContext::new().execute_logical_plan(plan).await.unwrap().collect().await.unwrap();
     assert_eq!(batches.iter().map(|b| b.num_rows()).sum::<usize>(), 1);
 }
 

@@ -33,7 +33,8 @@ fn dealt(sizes: impl Iterator<Item = u64>, workers: usize) -> Vec<Unit> {
     sizes.map(deal).collect()
 }
 
-/// Workers are added: the bytes end within a tenth, and at most a fifth more moves than the new workers' share.
+/// Workers are added: the bytes end within a tenth, and at most a fifth more moves than the new
+/// workers' share.
 fn check_growth(units: Vec<Unit>, old: usize, new: usize) {
     let (tables, workers) = ([units], old + new);
     let moves = rebalance(&tables, workers);
@@ -95,7 +96,9 @@ fn tables_of_one_partition_are_spread() {
 
 #[test]
 fn busy_partitions_are_spread() {
-    let tables = [(0..16).map(|at| Unit { owner: at / 8, bytes: MB, load: if at < 4 { 1_000 } else { 0 } }).collect::<Vec<_>>()];
+    let tables = [(0..16)
+        .map(|at| Unit { owner: at / 8, bytes: MB, load: if at < 4 { 1_000 } else { 0 } })
+        .collect::<Vec<_>>()];
     let even = after(&tables, &rebalance(&tables, 2));
     assert!(gap(&by_worker(&even[0], 2, |unit| unit.load)) <= 2_000);
 }

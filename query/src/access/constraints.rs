@@ -40,7 +40,9 @@ impl Constraints {
             } else if let Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) = conjunct {
                 let alternatives = split_binary(conjunct, Operator::Or);
                 if alternatives.len() <= ALTERNATIVES_MAX {
-                    found.alternatives.push(alternatives.into_iter().map(|one| Self::of_all([one], types)).collect());
+                    found.alternatives.push(
+                        alternatives.into_iter().map(|one| Self::of_all([one], types)).collect(),
+                    );
                 }
             }
         }
@@ -65,7 +67,9 @@ impl Constraints {
     /// What is known of the only column of which something is.
     pub(crate) fn only(&self) -> Option<(&str, &Constraint)> {
         let mut all = self.columns.iter();
-        all.next().filter(|_| all.next().is_none()).map(|(column, constraint)| (column.as_str(), constraint))
+        all.next()
+            .filter(|_| all.next().is_none())
+            .map(|(column, constraint)| (column.as_str(), constraint))
     }
 
     fn add(&mut self, column: String, constraint: Constraint) {
@@ -90,7 +94,10 @@ pub fn both(a: Constraint, b: Constraint) -> Constraint {
             Constraint::OneOf(values.into_iter().filter(|v| allows(&other, v)).collect())
         }
         (Constraint::Between { lo: l1, hi: h1 }, Constraint::Between { lo: l2, hi: h2 }) => {
-            Constraint::Between { lo: tighter(l1, l2, std::cmp::Ordering::Greater), hi: tighter(h1, h2, std::cmp::Ordering::Less) }
+            Constraint::Between {
+                lo: tighter(l1, l2, std::cmp::Ordering::Greater),
+                hi: tighter(h1, h2, std::cmp::Ordering::Less),
+            }
         }
     }
 }
@@ -101,7 +108,11 @@ fn tighter(a: Bound, b: Bound, wins: std::cmp::Ordering) -> Bound {
     match (a, b) {
         (Some(a), Some(b)) => {
             let order = a.0.sql_cmp(&b.0);
-            if order == wins || (order == std::cmp::Ordering::Equal && !a.1) { Some(a) } else { Some(b) }
+            if order == wins || (order == std::cmp::Ordering::Equal && !a.1) {
+                Some(a)
+            } else {
+                Some(b)
+            }
         }
         (one, None) | (None, one) => one,
     }
@@ -127,7 +138,8 @@ pub(crate) fn is_within(inner: &Constraint, outer: &Constraint) -> bool {
         (Constraint::OneOf(values), outer) => values.iter().all(|value| allows(outer, value)),
         (Constraint::Between { .. }, Constraint::OneOf(_)) => false,
         (Constraint::Between { lo, hi }, Constraint::Between { lo: outer_lo, hi: outer_hi }) => {
-            ends_within(lo, outer_lo, Ordering::Greater) && ends_within(hi, outer_hi, Ordering::Less)
+            ends_within(lo, outer_lo, Ordering::Greater)
+                && ends_within(hi, outer_hi, Ordering::Less)
         }
     }
 }
@@ -135,7 +147,9 @@ pub(crate) fn is_within(inner: &Constraint, outer: &Constraint) -> bool {
 pub(crate) fn allows(constraint: &Constraint, value: &Datum) -> bool {
     use std::cmp::Ordering;
     match constraint {
-        Constraint::OneOf(values) => values.iter().any(|v| v.is_null() == value.is_null() && v.sql_cmp(value) == Ordering::Equal),
+        Constraint::OneOf(values) => values
+            .iter()
+            .any(|v| v.is_null() == value.is_null() && v.sql_cmp(value) == Ordering::Equal),
         Constraint::Between { .. } if value.is_null() => false,
         Constraint::Between { lo, hi } => {
             let above = lo.as_ref().is_none_or(|(lo, with)| match value.sql_cmp(lo) {
@@ -160,7 +174,9 @@ fn constraint(expr: &Expr, types: Types<'_>) -> Option<(String, Constraint)> {
             let (first, a) = constraint(left, types)?;
             let (second, b) = constraint(right, types)?;
             match (a, b) {
-                (Constraint::OneOf(mut a), Constraint::OneOf(b)) if first == second && a.len() + b.len() <= POINTS_MAX => {
+                (Constraint::OneOf(mut a), Constraint::OneOf(b))
+                    if first == second && a.len() + b.len() <= POINTS_MAX =>
+                {
                     a.extend(b);
                     Some((first, Constraint::OneOf(a)))
                 }
@@ -176,8 +192,11 @@ fn constraint(expr: &Expr, types: Types<'_>) -> Option<(String, Constraint)> {
             let value = constant(column, value, types)?;
             if value.is_null() {
                 // A comparison with NULL is true of no row.
-                return matches!(op, Operator::Eq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
-                    .then(|| (column.name.clone(), Constraint::OneOf(Vec::new())));
+                return matches!(
+                    op,
+                    Operator::Eq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
+                )
+                .then(|| (column.name.clone(), Constraint::OneOf(Vec::new())));
             }
             let constraint = match op {
                 Operator::Eq => Constraint::OneOf(vec![value]),
@@ -191,17 +210,22 @@ fn constraint(expr: &Expr, types: Types<'_>) -> Option<(String, Constraint)> {
         }
         Expr::InList(InList { expr, list, negated: false }) if list.len() <= POINTS_MAX => {
             let Expr::Column(column) = expr.as_ref() else { return None };
-            let values: Option<Vec<Datum>> = list.iter().map(|value| constant(column, value, types)).collect();
+            let values: Option<Vec<Datum>> =
+                list.iter().map(|value| constant(column, value, types)).collect();
             let values = values?.into_iter().filter(|v| !v.is_null()).collect();
             Some((column.name.clone(), Constraint::OneOf(values)))
         }
         Expr::Between(between) if !between.negated => {
             let Expr::Column(column) = between.expr.as_ref() else { return None };
-            let (lo, hi) = (constant(column, &between.low, types)?, constant(column, &between.high, types)?);
+            let (lo, hi) =
+                (constant(column, &between.low, types)?, constant(column, &between.high, types)?);
             if lo.is_null() || hi.is_null() {
                 return Some((column.name.clone(), Constraint::OneOf(Vec::new())));
             }
-            Some((column.name.clone(), Constraint::Between { lo: Some((lo, true)), hi: Some((hi, true)) }))
+            Some((
+                column.name.clone(),
+                Constraint::Between { lo: Some((lo, true)), hi: Some((hi, true)) },
+            ))
         }
         Expr::IsNull(inner) => match inner.as_ref() {
             Expr::Column(column) => {
@@ -218,7 +242,11 @@ fn constraint(expr: &Expr, types: Types<'_>) -> Option<(String, Constraint)> {
 fn row_key(expr: &Expr) -> Option<Vec<u8>> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = expr else { return None };
     match (left.as_ref(), right.as_ref()) {
-        (Expr::Column(column), Expr::Literal(ScalarValue::Binary(Some(key)), _)) if column.name == ROW_KEY => Some(key.clone()),
+        (Expr::Column(column), Expr::Literal(ScalarValue::Binary(Some(key)), _))
+            if column.name == ROW_KEY =>
+        {
+            Some(key.clone())
+        }
         _ => None,
     }
 }

@@ -1,8 +1,9 @@
 //! Which indexes on expressions, and which partial indexes, the conditions of a query can use.
 //!
-//! Where a filter has an expression that an index computes, the expression is put down as a column of a name that nobody can write; from there on it is
-//! a condition on a column as any other. A partial index may be read when the filters imply its condition: each part of it stands among the filters,
-//! or what they say of its column is narrower.
+//! Where a filter has an expression that an index computes, the expression is put down as a column
+//! of a name that nobody can write; from there on it is a condition on a column as any other. A
+//! partial index may be read when the filters imply its condition: each part of it stands among the
+//! filters, or what they say of its column is narrower.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -42,11 +43,21 @@ impl IndexConditions {
         filters: &[Expr],
         types: impl Fn(&str) -> Option<SqlType>,
     ) -> Result<Self, Report> {
-        let indexes: Vec<&Arc<Index>> =
-            state.indexes_of(table).filter(|index| index.is_searchable() && index.computations().next().is_some()).collect();
+        let indexes: Vec<&Arc<Index>> = state
+            .indexes_of(table)
+            .filter(|index| index.is_searchable() && index.computations().next().is_some())
+            .collect();
         if indexes.is_empty() || filters.is_empty() {
-            let unusable = indexes.iter().filter(|index| index.predicate.is_some()).map(|index| index.oid).collect();
-            return Ok(Self { constraints: Constraints::of(filters, types), unusable, ..Self::default() });
+            let unusable = indexes
+                .iter()
+                .filter(|index| index.predicate.is_some())
+                .map(|index| index.oid)
+                .collect();
+            return Ok(Self {
+                constraints: Constraints::of(filters, types),
+                unusable,
+                ..Self::default()
+            });
         }
         let reading = Reading { table, simplifier: simplifier(schema)? };
         let mut found = Self::default();
@@ -57,7 +68,10 @@ impl IndexConditions {
                 let Some(expression) = &column.expression else { continue };
                 let target = reading.expr(expression)?;
                 let name = format!("\u{1}{target}");
-                exposed = exposed.into_iter().map(|filter| replaced(filter, &target, &name)).collect::<Result<_, Report>>()?;
+                exposed = exposed
+                    .into_iter()
+                    .map(|filter| replaced(filter, &target, &name))
+                    .collect::<Result<_, Report>>()?;
                 computed.insert(name.clone(), expression.ty);
                 found.names.insert((index.oid, at), name);
             }
@@ -70,7 +84,8 @@ impl IndexConditions {
                 found.unusable.insert(index.oid);
             }
         }
-        found.constraints = Constraints::of(&exposed, |name| types(name).or_else(|| computed.get(name).copied()));
+        found.constraints =
+            Constraints::of(&exposed, |name| types(name).or_else(|| computed.get(name).copied()));
         Ok(found)
     }
 
@@ -85,7 +100,13 @@ impl IndexConditions {
     }
 
     /// Under which name the constraints know a column of an index.
-    pub fn name<'a>(&'a self, table: &'a Table, index: &Index, at: usize, column: &IndexColumn) -> Option<&'a str> {
+    pub fn name<'a>(
+        &'a self,
+        table: &'a Table,
+        index: &Index,
+        at: usize,
+        column: &IndexColumn,
+    ) -> Option<&'a str> {
         match column.expression {
             Some(_) => self.names.get(&(index.oid, at)).map(String::as_str),
             None => table.column(column.attnum).map(|column| column.name.as_str()),
@@ -103,8 +124,12 @@ impl Reading<'_> {
     fn expr(&self, computation: &RowComputation) -> Result<Expr, Report> {
         let named = stored_expression::decode(&computation.code)?.transform(|part| {
             let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
-            let of_table = column.name.parse().ok().and_then(|place: usize| self.table.columns.get(place));
-            Ok(of_table.map_or_else(|| Transformed::no(part.clone()), |c| Transformed::yes(Expr::Column(Column::new_unqualified(&c.name)))))
+            let of_table =
+                column.name.parse().ok().and_then(|place: usize| self.table.columns.get(place));
+            Ok(of_table.map_or_else(
+                || Transformed::no(part.clone()),
+                |c| Transformed::yes(Expr::Column(Column::new_unqualified(&c.name))),
+            ))
         });
         let named = named.map_err(|e| report(&e))?.data;
         self.simplifier.simplify(named).map(|simpler| simpler.data).map_err(|e| report(&e))
@@ -118,13 +143,22 @@ fn simplifier(schema: &Schema) -> Result<Simplifier, Report> {
 
 fn replaced(filter: Expr, target: &Expr, name: &str) -> Result<Expr, Report> {
     let done = filter.transform_down(|part| {
-        if part == *target { Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name)))) } else { Ok(Transformed::no(part)) }
+        if part == *target {
+            Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name))))
+        } else {
+            Ok(Transformed::no(part))
+        }
     });
     done.map(|done| done.data).map_err(|e| report(&e))
 }
 
 /// Whether a condition holds for every row that the filters leave.
-fn is_implied(condition: &Expr, filters: &[Expr], known: &Constraints, types: &impl Fn(&str) -> Option<SqlType>) -> bool {
+fn is_implied(
+    condition: &Expr,
+    filters: &[Expr],
+    known: &Constraints,
+    types: &impl Fn(&str) -> Option<SqlType>,
+) -> bool {
     let conjuncts: Vec<&Expr> = filters.iter().flat_map(split_conjunction).collect();
     split_conjunction(condition).into_iter().all(|part| {
         if conjuncts.contains(&part) {
@@ -133,10 +167,15 @@ fn is_implied(condition: &Expr, filters: &[Expr], known: &Constraints, types: &i
         if let Expr::IsNotNull(inner) = part
             && let Expr::Column(column) = inner.as_ref()
         {
-            return known.get(&column.name).is_some_and(|constraint| !crate::access::constraints::allows_null(constraint));
+            return known
+                .get(&column.name)
+                .is_some_and(|constraint| !crate::access::constraints::allows_null(constraint));
         }
         let says = Constraints::of(std::slice::from_ref(part), types);
-        says.only()
-            .is_some_and(|(column, wider)| known.get(column).is_some_and(|narrower| crate::access::constraints::is_within(narrower, wider)))
+        says.only().is_some_and(|(column, wider)| {
+            known
+                .get(column)
+                .is_some_and(|narrower| crate::access::constraints::is_within(narrower, wider))
+        })
     })
 }

@@ -11,10 +11,16 @@ use partition::prune::Constraint;
 use crate::access::constraints::{Constraints, allows, both};
 
 /// Whether a table is a partition, or in one, that has no row for these conditions.
-pub(crate) fn is_left_out(state: &CatalogState, table: &Arc<Table>, conditions: &Constraints) -> bool {
+pub(crate) fn is_left_out(
+    state: &CatalogState,
+    table: &Arc<Table>,
+    conditions: &Constraints,
+) -> bool {
     let mut partition = Arc::clone(table);
     while let Some(bound) = partition.partition_bound.clone() {
-        let Some(parent) = partition.parents.first().and_then(|parent| state.table(*parent)) else { return false };
+        let Some(parent) = partition.parents.first().and_then(|parent| state.table(*parent)) else {
+            return false;
+        };
         let Some(known) = Known::new(&parent, conditions) else { return false };
         if !known.may_be_in(state, &bound) {
             return true;
@@ -24,8 +30,13 @@ pub(crate) fn is_left_out(state: &CatalogState, table: &Arc<Table>, conditions: 
     false
 }
 
-/// Of a table and those that inherit from it, each of those that hold rows, and may hold some for these conditions: those that are nearer come first.
-pub(crate) fn members(state: &CatalogState, table: &Arc<Table>, conditions: &Constraints) -> Vec<Arc<Table>> {
+/// Of a table and those that inherit from it, each of those that hold rows, and may hold some for
+/// these conditions: those that are nearer come first.
+pub(crate) fn members(
+    state: &CatalogState,
+    table: &Arc<Table>,
+    conditions: &Constraints,
+) -> Vec<Arc<Table>> {
     if is_left_out(state, table, conditions) {
         return Vec::new();
     }
@@ -61,9 +72,12 @@ impl<'a> Known<'a> {
     /// `None` for a table without such a key.
     fn new(table: &'a Arc<Table>, conditions: &'a Constraints) -> Option<Self> {
         let key = table.partition_key.as_ref()?;
-        let column = |attnum: &i16| table.column(*attnum).and_then(|column| conditions.get(&column.name));
+        let column =
+            |attnum: &i16| table.column(*attnum).and_then(|column| conditions.get(&column.name));
         let columns: Vec<Option<&Constraint>> = key.columns.iter().map(column).collect();
-        let keys = keys(&columns).and_then(|keys| keys.into_iter().map(|values| key.of_row(table, values).ok()).collect());
+        let keys = keys(&columns).and_then(|keys| {
+            keys.into_iter().map(|values| key.of_row(table, values).ok()).collect()
+        });
         Some(Self { table, columns, keys })
     }
 
@@ -71,12 +85,20 @@ impl<'a> Known<'a> {
         let first = self.columns.first().copied().flatten();
         match (bound, &self.keys) {
             (PartitionBound::Default, Some(keys)) => {
-                let others = || state.children(self.table.oid).filter_map(|other| other.partition_bound.as_ref());
+                let others = || {
+                    state
+                        .children(self.table.oid)
+                        .filter_map(|other| other.partition_bound.as_ref())
+                };
                 !keys.iter().all(|key| others().any(|other| other.accepts(key)))
             }
             (_, Some(keys)) => keys.iter().any(|key| bound.accepts(key)),
-            (PartitionBound::List(values), None) => first.is_none_or(|known| values.iter().any(|value| allows(known, value))),
-            (PartitionBound::Range { from, to }, None) => first.is_none_or(|known| meets(known, from, to)),
+            (PartitionBound::List(values), None) => {
+                first.is_none_or(|known| values.iter().any(|value| allows(known, value)))
+            }
+            (PartitionBound::Range { from, to }, None) => {
+                first.is_none_or(|known| meets(known, from, to))
+            }
             (PartitionBound::Default | PartitionBound::Hash { .. }, None) => true,
         }
     }
@@ -92,7 +114,9 @@ fn keys(known: &[Option<&Constraint>]) -> Option<Vec<Vec<Datum>>> {
         [only] => values(only).map(|values| values.into_iter().map(|value| vec![value]).collect()),
         all => {
             let each = all.iter().map(values).collect::<Option<Vec<_>>>()?;
-            let single = each.into_iter().map(|values| <[Datum; 1]>::try_from(values).ok().map(|[value]| value));
+            let single = each
+                .into_iter()
+                .map(|values| <[Datum; 1]>::try_from(values).ok().map(|[value]| value));
             single.collect::<Option<Vec<Datum>>>().map(|key| vec![key])
         }
     }
@@ -105,13 +129,18 @@ fn meets(known: &Constraint, from: &[RangeEnd], to: &[RangeEnd]) -> bool {
         _ => None,
     };
     // With further columns rows at the second end may be in it.
-    match both(known.clone(), Constraint::Between { lo: end(from, true), hi: end(to, to.len() > 1) }) {
+    match both(
+        known.clone(),
+        Constraint::Between { lo: end(from, true), hi: end(to, to.len() > 1) },
+    ) {
         Constraint::OneOf(values) => !values.is_empty(),
-        Constraint::Between { lo: Some((lo, lo_is_in)), hi: Some((hi, hi_is_in)) } => match lo.sql_cmp(&hi) {
-            std::cmp::Ordering::Less => true,
-            std::cmp::Ordering::Equal => lo_is_in && hi_is_in,
-            std::cmp::Ordering::Greater => false,
-        },
+        Constraint::Between { lo: Some((lo, lo_is_in)), hi: Some((hi, hi_is_in)) } => {
+            match lo.sql_cmp(&hi) {
+                std::cmp::Ordering::Less => true,
+                std::cmp::Ordering::Equal => lo_is_in && hi_is_in,
+                std::cmp::Ordering::Greater => false,
+            }
+        }
         Constraint::Between { .. } => true,
     }
 }

@@ -64,12 +64,18 @@ pub struct Access {
     pub route: Route,
     /// How many ranges are read: with one range no row is found twice.
     pub ranges: usize,
-    /// Of a hash table's own key: whether all partition columns are bound to one value, so that one hash value is read.
+    /// Of a hash table's own key: whether all partition columns are bound to one value, so that one
+    /// hash value is read.
     pub is_one_hash: bool,
 }
 
-/// Ways to read a table under constraints, the best one first; the table's own order is always among them.
-pub fn choose(state: &CatalogState, table: &Table, conditions: &IndexConditions) -> Result<Vec<Access>, Report> {
+/// Ways to read a table under constraints, the best one first; the table's own order is always
+/// among them.
+pub fn choose(
+    state: &CatalogState,
+    table: &Table,
+    conditions: &IndexConditions,
+) -> Result<Vec<Access>, Report> {
     let map = state.partition_map(table.storage).ok_or_else(|| missing_map(&table.name))?;
     let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
     let by_key = by_table_key(table, (&map, &bounds), conditions.constraints())?;
@@ -77,17 +83,25 @@ pub fn choose(state: &CatalogState, table: &Table, conditions: &IndexConditions)
         return Ok(vec![by_key]);
     }
     let mut ways = Vec::new();
-    for index in state.indexes_of(table).filter(|i| i.state == IndexState::Ready && i.is_searchable() && conditions.is_usable(i)) {
+    for index in state
+        .indexes_of(table)
+        .filter(|i| i.state == IndexState::Ready && i.is_searchable() && conditions.is_usable(i))
+    {
         ways.extend(by_index(state, table, index, conditions)?);
     }
-    // A global index that reads one partition beats a local one that reads all; more bound columns beat fewer.
+    // A global index that reads one partition beats a local one that reads all; more bound columns
+    // beat fewer.
     ways.sort_by_key(|(bound, access)| (std::cmp::Reverse(*bound), access.route.read));
     let mut ways: Vec<Access> = ways.into_iter().map(|(_, access)| access).collect();
     ways.push(by_key);
     Ok(ways)
 }
 
-fn column_constraints(table: &Table, attnums: impl Iterator<Item = i16>, constraints: &Constraints) -> Vec<Option<Constraint>> {
+fn column_constraints(
+    table: &Table,
+    attnums: impl Iterator<Item = i16>,
+    constraints: &Constraints,
+) -> Vec<Option<Constraint>> {
     attnums.map(|a| table.column(a).and_then(|c| constraints.get(&c.name)).cloned()).collect()
 }
 
@@ -99,16 +113,26 @@ fn prune(key: &KeySchema, constraints: &[Option<Constraint>]) -> Result<Pruned, 
     key_ranges(key, constraints).map_err(|e| e.report())
 }
 
-/// The ranges of a table's own keys that its conditions leave, those with OR too: each of their parts is taken together with what `columns` say.
-fn prune_alternatives(table: &Table, constraints: &Constraints, columns: &[Option<Constraint>]) -> Result<Pruned, Report> {
+/// The ranges of a table's own keys that its conditions leave, those with OR too: each of their
+/// parts is taken together with what `columns` say.
+fn prune_alternatives(
+    table: &Table,
+    constraints: &Constraints,
+    columns: &[Option<Constraint>],
+) -> Result<Pruned, Report> {
     let partitioning = &table.partitioning;
     let mut pruned = prune(&partitioning.key, columns)?;
     for alternatives in constraints.alternatives() {
         let mut ranges = Vec::new();
         let mut used = usize::MAX;
         for alternative in alternatives {
-            let own = column_constraints(table, partitioning.key_columns.iter().copied(), alternative);
-            let all: Vec<_> = own.into_iter().zip(columns).map(|(own, beside)| own.or_else(|| beside.clone())).collect();
+            let own =
+                column_constraints(table, partitioning.key_columns.iter().copied(), alternative);
+            let all: Vec<_> = own
+                .into_iter()
+                .zip(columns)
+                .map(|(own, beside)| own.or_else(|| beside.clone()))
+                .collect();
             let part = prune(&partitioning.key, &all)?;
             used = used.min(part.columns_used);
             ranges.extend(part.ranges);
@@ -126,20 +150,41 @@ fn missing_map(name: &str) -> Report {
 }
 
 /// The access by a table's own key, in these partitions.
-pub fn by_table_key(table: &Table, (map, bounds): (&PartitionMap, &Bounds), constraints: &Constraints) -> Result<Access, Report> {
+pub fn by_table_key(
+    table: &Table,
+    (map, bounds): (&PartitionMap, &Bounds),
+    constraints: &Constraints,
+) -> Result<Access, Report> {
     if let Some(key) = constraints.row_key() {
         let ranges = vec![KeyRange::point(key)];
         let groups = pieces(map, bounds, &ranges);
-        let route = route(&groups, map.partitions.len(), true, table.name.clone(), vec![ROW_KEY.to_owned()]);
-        return Ok(Access { structure: Structure::Table, groups, route, ranges: 1, is_one_hash: true });
+        let route = route(
+            &groups,
+            map.partitions.len(),
+            true,
+            table.name.clone(),
+            vec![ROW_KEY.to_owned()],
+        );
+        return Ok(Access {
+            structure: Structure::Table,
+            groups,
+            route,
+            ranges: 1,
+            is_one_hash: true,
+        });
     }
     let partitioning = &table.partitioning;
     let columns = column_constraints(table, partitioning.key_columns.iter().copied(), constraints);
     let pruned = prune_alternatives(table, constraints, &columns)?;
     let groups = pieces(map, bounds, &pruned.ranges);
     let is_point = (0..partitioning.columns.len()).all(|at| is_single(columns.get(at)));
-    let names =
-        partitioning.key_columns.iter().take(pruned.columns_used).filter_map(|a| table.column(*a)).map(|c| c.name.clone()).collect();
+    let names = partitioning
+        .key_columns
+        .iter()
+        .take(pruned.columns_used)
+        .filter_map(|a| table.column(*a))
+        .map(|c| c.name.clone())
+        .collect();
     let route = route(&groups, map.partitions.len(), is_point, table.name.clone(), names);
     Ok(Access {
         structure: Structure::Table,
@@ -174,7 +219,11 @@ fn by_index(
         IndexScope::Local => {
             let map = state.partition_map(table.storage).ok_or_else(|| missing_map(&table.name))?;
             let entries = prune(&index.key, &columns)?;
-            let keys = column_constraints(table, table.partitioning.key_columns.iter().copied(), constraints);
+            let keys = column_constraints(
+                table,
+                table.partitioning.key_columns.iter().copied(),
+                constraints,
+            );
             let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
             let rows = prune(&table.partitioning.key, &keys)?;
             let groups = index_pieces(&map, &bounds, &rows.ranges, &entries.ranges);
@@ -182,7 +231,13 @@ fn by_index(
             if route.read == route.total {
                 route.why = "a local index: every partition indexes its own rows".into();
             }
-            Access { structure: Structure::LocalIndex(Arc::clone(index)), groups, route, ranges: entries.ranges.len(), is_one_hash: false }
+            Access {
+                structure: Structure::LocalIndex(Arc::clone(index)),
+                groups,
+                route,
+                ranges: entries.ranges.len(),
+                is_one_hash: false,
+            }
         }
         IndexScope::Global { partitioning, .. } => {
             if bound < partitioning.key.hash_columns {
@@ -194,14 +249,27 @@ fn by_index(
             let groups = pieces(&map, &bounds, &entries.ranges);
             let is_point = (0..bound).all(|at| is_single(columns.get(at)));
             let route = route(&groups, map.partitions.len(), is_point, what, names);
-            Access { structure: Structure::GlobalIndex(Arc::clone(index)), groups, route, ranges: entries.ranges.len(), is_one_hash: false }
+            Access {
+                structure: Structure::GlobalIndex(Arc::clone(index)),
+                groups,
+                route,
+                ranges: entries.ranges.len(),
+                is_one_hash: false,
+            }
         }
     };
     Ok(Some((bound, access)))
 }
 
-fn route(groups: &[GroupPieces], total: usize, is_point: bool, what: String, bound: Vec<String>) -> Route {
-    let mut read: Vec<_> = groups.iter().flat_map(|w| w.pieces.iter().map(|p| p.partition.id)).collect();
+fn route(
+    groups: &[GroupPieces],
+    total: usize,
+    is_point: bool,
+    what: String,
+    bound: Vec<String>,
+) -> Route {
+    let mut read: Vec<_> =
+        groups.iter().flat_map(|w| w.pieces.iter().map(|p| p.partition.id)).collect();
     read.sort_unstable();
     read.dedup();
     let kind = match read.len() {
@@ -238,14 +306,23 @@ pub fn pieces(map: &PartitionMap, bounds: &Bounds, ranges: &[KeyRange]) -> Vec<G
         for at in bounds.overlapping(range) {
             let partition = &map.partitions[at];
             let part = bounds.range(at).intersect(range);
-            add(&mut groups, partition.group, ScanPiece { partition: partition_ref(partition), lo: part.lo, hi: part.hi });
+            add(
+                &mut groups,
+                partition.group,
+                ScanPiece { partition: partition_ref(partition), lo: part.lo, hi: part.hi },
+            );
         }
     }
     groups
 }
 
 /// The pieces of ranges of a local index, in the table's partitions that the row ranges leave.
-fn index_pieces(map: &PartitionMap, bounds: &Bounds, rows: &[KeyRange], entries: &[KeyRange]) -> Vec<GroupPieces> {
+fn index_pieces(
+    map: &PartitionMap,
+    bounds: &Bounds,
+    rows: &[KeyRange],
+    entries: &[KeyRange],
+) -> Vec<GroupPieces> {
     let mut wanted: Vec<usize> = rows.iter().flat_map(|range| bounds.overlapping(range)).collect();
     wanted.sort_unstable();
     wanted.dedup();
@@ -253,7 +330,11 @@ fn index_pieces(map: &PartitionMap, bounds: &Bounds, rows: &[KeyRange], entries:
     for at in wanted {
         let partition = &map.partitions[at];
         for range in entries {
-            let piece = ScanPiece { partition: partition_ref(partition), lo: range.lo.clone(), hi: range.hi.clone() };
+            let piece = ScanPiece {
+                partition: partition_ref(partition),
+                lo: range.lo.clone(),
+                hi: range.hi.clone(),
+            };
             add(&mut groups, partition.group, piece);
         }
     }

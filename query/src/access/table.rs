@@ -1,4 +1,5 @@
-//! The provider of a table: which partitions a scan reads, through which structure, and the leaf for it.
+//! The provider of a table: which partitions a scan reads, through which structure, and the leaf
+//! for it.
 
 use std::sync::Arc;
 use telemetry::tally::{self, Use};
@@ -15,7 +16,9 @@ use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::{DataFusionError, Result};
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableSource, TableType};
+use datafusion::logical_expr::{
+    Expr, TableProviderFilterPushDown, TableScan, TableSource, TableType,
+};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use partition::bounds::Bounds;
@@ -40,7 +43,8 @@ pub struct PartitaTable {
     oid: Oid,
     name: String,
     schema: SchemaRef,
-    /// For each column of the schema but the hidden ones: its place in the stored row, and its type.
+    /// For each column of the schema but the hidden ones: its place in the stored row, and its
+    /// type.
     columns: Vec<(usize, SqlType)>,
 }
 
@@ -60,7 +64,12 @@ impl PartitaTable {
         fields.push(Field::new(ROW_KEY, DataType::Binary, false));
         fields.push(Field::new(ROW_VERSION, DataType::UInt64, false));
         fields.push(Field::new(ROW_XMIN, DataType::UInt32, false));
-        Self { oid: table.oid, name: table.name.clone(), schema: Arc::new(Schema::new(fields)), columns }
+        Self {
+            oid: table.oid,
+            name: table.name.clone(),
+            schema: Arc::new(Schema::new(fields)),
+            columns,
+        }
     }
 
     /// The table.
@@ -107,11 +116,20 @@ impl TableProvider for PartitaTable {
         TableType::Base
     }
 
-    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
         // Filters choose partitions here; the rows are filtered above.
         let kind = |filter: &&Expr| {
-            let subquery = filter.exists(|e| Ok(matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_))));
-            if subquery.unwrap_or(true) { TableProviderFilterPushDown::Unsupported } else { TableProviderFilterPushDown::Inexact }
+            let subquery = filter.exists(|e| {
+                Ok(matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)))
+            });
+            if subquery.unwrap_or(true) {
+                TableProviderFilterPushDown::Unsupported
+            } else {
+                TableProviderFilterPushDown::Inexact
+            }
         };
         Ok(filters.iter().map(kind).collect())
     }
@@ -123,19 +141,23 @@ impl TableProvider for PartitaTable {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let statement = state
-            .config()
-            .get_extension::<StatementContext>()
-            .ok_or_else(|| DataFusionError::Internal("a table is planned outside of a statement".into()))?;
-        let table = statement
-            .catalog
-            .table(self.oid)
-            .ok_or_else(|| DataFusionError::Internal(format!("table {} is gone from the statement's catalog", self.oid)))?;
-        let wanted: Vec<usize> = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let statement = state.config().get_extension::<StatementContext>().ok_or_else(|| {
+            DataFusionError::Internal("a table is planned outside of a statement".into())
+        })?;
+        let table = statement.catalog.table(self.oid).ok_or_else(|| {
+            DataFusionError::Internal(format!(
+                "table {} is gone from the statement's catalog",
+                self.oid
+            ))
+        })?;
+        let wanted: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let schema = Arc::new(self.schema.project(&wanted)?);
         let columns: Vec<ScanColumn> = wanted.iter().map(|at| self.scan_column(*at)).collect();
         let types = |name: &str| self.type_of(name);
-        let conditions = IndexConditions::of(&statement.catalog, &table, &self.schema, filters, types).map_err(raise)?;
+        let conditions =
+            IndexConditions::of(&statement.catalog, &table, &self.schema, filters, types)
+                .map_err(raise)?;
         if partition_pruning::is_left_out(&statement.catalog, &table, conditions.constraints()) {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
@@ -144,15 +166,24 @@ impl TableProvider for PartitaTable {
             if columns.contains(&ScanColumn::RowKey) {
                 return Err(raise(repartitioned(&table.name)));
             }
-            let bounds = Bounds::new(map.partitions.iter().skip(1).map(|partition| partition.lower.clone()).collect());
-            let way = paths::by_table_key(&former, (&map, &bounds), conditions.constraints()).map_err(raise)?;
+            let bounds = Bounds::new(
+                map.partitions.iter().skip(1).map(|partition| partition.lower.clone()).collect(),
+            );
+            let way = paths::by_table_key(&former, (&map, &bounds), conditions.constraints())
+                .map_err(raise)?;
             return plan(&statement, (&former, &map), way, columns, schema, limit);
         }
         for way in paths::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
             if is_usable(&way, &table, &statement).await? {
-                let cut = if let Structure::GlobalIndex(index) = &way.structure { index.storage } else { table.storage };
-                let map =
-                    statement.catalog.partition_map(cut).ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
+                let cut = if let Structure::GlobalIndex(index) = &way.structure {
+                    index.storage
+                } else {
+                    table.storage
+                };
+                let map = statement
+                    .catalog
+                    .partition_map(cut)
+                    .ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
                 return plan(&statement, (&table, &map), way, columns, schema, limit);
             }
         }
@@ -161,27 +192,45 @@ impl TableProvider for PartitaTable {
 }
 
 /// The table as it was partitioned at the statement's snapshot, if that was changed online since.
-fn former_layout(statement: &StatementContext, table: &Table) -> Result<Option<(Arc<Table>, PartitionMap)>, Report> {
-    let (ReadAt::Snapshot(at), Some(map)) = (statement.read.at, statement.catalog.partition_map(table.storage)) else { return Ok(None) };
+fn former_layout(
+    statement: &StatementContext,
+    table: &Table,
+) -> Result<Option<(Arc<Table>, PartitionMap)>, Report> {
+    let (ReadAt::Snapshot(at), Some(map)) =
+        (statement.read.at, statement.catalog.partition_map(table.storage))
+    else {
+        return Ok(None);
+    };
     let Some(origin) = map.origin_at(at) else { return Ok(None) };
     // What the transaction has written since then may not be there.
     if statement.read.own.as_ref().is_some_and(|own| own.writes.up_to >= origin.complete_from) {
         return Err(repartitioned(&table.name));
     }
-    let former = Table { storage: origin.map.relation, partitioning: origin.partitioning.clone(), indexes: Vec::new(), ..table.clone() };
+    let former = Table {
+        storage: origin.map.relation,
+        partitioning: origin.partitioning.clone(),
+        indexes: Vec::new(),
+        ..table.clone()
+    };
     Ok(Some((Arc::new(former), origin.map.clone())))
 }
 
 /// The error of a transaction that cannot go on with a table because its partitioning has changed.
 pub fn repartitioned(table: &str) -> Report {
-    Report::new(SqlState::SERIALIZATION_FAILURE, format!("could not serialize access because table \"{table}\" was repartitioned"))
-        .with_hint("The transaction might succeed if retried.")
+    Report::new(
+        SqlState::SERIALIZATION_FAILURE,
+        format!("could not serialize access because table \"{table}\" was repartitioned"),
+    )
+    .with_hint("The transaction might succeed if retried.")
 }
 
 /// Whether an access may answer the statement.
 async fn is_usable(way: &Access, table: &Table, statement: &StatementContext) -> Result<bool> {
-    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &way.structure else { return Ok(true) };
-    let (reader, groups) = (statement.reader(), way.groups.iter().map(|pieces| (pieces.group, None)).collect());
+    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &way.structure else {
+        return Ok(true);
+    };
+    let (reader, groups) =
+        (statement.reader(), way.groups.iter().map(|pieces| (pieces.group, None)).collect());
     if statement.avoided_indexes.contains(&index.oid) || reader.is_older_than(index, table) {
         return Ok(false);
     }
@@ -223,17 +272,21 @@ fn plan(
                 0 => in_key_order(spec, schema, columns),
                 _ if way.is_one_hash => in_key_order(spec, schema, columns),
                 _ => {
-                    let buckets = BucketOrder { columns, buckets: table.partitioning.key.hash_buckets };
+                    let buckets =
+                        BucketOrder { columns, buckets: table.partitioning.key.hash_buckets };
                     ScanExec::new(Arc::new(spec), schema).in_buckets(Some(Arc::new(buckets)))
                 }
             };
             let copies = match map.partitions.as_slice() {
-                [only] if table.is_reference() => {
-                    Some(AccessPath::Copy { owner: only.group, is_known: statement.read.at_group(only.group).is_known })
-                }
+                [only] if table.is_reference() => Some(AccessPath::Copy {
+                    owner: only.group,
+                    is_known: statement.read.at_group(only.group).is_known,
+                }),
                 _ => None,
             };
-            Ok(Arc::new(ScatterExec::new(Arc::new(leaf), places, layout, vec![route]).with_copies(copies)))
+            Ok(Arc::new(
+                ScatterExec::new(Arc::new(leaf), places, layout, vec![route]).with_copies(copies),
+            ))
         }
         Structure::LocalIndex(index) => {
             let access = AccessPath::LocalIndex { index: index.oid, storage: index.storage };
@@ -242,7 +295,8 @@ fn plan(
         }
         Structure::GlobalIndex(index) => {
             let included = index.include.iter().filter_map(|a| table.column(*a)).map(|c| c.ty);
-            let entry_types: Vec<SqlType> = std::iter::once(Scalar::Bytea.into()).chain(included).collect();
+            let entry_types: Vec<SqlType> =
+                std::iter::once(Scalar::Bytea.into()).chain(included).collect();
             let entries = ScanSpec {
                 storage: index.storage,
                 missing: vec![common::datum::Datum::Null; entry_types.len()],
@@ -251,20 +305,33 @@ fn plan(
                 limit: None,
                 ..spec.clone()
             };
-            let entry_schema = Arc::new(Schema::new(vec![Field::new("key", DataType::Binary, true)]));
+            let entry_schema =
+                Arc::new(Schema::new(vec![Field::new("key", DataType::Binary, true)]));
             let leaf = ScanExec::new(Arc::new(entries), entry_schema);
             let input = Arc::new(ScatterExec::new(Arc::new(leaf), places, None, vec![route]));
             let repeats = way.ranges > 1 || statement.freshness != IndexFreshness::Strong;
-            Ok(Arc::new(IndexLookupExec::new(input, Arc::clone(table), spec.columns, schema, repeats)))
+            Ok(Arc::new(IndexLookupExec::new(
+                input,
+                Arc::clone(table),
+                spec.columns,
+                schema,
+                repeats,
+            )))
         }
     }
 }
 
 /// The groups count the rows.
 fn count_scan(statement: &StatementContext, table: &Table, way: &Access) {
-    let (pieces, bounds) = (|| way.groups.iter().flat_map(|group| &group.pieces), statement.catalog.bounds(table.storage));
+    let (pieces, bounds) = (
+        || way.groups.iter().flat_map(|group| &group.pieces),
+        statement.catalog.bounds(table.storage),
+    );
     let is_whole = |piece: &crate::scan::ScanPiece| {
-        bounds.as_ref().map(|bounds| bounds.range(bounds.route(&piece.lo))).is_some_and(|own| own.lo == piece.lo && own.hi == piece.hi)
+        bounds
+            .as_ref()
+            .map(|bounds| bounds.range(bounds.route(&piece.lo)))
+            .is_some_and(|own| own.lo == piece.lo && own.hi == piece.hi)
     };
     let kind = match &way.structure {
         Structure::LocalIndex(index) | Structure::GlobalIndex(index) => Use::Index(index.oid.0),
@@ -281,22 +348,31 @@ fn in_key_order(spec: ScanSpec, schema: SchemaRef, columns: Vec<MergeColumn>) ->
     ScanExec::in_order(Arc::new(spec), schema, order)
 }
 
-/// The order of the table's rows, apart from their hash values, as far as the scan gives the columns.
+/// The order of the table's rows, apart from their hash values, as far as the scan gives the
+/// columns.
 fn key_order(partitioning: &Partitioning, table: &Table, spec: &ScanSpec) -> Vec<MergeColumn> {
     let mut keys = Vec::new();
     for (attnum, column) in partitioning.key_columns.iter().zip(&partitioning.key.columns) {
         let stored = usize::try_from(attnum - 1).ok();
-        let place = spec.columns.iter().position(|c| stored.is_some_and(|stored| *c == ScanColumn::Stored(stored)));
+        let place = spec
+            .columns
+            .iter()
+            .position(|c| stored.is_some_and(|stored| *c == ScanColumn::Stored(stored)));
         let (Some(place), Some(ty)) = (place, table.column(*attnum).map(|c| c.ty)) else { break };
         if !sorts_as_stored(ty) {
             break;
         }
-        keys.push(MergeColumn { place, descending: column.descending, nulls_first: column.nulls_first });
+        keys.push(MergeColumn {
+            place,
+            descending: column.descending,
+            nulls_first: column.nulls_first,
+        });
     }
     keys
 }
 
-/// Whether the keys' order of a type is that of its columns in batches, without a sort key in between.
+/// Whether the keys' order of a type is that of its columns in batches, without a sort key in
+/// between.
 fn sorts_as_stored(ty: SqlType) -> bool {
     let plain = matches!(
         ty.scalar,

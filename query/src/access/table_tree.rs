@@ -1,8 +1,10 @@
 //! A table that others inherit from, partitions too: its name means the rows of all of them.
 //!
-//! In a logical plan it is one leaf, however many tables there are, so that planning costs the same. Its operators are made when the filters are known:
-//! a union of one scan for each table that may have rows for them, with the columns that the named table has itself, found by their names. Whatever
-//! stands above finds the row's key and version, and the oid of its own table, as further columns.
+//! In a logical plan it is one leaf, however many tables there are, so that planning costs the
+//! same. Its operators are made when the filters are known: a union of one scan for each table that
+//! may have rows for them, with the columns that the named table has itself, found by their names.
+//! Whatever stands above finds the row's key and version, and the oid of its own table, as further
+//! columns.
 
 use std::sync::Arc;
 
@@ -50,13 +52,19 @@ impl TableTree {
     /// The table and those that inherit from it, as plans name them.
     pub fn source(table: &Table) -> Arc<dyn TableSource> {
         let columns = table.visible_columns();
-        let mut fields: Vec<Field> = columns.map(|column| Field::new(&column.name, column.ty.arrow(), true)).collect();
+        let mut fields: Vec<Field> =
+            columns.map(|column| Field::new(&column.name, column.ty.arrow(), true)).collect();
         fields.push(Field::new(ROW_KEY, DataType::Binary, false));
         fields.push(Field::new(ROW_VERSION, DataType::UInt64, false));
         fields.push(Field::new(ROW_XMIN, DataType::UInt32, false));
         fields.push(Field::new(TABLE_OID, SqlType::from(Scalar::Oid).arrow(), false));
         let types = table.visible_columns().map(|column| column.ty).collect();
-        provider_as_source(Arc::new(Self { oid: table.oid, name: table.name.clone(), schema: Arc::new(Schema::new(fields)), types }))
+        provider_as_source(Arc::new(Self {
+            oid: table.oid,
+            name: table.name.clone(),
+            schema: Arc::new(Schema::new(fields)),
+            types,
+        }))
     }
 
     /// The named table.
@@ -74,11 +82,19 @@ impl TableTree {
     }
 
     /// The rows of one of the tables, with the columns at `read`.
-    async fn member(&self, state: &dyn Session, table: &Table, read: &[usize], asked: &Asked<'_>) -> Result<Arc<dyn ExecutionPlan>> {
+    async fn member(
+        &self,
+        state: &dyn Session,
+        table: &Table,
+        read: &[usize],
+        asked: &Asked<'_>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let provider = PartitaTable::new(table);
         let own = provider.schema();
         let stored = read.iter().filter(|at| self.schema.field(**at).name() != TABLE_OID);
-        let places = stored.map(|at| Ok(own.index_of(self.schema.field(*at).name())?)).collect::<Result<Vec<usize>>>()?;
+        let places = stored
+            .map(|at| Ok(own.index_of(self.schema.field(*at).name())?))
+            .collect::<Result<Vec<usize>>>()?;
         let scan = provider.scan(state, Some(&places), asked.filters, asked.limit).await?;
         if places.len() == read.len() {
             return Ok(scan);
@@ -116,10 +132,15 @@ impl TableProvider for TableTree {
         TableType::Base
     }
 
-    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
         // Each table's rows are filtered beside them.
         let kind = |filter: &&Expr| {
-            let subquery = filter.exists(|e| Ok(matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_))));
+            let subquery = filter.exists(|e| {
+                Ok(matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)))
+            });
             match (subquery.unwrap_or(true), filter.contains_outer()) {
                 (true, _) => TableProviderFilterPushDown::Unsupported,
                 (_, true) => TableProviderFilterPushDown::Inexact,
@@ -136,19 +157,26 @@ impl TableProvider for TableTree {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let statement = state
-            .config()
-            .get_extension::<StatementContext>()
-            .ok_or_else(|| DataFusionError::Internal("a table is planned outside of a statement".into()))?;
-        let table = statement
-            .catalog
-            .table(self.oid)
-            .ok_or_else(|| DataFusionError::Internal(format!("table {} is gone from the statement's catalog", self.oid)))?;
+        let statement = state.config().get_extension::<StatementContext>().ok_or_else(|| {
+            DataFusionError::Internal("a table is planned outside of a statement".into())
+        })?;
+        let table = statement.catalog.table(self.oid).ok_or_else(|| {
+            DataFusionError::Internal(format!(
+                "table {} is gone from the statement's catalog",
+                self.oid
+            ))
+        })?;
         refuse_older_snapshot(&statement, &table)?;
-        let wanted: Vec<usize> = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let wanted: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let known = Constraints::of(filters, |name| self.type_of(name));
         let members = partition_pruning::members(&statement.catalog, &table, &known);
-        let is_never = |filter: &Expr| matches!(filter, Expr::Literal(ScalarValue::Boolean(Some(false) | None) | ScalarValue::Null, _));
+        let is_never = |filter: &Expr| {
+            matches!(
+                filter,
+                Expr::Literal(ScalarValue::Boolean(Some(false) | None) | ScalarValue::Null, _)
+            )
+        };
         if members.is_empty() || filters.iter().any(is_never) {
             return Ok(Arc::new(EmptyExec::new(Arc::new(self.schema.project(&wanted)?))));
         }
@@ -160,14 +188,20 @@ impl TableProvider for TableTree {
                 read.push(at);
             }
         }
-        let of_table = |filter: &&Expr| filter.column_refs().iter().any(|column| column.name == TABLE_OID);
+        let of_table =
+            |filter: &&Expr| filter.column_refs().iter().any(|column| column.name == TABLE_OID);
         let below: Vec<Expr> = filters.iter().filter(|filter| !of_table(filter)).cloned().collect();
         let asked = Asked { filters: &below, limit: limit.filter(|_| filters.is_empty()) };
         let schema = Arc::new(self.schema.project(&read)?);
         let predicate = match conjunction(exact.into_iter().cloned()) {
             Some(condition) => {
                 let schema = DFSchema::try_from(Schema::clone(&schema))?;
-                Some(create_physical_expr(&condition, &schema, state.execution_props(), &PhysicalPlanningContext::default())?)
+                Some(create_physical_expr(
+                    &condition,
+                    &schema,
+                    state.execution_props(),
+                    &PhysicalPlanningContext::default(),
+                )?)
             }
             None => None,
         };
@@ -182,7 +216,10 @@ impl TableProvider for TableTree {
                     let name = self.schema.field(*place).name();
                     (Arc::new(Column::new(name, at)) as Arc<dyn PhysicalExpr>, name.clone())
                 };
-                plan = Arc::new(ProjectionExec::try_new(wanted.iter().enumerate().map(column).collect::<Vec<_>>(), plan)?);
+                plan = Arc::new(ProjectionExec::try_new(
+                    wanted.iter().enumerate().map(column).collect::<Vec<_>>(),
+                    plan,
+                )?);
             }
             scans.push(plan);
         }
@@ -190,13 +227,18 @@ impl TableProvider for TableTree {
     }
 }
 
-/// 40001 for a snapshot from before a partition was taken from a table: its rows were the table's then.
+/// 40001 for a snapshot from before a partition was taken from a table: its rows were the table's
+/// then.
 fn refuse_older_snapshot(statement: &StatementContext, table: &Table) -> Result<()> {
     let ReadAt::Snapshot(at) = statement.read.at else { return Ok(()) };
-    let map = if table.is_divided() { statement.catalog.partition_map(table.storage) } else { None };
+    let map =
+        if table.is_divided() { statement.catalog.partition_map(table.storage) } else { None };
     match map.is_some_and(|map| at < map.raised_at) {
         true => {
-            let message = format!("could not serialize access due to a concurrent change of partitioned table \"{}\"", table.name);
+            let message = format!(
+                "could not serialize access due to a concurrent change of partitioned table \"{}\"",
+                table.name
+            );
             Err(crate::errors::raise(Report::new(SqlState::SERIALIZATION_FAILURE, message)))
         }
         false => Ok(()),

@@ -10,12 +10,17 @@ use datafusion::physical_plan::ExecutionPlan;
 use crate::distributed::scatter::ScatterExec;
 use crate::exec::yielding::with_checkpoints;
 
-/// The rule that applies [`with_checkpoints`]. It must follow all rules that move or recognise operators.
+/// The rule that applies [`with_checkpoints`]. It must follow all rules that move or recognise
+/// operators.
 #[derive(Debug)]
 pub(crate) struct AddCheckpoints;
 
 impl PhysicalOptimizerRule for AddCheckpoints {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         with_checkpoints(plan, in_fragment)
     }
 

@@ -17,7 +17,9 @@ use datafusion::functions_aggregate::min_max::{max_udaf, min_udaf};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::{AggregateUDF, ScalarUDF, WindowUDF};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion_proto::bytes::{physical_plan_from_bytes_with_extension_codec, physical_plan_to_bytes_with_extension_codec};
+use datafusion_proto::bytes::{
+    physical_plan_from_bytes_with_extension_codec, physical_plan_to_bytes_with_extension_codec,
+};
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use functions::resolve::registry;
 use serde::{Deserialize, Serialize};
@@ -36,7 +38,8 @@ pub fn decode(bytes: &[u8], context: &TaskContext) -> Result<Arc<dyn ExecutionPl
     with_checkpoints(physical_plan_from_bytes_with_extension_codec(bytes, context, &PlanCodec)?, Ok)
 }
 
-/// The first byte of an encoded exchange. No scan begins with it, since MessagePack does not use it.
+/// The first byte of an encoded exchange. No scan begins with it, since MessagePack does not use
+/// it.
 const EXCHANGE: u8 = 0xc1;
 
 #[derive(Serialize, Deserialize)]
@@ -58,23 +61,34 @@ impl PhysicalExtensionCodec for PlanCodec {
         _converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         if let [EXCHANGE, sent @ ..] = buf {
-            let sent: Sent = rmp_serde::from_slice(sent).map_err(|e| DataFusionError::External(Box::new(e)))?;
+            let sent: Sent =
+                rmp_serde::from_slice(sent).map_err(|e| DataFusionError::External(Box::new(e)))?;
             let schema = decode(&sent.plan, context)?.schema();
             return Ok(Arc::new(ExchangeExec::received(sent, &schema)?));
         }
-        let scan: EncodedScan = rmp_serde::from_slice(buf).map_err(|e| DataFusionError::External(Box::new(e)))?;
-        let schema = scan.spec.schema(&scan.names).ok_or_else(|| DataFusionError::Internal("a scan has columns without a type".into()))?;
+        let scan: EncodedScan =
+            rmp_serde::from_slice(buf).map_err(|e| DataFusionError::External(Box::new(e)))?;
+        let schema = scan
+            .spec
+            .schema(&scan.names)
+            .ok_or_else(|| DataFusionError::Internal("a scan has columns without a type".into()))?;
         Ok(Arc::new(ScanExec::new(Arc::new(scan.spec), schema)))
     }
 
-    fn try_encode(&self, node: Arc<dyn ExecutionPlan>, buf: &mut Vec<u8>, _converter: &dyn PhysicalProtoConverterExtension) -> Result<()> {
+    fn try_encode(
+        &self,
+        node: Arc<dyn ExecutionPlan>,
+        buf: &mut Vec<u8>,
+        _converter: &dyn PhysicalProtoConverterExtension,
+    ) -> Result<()> {
         if let Some(exchange) = node.downcast_ref::<ExchangeExec>() {
             buf.push(EXCHANGE);
-            return rmp_serde::encode::write_named(buf, &exchange.sent).map_err(|e| DataFusionError::External(Box::new(e)));
+            return rmp_serde::encode::write_named(buf, &exchange.sent)
+                .map_err(|e| DataFusionError::External(Box::new(e)));
         }
-        let scan = node
-            .downcast_ref::<ScanExec>()
-            .ok_or_else(|| DataFusionError::NotImplemented(format!("sending the operator {}", node.name())))?;
+        let scan = node.downcast_ref::<ScanExec>().ok_or_else(|| {
+            DataFusionError::NotImplemented(format!("sending the operator {}", node.name()))
+        })?;
         let names = node.schema().fields().iter().map(|field| field.name().clone()).collect();
         let scan = EncodedScan { spec: ScanSpec::clone(scan.spec()), names };
         buf.extend(rmp_serde::to_vec(&scan).map_err(|e| DataFusionError::External(Box::new(e)))?);
@@ -82,19 +96,26 @@ impl PhysicalExtensionCodec for PlanCodec {
     }
 
     fn try_decode_udf(&self, name: &str, _: &[u8]) -> Result<Arc<ScalarUDF>> {
-        registry::scalar_udf(name).or_else(|| built_in(&BUILT_IN.scalars, name)).ok_or_else(|| unknown(name))
+        registry::scalar_udf(name)
+            .or_else(|| built_in(&BUILT_IN.scalars, name))
+            .ok_or_else(|| unknown(name))
     }
 
     fn try_decode_udaf(&self, name: &str, _: &[u8]) -> Result<Arc<AggregateUDF>> {
-        registry::aggregate_udf(name).or_else(|| built_in(&BUILT_IN.aggregates, name)).ok_or_else(|| unknown(name))
+        registry::aggregate_udf(name)
+            .or_else(|| built_in(&BUILT_IN.aggregates, name))
+            .ok_or_else(|| unknown(name))
     }
 
     fn try_decode_udwf(&self, name: &str, _: &[u8]) -> Result<Arc<WindowUDF>> {
-        registry::window_udf(name).or_else(|| built_in(&BUILT_IN.windows, name)).ok_or_else(|| unknown(name))
+        registry::window_udf(name)
+            .or_else(|| built_in(&BUILT_IN.windows, name))
+            .ok_or_else(|| unknown(name))
     }
 }
 
-/// DataFusion's own functions, which stay in plans where they mean what PostgreSQL's do (count, min, lag, …).
+/// DataFusion's own functions, which stay in plans where they mean what PostgreSQL's do (count,
+/// min, lag, …).
 struct BuiltIn {
     scalars: Vec<Arc<ScalarUDF>>,
     aggregates: Vec<Arc<AggregateUDF>>,
@@ -153,7 +174,9 @@ fn unknown(name: &str) -> DataFusionError {
 /// Whether an expression of the operator can be computed by the coordinator only.
 pub(super) fn needs_coordinator(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     let mut found = match plan.downcast_ref::<AggregateExec>() {
-        Some(aggregate) => !aggregate.aggr_expr().iter().all(|call| knows_aggregate(call.fun().name())),
+        Some(aggregate) => {
+            !aggregate.aggr_expr().iter().all(|call| knows_aggregate(call.fun().name()))
+        }
         None => false,
     };
     plan.apply_expressions(&mut |expr| {

@@ -26,14 +26,18 @@ pub(crate) const MERGED_BATCH_ROWS: usize = 128;
 
 /// Starts the fragment; batches come as they are asked for.
 pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<BatchStream> {
-    let settings =
-        SessionSettings::from_bytes(&request.settings).ok_or_else(|| Report::internal("the settings of a fragment cannot be read"))?;
-    let mut config = memory::session_config().with_extension(Arc::new(FragmentContext { read: request.context, source }));
+    let settings = SessionSettings::from_bytes(&request.settings)
+        .ok_or_else(|| Report::internal("the settings of a fragment cannot be read"))?;
+    let mut config = memory::session_config()
+        .with_extension(Arc::new(FragmentContext { read: request.context, source }));
     config.options_mut().extensions.insert(settings);
     let mut context = Arc::new(memory::task(config, memory::runtime()));
     let plan = decoded(&request.plan, &context)?;
     if plan.exists(|node| Ok(node.is::<SortMergeJoinExec>())).map_err(|e| report(&e))? {
-        context = Arc::new(memory::task(context.session_config().clone().with_batch_size(MERGED_BATCH_ROWS), memory::runtime()));
+        context = Arc::new(memory::task(
+            context.session_config().clone().with_batch_size(MERGED_BATCH_ROWS),
+            memory::runtime(),
+        ));
     }
     let output = usize::try_from(request.output).unwrap_or(usize::MAX);
     if output >= plan.properties().partitioning.partition_count() {
@@ -44,7 +48,9 @@ pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<Batc
         Ok(stream.map(|batch| batch.map_err(|e| report(&e))).boxed())
     };
     match request.plan {
-        _ if let Some(share) = request.share => yielding::start(Polled::InTask, || shares::read(share, request.output, open)),
+        _ if let Some(share) = request.share => {
+            yielding::start(Polled::InTask, || shares::read(share, request.output, open))
+        }
         FragmentPlan::Encoded(_) => yielding::start(Polled::InTask, open),
         // It is a part of the coordinator's running plan.
         FragmentPlan::Local(_) => open(),
@@ -53,10 +59,14 @@ pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<Batc
 
 fn decoded(plan: &FragmentPlan, context: &TaskContext) -> Answer<Arc<dyn ExecutionPlan>> {
     match plan {
-        FragmentPlan::Encoded(bytes) => codec::decode(bytes, context).and_then(limit_batches).map_err(|e| report(&e)),
-        FragmentPlan::Local(plan) => match (plan.as_ref() as &dyn Any).downcast_ref::<LocalFragment>() {
-            Some(fragment) => Ok(Arc::clone(&fragment.running)),
-            None => Err(Report::internal("a local fragment of another kind")),
-        },
+        FragmentPlan::Encoded(bytes) => {
+            codec::decode(bytes, context).and_then(limit_batches).map_err(|e| report(&e))
+        }
+        FragmentPlan::Local(plan) => {
+            match (plan.as_ref() as &dyn Any).downcast_ref::<LocalFragment>() {
+                Some(fragment) => Ok(Arc::clone(&fragment.running)),
+                None => Err(Report::internal("a local fragment of another kind")),
+            }
+        }
     }
 }

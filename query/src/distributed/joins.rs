@@ -1,4 +1,5 @@
-//! Where a join by keys runs, and by which method. It runs at the workers, in the first of these ways that applies:
+//! Where a join by keys runs, and by which method. It runs at the workers, in the first of these
+//! ways that applies:
 //!
 //! | inputs | streams |
 //! | --- | --- |
@@ -7,7 +8,8 @@
 //! | one is large and the other is not | those of the large one, and each gets all rows of the other |
 //! | both are large | those of both, and the hash of a row's keys chooses its stream |
 //!
-//! Any other join runs at the coordinator. So does one whose rows would only be exchanged within one process.
+//! Any other join runs at the coordinator. So does one whose rows would only be exchanged within
+//! one process.
 
 use std::sync::Arc;
 
@@ -48,22 +50,40 @@ pub(super) fn placed(join: &HashJoinExec, estimator: &mut Estimator<'_>) -> Resu
         return Ok(None);
     }
     let merges = estimator.facts.joins.merges && !join.contains_projection();
-    let rows = estimator.facts.is_large.then(|| estimator.rows(join.left()).zip(estimator.rows(join.right()))).flatten();
-    let rows = rows.filter(|(left, right)| left.max(*right) >= estimator.facts.joins.large_rows as f64);
-    let Some((beside, layout)) = at_workers(join, merges, rows, estimator.facts.exchanges.as_deref())? else {
+    let rows = estimator
+        .facts
+        .is_large
+        .then(|| estimator.rows(join.left()).zip(estimator.rows(join.right())))
+        .flatten();
+    let rows =
+        rows.filter(|(left, right)| left.max(*right) >= estimator.facts.joins.large_rows as f64);
+    let Some((beside, layout)) =
+        at_workers(join, merges, rows, estimator.facts.exchanges.as_deref())?
+    else {
         return match rows {
-            // DataFusion would move a projection below a merge join, and leave the columns of its condition as they were.
-            _ if merges => Ok(Some(Arc::new(VaryingExec::new(merged(join, Arc::clone(join.left()), Arc::clone(join.right()))?)))),
-            Some((left, right)) if left <= WHOLE_ROWS_MAX.min(right) => {
-                join.builder().with_partition_mode(PartitionMode::CollectLeft).build_exec().map(Some)
-            }
+            // DataFusion would move a projection below a merge join, and leave the columns of its
+            // condition as they were.
+            _ if merges => Ok(Some(Arc::new(VaryingExec::new(merged(
+                join,
+                Arc::clone(join.left()),
+                Arc::clone(join.right()),
+            )?)))),
+            Some((left, right)) if left <= WHOLE_ROWS_MAX.min(right) => join
+                .builder()
+                .with_partition_mode(PartitionMode::CollectLeft)
+                .build_exec()
+                .map(Some),
             _ => Ok(None),
         };
     };
     let left = without_order(beside.left)?;
     let inside = if merges {
         let keys = || join.on().iter().cloned();
-        merged(join, sorted(left, keys().map(|(key, _)| key)), sorted(without_order(beside.right)?, keys().map(|(_, key)| key)))?
+        merged(
+            join,
+            sorted(left, keys().map(|(key, _)| key)),
+            sorted(without_order(beside.right)?, keys().map(|(_, key)| key)),
+        )?
     } else {
         join.builder()
             .with_new_children(vec![left, beside.right])?
@@ -74,54 +94,91 @@ pub(super) fn placed(join: &HashJoinExec, estimator: &mut Estimator<'_>) -> Resu
     Ok(Some(Arc::new(ScatterExec::new(inside, beside.places, layout, beside.routes))))
 }
 
-/// `rows` are those of the sides if one is large, and `known_at` is as in [`crate::statistics::Facts::exchanges`].
-fn at_workers(join: &HashJoinExec, merges: bool, rows: Option<(f64, f64)>, known_at: Option<&[GroupId]>) -> Result<Placed> {
-    let (Some(left), Some(right)) = (join.left().downcast_ref::<ScatterExec>(), join.right().downcast_ref::<ScatterExec>()) else {
+/// `rows` are those of the sides if one is large, and `known_at` is as in
+/// [`crate::statistics::Facts::exchanges`].
+fn at_workers(
+    join: &HashJoinExec,
+    merges: bool,
+    rows: Option<(f64, f64)>,
+    known_at: Option<&[GroupId]>,
+) -> Result<Placed> {
+    let (Some(left), Some(right)) =
+        (join.left().downcast_ref::<ScatterExec>(), join.right().downcast_ref::<ScatterExec>())
+    else {
         return Ok(None);
     };
     let node: Plan = Arc::new(join.builder().build()?);
     if tells_too_much(&node) || needs_coordinator(&node)? {
         return Ok(None);
     }
-    if left.layout().zip(right.layout()).is_some_and(|(own, theirs)| own.is_joined_with(theirs, join.on())) {
+    if left
+        .layout()
+        .zip(right.layout())
+        .is_some_and(|(own, theirs)| own.is_joined_with(theirs, join.on()))
+    {
         return Ok(Some((left.beside(right)?, joined_layout(join, left.layout(), right.layout()))));
     }
     let sides = [(left, right, true), (right, left, false)].into_iter();
-    let copyable = sides.filter(|(.., is_left)| !merges && reference::may_copy(*join.join_type(), *is_left));
+    let copyable =
+        sides.filter(|(.., is_left)| !merges && reference::may_copy(*join.join_type(), *is_left));
     for (small, large, is_left) in copyable.clone() {
         if let Some(copy) = reference::copied(small, large.places().1.len())? {
-            let as_copy =
-                |route: &Arc<Route>| Arc::new(Route { why: "a reference table: each worker reads its copy".into(), ..Route::clone(route) });
-            return Ok(Some(with_copy(join, large, (copy, small.routes().iter().map(as_copy).collect()), is_left)));
+            let as_copy = |route: &Arc<Route>| {
+                Arc::new(Route {
+                    why: "a reference table: each worker reads its copy".into(),
+                    ..Route::clone(route)
+                })
+            };
+            return Ok(Some(with_copy(
+                join,
+                large,
+                (copy, small.routes().iter().map(as_copy).collect()),
+                is_left,
+            )));
         }
     }
     let Some((rows, known_at)) = rows.zip(known_at) else { return Ok(None) };
     for (small, large, is_left) in copyable {
-        let ((few, many), readers) = (if is_left { rows } else { (rows.1, rows.0) }, large.places().1.len());
+        let ((few, many), readers) =
+            (if is_left { rows } else { (rows.1, rows.0) }, large.places().1.len());
         if few <= WHOLE_ROWS_MAX
             && few * readers as f64 <= many
             && let Some(copy) = ExchangeExec::new(small, Vec::new(), readers, known_at)?
         {
-            return Ok(Some(with_copy(join, large, (Arc::new(copy), small.routes().to_vec()), is_left)));
+            return Ok(Some(with_copy(
+                join,
+                large,
+                (Arc::new(copy), small.routes().to_vec()),
+                is_left,
+            )));
         }
     }
     let is_hashed = |(own, theirs): &(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)| {
-        own.data_type(&left.schema())
-            .is_ok_and(|ty| shares::is_hashed(&ty) && theirs.data_type(&right.schema()).is_ok_and(|other| other == ty))
+        own.data_type(&left.schema()).is_ok_and(|ty| {
+            shares::is_hashed(&ty)
+                && theirs.data_type(&right.schema()).is_ok_and(|other| other == ty)
+        })
     };
     let ((left_keys, right_keys), places): ((Vec<_>, Vec<_>), _) =
         (join.on().iter().filter(|keys| is_hashed(keys)).cloned().unzip(), left.places_with(right));
     if left_keys.is_empty() {
         return Ok(None);
     }
-    let sides =
-        ExchangeExec::new(left, left_keys, places.1.len(), known_at)?.zip(ExchangeExec::new(right, right_keys, places.1.len(), known_at)?);
+    let sides = ExchangeExec::new(left, left_keys, places.1.len(), known_at)?
+        .zip(ExchangeExec::new(right, right_keys, places.1.len(), known_at)?);
     let routes = [left.routes(), right.routes()].concat();
-    Ok(sides.map(|(left, right)| (Beside { left: Arc::new(left), right: Arc::new(right), places, routes }, None)))
+    Ok(sides.map(|(left, right)| {
+        (Beside { left: Arc::new(left), right: Arc::new(right), places, routes }, None)
+    }))
 }
 
 /// Both sides in the streams of `large`, each of which has all rows of the other side.
-fn with_copy(join: &HashJoinExec, large: &ScatterExec, (copy, copied): (Plan, Vec<Arc<Route>>), is_left: bool) -> (Beside, Option<Layout>) {
+fn with_copy(
+    join: &HashJoinExec,
+    large: &ScatterExec,
+    (copy, copied): (Plan, Vec<Arc<Route>>),
+    is_left: bool,
+) -> (Beside, Option<Layout>) {
     let (own, places) = (Arc::clone(large.fragment()), large.places());
     match is_left {
         true => (
@@ -139,22 +196,34 @@ fn with_copy(join: &HashJoinExec, large: &ScatterExec, (copy, copied): (Plan, Ve
 fn merged(join: &HashJoinExec, left: Plan, right: Plan) -> Result<Plan> {
     let (on, order) = (join.on().to_vec(), vec![SortOptions::default(); join.on().len()]);
     let filter = join.filter().map(for_merging).transpose()?;
-    Ok(Arc::new(SortMergeJoinExec::try_new(left, right, on, filter, *join.join_type(), order, join.null_equality())?))
+    Ok(Arc::new(SortMergeJoinExec::try_new(
+        left,
+        right,
+        on,
+        filter,
+        *join.join_type(),
+        order,
+        join.null_equality(),
+    )?))
 }
 
-/// A merge join gives its condition the columns of the left side first, in whatever order it has asked for them, and NULLs for rows without a partner.
+/// A merge join gives its condition the columns of the left side first, in whatever order it has
+/// asked for them, and NULLs for rows without a partner.
 fn for_merging(filter: &JoinFilter) -> Result<JoinFilter> {
     let mut order: Vec<usize> = (0..filter.column_indices().len()).collect();
     order.sort_by_key(|at| filter.column_indices()[*at].side != JoinSide::Left);
     let moved = Arc::clone(filter.expression()).transform_up(|expr| {
-        let place = |column: &Column| Some(Column::new(column.name(), order.iter().position(|at| *at == column.index())?));
-        Ok(expr
-            .downcast_ref()
-            .and_then(place)
-            .map_or_else(|| Transformed::no(Arc::clone(&expr)), |column| Transformed::yes(Arc::new(column) as _)))
+        let place = |column: &Column| {
+            Some(Column::new(column.name(), order.iter().position(|at| *at == column.index())?))
+        };
+        Ok(expr.downcast_ref().and_then(place).map_or_else(
+            || Transformed::no(Arc::clone(&expr)),
+            |column| Transformed::yes(Arc::new(column) as _),
+        ))
     })?;
     let columns = order.iter().map(|at| filter.column_indices()[*at].clone()).collect();
-    let fields: Vec<_> = order.iter().map(|at| filter.schema().field(*at).clone().with_nullable(true)).collect();
+    let fields: Vec<_> =
+        order.iter().map(|at| filter.schema().field(*at).clone().with_nullable(true)).collect();
     Ok(JoinFilter::new(moved.data, columns, Arc::new(Schema::new(fields))))
 }
 
@@ -167,23 +236,36 @@ fn sorted(plan: Plan, keys: impl Iterator<Item = Arc<dyn PhysicalExpr>>) -> Plan
 
 /// A join's left side, whose scans tell no order: see [`crate::optimizer::equivalences`].
 fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let unordered = fragment.transform_up(|node| match node.downcast_ref::<ScanExec>().filter(|scan| scan.order().is_some()) {
-        Some(scan) => Ok(Transformed::yes(Arc::new(ScanExec::new(Arc::new(ScanSpec::clone(scan.spec())), node.schema())) as _)),
-        None => Ok(Transformed::no(node)),
+    let unordered = fragment.transform_up(|node| {
+        match node.downcast_ref::<ScanExec>().filter(|scan| scan.order().is_some()) {
+            Some(scan) => Ok(Transformed::yes(Arc::new(ScanExec::new(
+                Arc::new(ScanSpec::clone(scan.spec())),
+                node.schema(),
+            )) as _)),
+            None => Ok(Transformed::no(node)),
+        }
     });
     Ok(unordered?.data)
 }
 
 /// Where the partition columns are behind a join, on a side whose rows all stay what they are.
-fn joined_layout(join: &HashJoinExec, left: Option<&Layout>, right: Option<&Layout>) -> Option<Layout> {
+fn joined_layout(
+    join: &HashJoinExec,
+    left: Option<&Layout>,
+    right: Option<&Layout>,
+) -> Option<Layout> {
     let width = join.left().schema().fields().len();
     let at = |place: usize| match &join.projection {
         Some(projection) => projection.iter().position(|p| *p == place),
         None => Some(place),
     };
     match join.join_type() {
-        JoinType::Inner => left.and_then(|left| left.moved(at)).or_else(|| right?.moved(|place| at(place + width))),
-        JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => left?.moved(at),
+        JoinType::Inner => {
+            left.and_then(|left| left.moved(at)).or_else(|| right?.moved(|place| at(place + width)))
+        }
+        JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => {
+            left?.moved(at)
+        }
         JoinType::Right => right?.moved(|place| at(place + width)),
         JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => right?.moved(at),
         JoinType::Full => None,

@@ -1,8 +1,10 @@
 //! How the streams of a scatter follow the partitions of a table.
 //!
-//! A table's partitions are dealt to streams in one way, whatever a statement reads of them: a partition's place on its group decides its stream.
-//! Two hash tables with the same partition-key types, the same ranges and the same groups (`Layout::is_joined_with`) so keep equal partition-column
-//! values in the same stream, and joins and groups by these columns need nothing from another stream.
+//! A table's partitions are dealt to streams in one way, whatever a statement reads of them: a
+//! partition's place on its group decides its stream. Two hash tables with the same partition-key
+//! types, the same ranges and the same groups (`Layout::is_joined_with`) so keep equal
+//! partition-column values in the same stream, and joins and groups by these columns need nothing
+//! from another stream.
 
 use crate::distributed::exchange::ExchangeExec;
 use datafusion::physical_expr::PhysicalExpr;
@@ -48,11 +50,14 @@ struct Cut {
 }
 
 impl Layout {
-    /// The layout of a scan that gives these columns; `None` where partition columns do not decide the stream or are not read.
+    /// The layout of a scan that gives these columns; `None` where partition columns do not decide
+    /// the stream or are not read.
     pub fn of_scan(table: &Table, map: &PartitionMap, columns: &[ScanColumn]) -> Option<Self> {
         let partitioning = &table.partitioning;
-        let is_hash = partitioning.method == PartitionMethod::Hash && partitioning.key.hash_columns == partitioning.columns.len();
-        // No bound of a hash table parts the rows that have the same values of its partition columns, but a salt does.
+        let is_hash = partitioning.method == PartitionMethod::Hash
+            && partitioning.key.hash_columns == partitioning.columns.len();
+        // No bound of a hash table parts the rows that have the same values of its partition
+        // columns, but a salt does.
         if !is_hash || !partitioning.key.salts.is_empty() {
             return None;
         }
@@ -63,13 +68,21 @@ impl Layout {
         let columns = partitioning.columns.iter().map(place).collect::<Option<Vec<usize>>>()?;
         let key = partitioning.key.columns[..partitioning.key.hash_columns].to_vec();
         let partitions = map.partitions.iter().map(|p| (p.lower.clone(), p.group)).collect();
-        Some(Self { cut: Arc::new(Cut { key, buckets: partitioning.key.hash_buckets, partitions }), columns })
+        Some(Self {
+            cut: Arc::new(Cut { key, buckets: partitioning.key.hash_buckets, partitions }),
+            columns,
+        })
     }
 
-    /// Whether these keys pair the partition columns of two sides whose equal values are in the same stream.
+    /// Whether these keys pair the partition columns of two sides whose equal values are in the
+    /// same stream.
     pub(crate) fn is_joined_with(&self, other: &Self, on: JoinOnRef<'_>) -> bool {
-        let is = |key: &Arc<dyn PhysicalExpr>, place: usize| key.downcast_ref().map(Column::index) == Some(place);
-        let is_key = |(own, theirs): (&usize, &usize)| on.iter().any(|(left, right)| is(left, *own) && is(right, *theirs));
+        let is = |key: &Arc<dyn PhysicalExpr>, place: usize| {
+            key.downcast_ref().map(Column::index) == Some(place)
+        };
+        let is_key = |(own, theirs): (&usize, &usize)| {
+            on.iter().any(|(left, right)| is(left, *own) && is(right, *theirs))
+        };
         self.columns.iter().zip(&other.columns).all(is_key) && self.cut == other.cut
     }
 
@@ -77,7 +90,11 @@ impl Layout {
     pub(crate) fn above(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<Self> {
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let exprs = projection.expr();
-            return self.moved(|place| exprs.iter().position(|p| p.expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place)));
+            return self.moved(|place| {
+                exprs.iter().position(|p| {
+                    p.expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place)
+                })
+            });
         }
         if let Some(filter) = plan.downcast_ref::<FilterExec>() {
             return match filter.projection() {
@@ -85,19 +102,25 @@ impl Layout {
                 None => Some(self.clone()),
             };
         }
-        let keeps_columns = plan.downcast_ref::<SortExec>().is_some() || plan.downcast_ref::<LocalLimitExec>().is_some();
+        let keeps_columns = plan.downcast_ref::<SortExec>().is_some()
+            || plan.downcast_ref::<LocalLimitExec>().is_some();
         keeps_columns.then(|| self.clone())
     }
 
-    /// The same with the partition columns elsewhere in the output; `None` when one is not there any more.
+    /// The same with the partition columns elsewhere in the output; `None` when one is not there
+    /// any more.
     pub fn moved(&self, to: impl Fn(usize) -> Option<usize>) -> Option<Self> {
         let columns = self.columns.iter().map(|at| to(*at)).collect::<Option<Vec<usize>>>()?;
         Some(Self { cut: Arc::clone(&self.cut), columns })
     }
 }
 
-/// Deals each group's pieces to streams, which run at the same time. The pieces of one stream are in key order.
-pub fn streams(groups: &[GroupPieces], map: &PartitionMap) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
+/// Deals each group's pieces to streams, which run at the same time. The pieces of one stream are
+/// in key order.
+pub fn streams(
+    groups: &[GroupPieces],
+    map: &PartitionMap,
+) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut places = BTreeMap::new();
     let mut counts: BTreeMap<GroupId, usize> = BTreeMap::new();
@@ -124,23 +147,36 @@ pub fn streams(groups: &[GroupPieces], map: &PartitionMap) -> (Vec<Slot>, Vec<Ta
     (slots, targets, streams)
 }
 
-/// The fragment with its scans' streams in the order of `wanted`; a slot that it does not have reads nothing. It has no exchange by hash.
-pub fn in_slots(fragment: &Arc<dyn ExecutionPlan>, have: &[Slot], wanted: &[Slot]) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
+/// The fragment with its scans' streams in the order of `wanted`; a slot that it does not have
+/// reads nothing. It has no exchange by hash.
+pub fn in_slots(
+    fragment: &Arc<dyn ExecutionPlan>,
+    have: &[Slot],
+    wanted: &[Slot],
+) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
     use datafusion::common::tree_node::{Transformed, TreeNode};
     if have == wanted {
         return Ok(Arc::clone(fragment));
     }
-    let places: Vec<Option<usize>> = wanted.iter().map(|slot| have.iter().position(|h| h == slot)).collect();
-    let moved = Arc::clone(fragment).transform_up(|node| match node.downcast_ref::<crate::exec::scan::ScanExec>() {
-        None => Ok(match node.downcast_ref::<ExchangeExec>() {
-            Some(copies) => Transformed::yes(Arc::new(copies.with_readers(wanted.len())) as _),
-            None => Transformed::no(node),
-        }),
-        Some(scan) => {
-            // Each stream has all of a copy.
-            let absent = matches!(scan.spec().access, AccessPath::Copy { .. }).then_some(0);
-            let streams = places.iter().map(|place| place.or(absent).map_or_else(Vec::new, |at| scan.spec().streams[at].clone())).collect();
-            Ok(Transformed::yes(Arc::new(scan.with_streams(streams)) as Arc<dyn ExecutionPlan>))
+    let places: Vec<Option<usize>> =
+        wanted.iter().map(|slot| have.iter().position(|h| h == slot)).collect();
+    let moved = Arc::clone(fragment).transform_up(|node| {
+        match node.downcast_ref::<crate::exec::scan::ScanExec>() {
+            None => Ok(match node.downcast_ref::<ExchangeExec>() {
+                Some(copies) => Transformed::yes(Arc::new(copies.with_readers(wanted.len())) as _),
+                None => Transformed::no(node),
+            }),
+            Some(scan) => {
+                // Each stream has all of a copy.
+                let absent = matches!(scan.spec().access, AccessPath::Copy { .. }).then_some(0);
+                let streams = places
+                    .iter()
+                    .map(|place| {
+                        place.or(absent).map_or_else(Vec::new, |at| scan.spec().streams[at].clone())
+                    })
+                    .collect();
+                Ok(Transformed::yes(Arc::new(scan.with_streams(streams)) as Arc<dyn ExecutionPlan>))
+            }
         }
     })?;
     Ok(moved.data)

@@ -1,8 +1,9 @@
 //! Pushes operators from above a scatter into its fragment, so that they run beside the data.
 //!
-//! An operator goes in when its output partition i depends on its input partition i alone, and when its expressions mean the same on a worker: filters,
-//! projections, partial aggregates, sorts and limits of each partition ([`PushIntoScatter`], once DataFusion has placed its exchanges). Joins and
-//! the groups by partition columns go in as a whole ([`Colocate`], before it does).
+//! An operator goes in when its output partition i depends on its input partition i alone, and when
+//! its expressions mean the same on a worker: filters, projections, partial aggregates, sorts and
+//! limits of each partition ([`PushIntoScatter`], once DataFusion has placed its exchanges). Joins
+//! and the groups by partition columns go in as a whole ([`Colocate`], before it does).
 
 use std::sync::Arc;
 
@@ -32,7 +33,11 @@ use crate::statistics::estimates::Estimator;
 pub struct PushIntoScatter;
 
 impl PhysicalOptimizerRule for PushIntoScatter {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(plan.transform_up(push)?.data)
     }
 
@@ -45,21 +50,30 @@ impl PhysicalOptimizerRule for PushIntoScatter {
     }
 }
 
-/// Makes one scatter of the joins that can run at the workers, and of groups by the partition columns.
+/// Makes one scatter of the joins that can run at the workers, and of groups by the partition
+/// columns.
 #[derive(Debug)]
 pub struct Colocate;
 
 impl PhysicalOptimizerRule for Colocate {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut estimator = Estimator::new(Facts::of(config)?);
         let moved = plan.transform_up(|node| {
             if let Some(join) = node.downcast_ref::<HashJoinExec>() {
                 return Ok(changed(joins::placed(join, &mut estimator)?, &node));
             }
             if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
-                return Ok(changed(grouped(aggregate)?.map(|scatter| Arc::new(scatter) as _), &node));
+                return Ok(changed(
+                    grouped(aggregate)?.map(|scatter| Arc::new(scatter) as _),
+                    &node,
+                ));
             }
-            let is_plain = node.downcast_ref::<FilterExec>().is_some() || node.downcast_ref::<ProjectionExec>().is_some();
+            let is_plain = node.downcast_ref::<FilterExec>().is_some()
+                || node.downcast_ref::<ProjectionExec>().is_some();
             if is_plain { push(node) } else { Ok(Transformed::no(node)) }
         })?;
         Ok(moved.data)
@@ -74,20 +88,33 @@ impl PhysicalOptimizerRule for Colocate {
     }
 }
 
-fn changed(new: Option<Arc<dyn ExecutionPlan>>, old: &Arc<dyn ExecutionPlan>) -> Transformed<Arc<dyn ExecutionPlan>> {
+fn changed(
+    new: Option<Arc<dyn ExecutionPlan>>,
+    old: &Arc<dyn ExecutionPlan>,
+) -> Transformed<Arc<dyn ExecutionPlan>> {
     new.map_or_else(|| Transformed::no(Arc::clone(old)), Transformed::yes)
 }
 
 /// Groups that no two streams share, as one scatter.
 fn grouped(whole: &AggregateExec) -> Result<Option<ScatterExec>> {
     let is_final = matches!(whole.mode(), AggregateMode::Final | AggregateMode::FinalPartitioned);
-    let Some(partial) = whole.input().downcast_ref::<AggregateExec>().filter(|p| is_final && *p.mode() == AggregateMode::Partial) else {
+    let Some(partial) = whole
+        .input()
+        .downcast_ref::<AggregateExec>()
+        .filter(|p| is_final && *p.mode() == AggregateMode::Partial)
+    else {
         return Ok(None);
     };
     let Some(scatter) = partial.input().downcast_ref::<ScatterExec>() else { return Ok(None) };
-    let Some(layout) = scatter.layout().filter(|_| partial.group_expr().is_single()) else { return Ok(None) };
+    let Some(layout) = scatter.layout().filter(|_| partial.group_expr().is_single()) else {
+        return Ok(None);
+    };
     let groups = partial.group_expr().expr();
-    let group_of = |place: usize| groups.iter().position(|(expr, _)| expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place));
+    let group_of = |place: usize| {
+        groups
+            .iter()
+            .position(|(expr, _)| expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place))
+    };
     let Some(layout) = layout.moved(group_of) else { return Ok(None) };
     let node: Arc<dyn ExecutionPlan> = Arc::new(partial.clone());
     if needs_coordinator(&node)? {
@@ -113,7 +140,10 @@ fn push(plan: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPla
             Some(scatter) if may_go(&plan, scatter)? => {
                 let inside = match plan.downcast_ref::<LocalLimitExec>() {
                     Some(limit) => limited(scatter.fragment(), limit.fetch())?,
-                    None => replace_children_if_necessary(Arc::clone(&plan), vec![Arc::clone(scatter.fragment())])?,
+                    None => replace_children_if_necessary(
+                        Arc::clone(&plan),
+                        vec![Arc::clone(scatter.fragment())],
+                    )?,
                 };
                 let layout = scatter.layout().and_then(|layout| layout.above(&plan));
                 Some(Arc::new(scatter.with_fragment(inside, layout)) as Arc<dyn ExecutionPlan>)

@@ -1,7 +1,8 @@
 //! Sends a fragment to each owner of its data and gathers the batches.
 //!
-//! Output partition i is output partition i of the fragment, run by the worker that owns what it reads. In one process the fragment and its
-//! batches pass without a copy; otherwise the fragment travels as bytes, encoded once.
+//! Output partition i is output partition i of the fragment, run by the worker that owns what it
+//! reads. In one process the fragment and its batches pass without a copy; otherwise the fragment
+//! travels as bytes, encoded once.
 
 use crate::distributed::exchange::ExchangeExec;
 use std::fmt;
@@ -12,14 +13,20 @@ use common::ids::GroupId;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, replace_children_if_necessary};
+use datafusion::physical_expr::{
+    EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr,
+};
+use datafusion::physical_plan::execution_plan::{
+    Boundedness, EmissionType, replace_children_if_necessary,
+};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sort_pushdown::SortOrderPushdownResult;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
+};
 use futures::{StreamExt, TryStreamExt};
 use rpc::hedging::Scatter;
 use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, LocalPlan, PartitionRef};
@@ -109,7 +116,11 @@ impl ScatterExec {
         let root = if fragment.is::<CheckpointExec>() { fragment.children()[0] } else { &fragment };
         let equivalences = match has_grouping_sets(root) {
             true => EquivalenceProperties::new(fragment.schema()),
-            false => fragment.properties().eq_properties.clone().with_constraints(datafusion::common::Constraints::default()),
+            false => fragment
+                .properties()
+                .eq_properties
+                .clone()
+                .with_constraints(datafusion::common::Constraints::default()),
         };
         let properties = PlanProperties::new(
             equivalences,
@@ -118,7 +129,11 @@ impl ScatterExec {
             Boundedness::Bounded,
         );
         // A hedge would make the other side of an exchange run again.
-        let hedged = if fragment.exists(|node| Ok(node.is::<ExchangeExec>())).unwrap_or(true) { 1 } else { targets.len() };
+        let hedged = if fragment.exists(|node| Ok(node.is::<ExchangeExec>())).unwrap_or(true) {
+            1
+        } else {
+            targets.len()
+        };
         Self {
             fragment,
             copy_access: None,
@@ -135,7 +150,8 @@ impl ScatterExec {
 
     /// The same with an operator more in its fragment.
     pub fn with_fragment(&self, fragment: Arc<dyn ExecutionPlan>, layout: Option<Layout>) -> Self {
-        Self::new(fragment, self.places(), layout, self.routes.clone()).with_copies(self.copy_access.clone())
+        Self::new(fragment, self.places(), layout, self.routes.clone())
+            .with_copies(self.copy_access.clone())
     }
 
     /// The same, of a table that any worker can read in this way.
@@ -161,9 +177,16 @@ impl ScatterExec {
         slots.sort_unstable();
         slots.dedup();
         let of = |side: &Self, slot: &Slot| {
-            side.slots.iter().position(|s| s == slot).map(|at| side.targets[at].partitions.clone()).unwrap_or_default()
+            side.slots
+                .iter()
+                .position(|s| s == slot)
+                .map(|at| side.targets[at].partitions.clone())
+                .unwrap_or_default()
         };
-        let targets = slots.iter().map(|slot| Target::new(slot.0, of(self, slot).into_iter().chain(of(other, slot)))).collect();
+        let targets = slots
+            .iter()
+            .map(|slot| Target::new(slot.0, of(self, slot).into_iter().chain(of(other, slot))))
+            .collect();
         (slots.into(), targets)
     }
 
@@ -213,20 +236,41 @@ impl ScatterExec {
     }
 }
 
-/// Notes what the scans of one stream of a fragment read. A scan that is cut otherwise than the fragment is noted whole.
-fn note_reads(fragment: &Arc<dyn ExecutionPlan>, stream: usize, streams: usize, target: &Target, reads: &ReadLog) {
+/// Notes what the scans of one stream of a fragment read. A scan that is cut otherwise than the
+/// fragment is noted whole.
+fn note_reads(
+    fragment: &Arc<dyn ExecutionPlan>,
+    stream: usize,
+    streams: usize,
+    target: &Target,
+    reads: &ReadLog,
+) {
     if let Some(scan) = fragment.downcast_ref::<ScanExec>() {
         let spec = scan.spec();
         if let AccessPath::Copy { owner, .. } = spec.access {
-            return spec.streams.iter().flatten().take(1).for_each(|piece| reads.add_piece(owner, spec, piece));
+            return spec
+                .streams
+                .iter()
+                .flatten()
+                .take(1)
+                .for_each(|piece| reads.add_piece(owner, spec, piece));
         }
-        let all = spec.streams.iter().enumerate().filter(|(at, _)| *at == stream || spec.streams.len() != streams);
-        for piece in all.flat_map(|(_, pieces)| pieces).filter(|piece| target.partitions.contains(&piece.partition)) {
+        let all = spec
+            .streams
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| *at == stream || spec.streams.len() != streams);
+        for piece in all
+            .flat_map(|(_, pieces)| pieces)
+            .filter(|piece| target.partitions.contains(&piece.partition))
+        {
             reads.add_piece(target.group, spec, piece);
         }
     }
     if let Some(source) = fragment.downcast_ref().and_then(ExchangeExec::source) {
-        source.targets.iter().enumerate().for_each(|(at, target)| note_reads(&source.fragment, at, source.targets.len(), target, reads));
+        source.targets.iter().enumerate().for_each(|(at, target)| {
+            note_reads(&source.fragment, at, source.targets.len(), target, reads)
+        });
     }
     for child in fragment.children() {
         note_reads(child, stream, streams, target, reads);
@@ -234,20 +278,31 @@ fn note_reads(fragment: &Arc<dyn ExecutionPlan>, stream: usize, streams: usize, 
 }
 
 /// The fragment with another scan, when nothing above the scan minds.
-fn with_scan(fragment: &Arc<dyn ExecutionPlan>, change: &impl Fn(&ScanExec) -> Option<ScanExec>) -> Option<Arc<dyn ExecutionPlan>> {
+fn with_scan(
+    fragment: &Arc<dyn ExecutionPlan>,
+    change: &impl Fn(&ScanExec) -> Option<ScanExec>,
+) -> Option<Arc<dyn ExecutionPlan>> {
     if let Some(scan) = fragment.downcast_ref::<ScanExec>() {
-        return change(scan).filter(|_| scan.spec().limit.is_none()).map(|scan| Arc::new(scan) as Arc<dyn ExecutionPlan>);
+        return change(scan)
+            .filter(|_| scan.spec().limit.is_none())
+            .map(|scan| Arc::new(scan) as Arc<dyn ExecutionPlan>);
     }
-    let is_transparent =
-        fragment.downcast_ref::<FilterExec>().is_some_and(|f| f.fetch().is_none()) || fragment.downcast_ref::<ProjectionExec>().is_some();
+    let is_transparent = fragment.downcast_ref::<FilterExec>().is_some_and(|f| f.fetch().is_none())
+        || fragment.downcast_ref::<ProjectionExec>().is_some();
     match fragment.children().as_slice() {
-        [child] if is_transparent => replace_children_if_necessary(Arc::clone(fragment), vec![with_scan(child, change)?]).ok(),
+        [child] if is_transparent => {
+            replace_children_if_necessary(Arc::clone(fragment), vec![with_scan(child, change)?])
+                .ok()
+        }
         _ => None,
     }
 }
 
 /// The fragment with a limit for each stream, as near to its scan as it means the same.
-pub(crate) fn limited(fragment: &Arc<dyn ExecutionPlan>, limit: usize) -> Result<Arc<dyn ExecutionPlan>> {
+pub(crate) fn limited(
+    fragment: &Arc<dyn ExecutionPlan>,
+    limit: usize,
+) -> Result<Arc<dyn ExecutionPlan>> {
     if fetch_of(fragment).is_some_and(|fetch| fetch <= limit) {
         return Ok(Arc::clone(fragment));
     }
@@ -256,7 +311,9 @@ pub(crate) fn limited(fragment: &Arc<dyn ExecutionPlan>, limit: usize) -> Result
     {
         return replace_children_if_necessary(Arc::clone(fragment), vec![limited(child, limit)?]);
     }
-    Ok(fragment.with_fetch(Some(limit)).unwrap_or_else(|| Arc::new(LocalLimitExec::new(Arc::clone(fragment), limit))))
+    Ok(fragment
+        .with_fetch(Some(limit))
+        .unwrap_or_else(|| Arc::new(LocalLimitExec::new(Arc::clone(fragment), limit))))
 }
 
 /// The limit for each stream.
@@ -287,11 +344,17 @@ impl ExecutionPlan for ScatterExec {
         Vec::new()
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+    fn with_new_children(
+        self: Arc<Self>,
+        _: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(self)
     }
 
@@ -307,29 +370,45 @@ impl ExecutionPlan for ScatterExec {
         Some(Arc::new(self.with_fragment(fragment, self.layout.clone())))
     }
 
-    fn try_pushdown_sort(&self, order: &[PhysicalSortExpr]) -> Result<SortOrderPushdownResult<Arc<dyn ExecutionPlan>>> {
-        let Some(wanted) = LexOrdering::new(order.iter().cloned()) else { return Ok(SortOrderPushdownResult::Unsupported) };
+    fn try_pushdown_sort(
+        &self,
+        order: &[PhysicalSortExpr],
+    ) -> Result<SortOrderPushdownResult<Arc<dyn ExecutionPlan>>> {
+        let Some(wanted) = LexOrdering::new(order.iter().cloned()) else {
+            return Ok(SortOrderPushdownResult::Unsupported);
+        };
         let ways: [fn(&ScanExec) -> Option<ScanExec>; 3] =
-            [ScanExec::reversed, ScanExec::merged, |scan| scan.merged().and_then(|scan| scan.reversed())];
+            [ScanExec::reversed, ScanExec::merged, |scan| {
+                scan.merged().and_then(|scan| scan.reversed())
+            }];
         for fragment in ways.iter().filter_map(|way| with_scan(&self.fragment, way)) {
             if fragment.properties().eq_properties.ordering_satisfy(wanted.clone())? {
-                return Ok(SortOrderPushdownResult::Exact { inner: Arc::new(self.with_fragment(fragment, self.layout.clone())) });
+                return Ok(SortOrderPushdownResult::Exact {
+                    inner: Arc::new(self.with_fragment(fragment, self.layout.clone())),
+                });
             }
         }
         Ok(SortOrderPushdownResult::Unsupported)
     }
 
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let statement = context
-            .session_config()
-            .get_extension::<StatementContext>()
-            .ok_or_else(|| DataFusionError::Internal("a scatter runs outside of a statement".into()))?;
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let statement =
+            context.session_config().get_extension::<StatementContext>().ok_or_else(|| {
+                DataFusionError::Internal("a scatter runs outside of a statement".into())
+            })?;
         let target = &self.targets[partition];
         if let Some(reads) = &statement.reads {
             note_reads(&self.fragment, partition, self.targets.len(), target, reads);
         }
         let plan = if statement.directory.is_local(target.group) {
-            FragmentPlan::Local(Arc::new(LocalFragment { running: self.local()?, planned: Arc::clone(&self.fragment) }))
+            FragmentPlan::Local(Arc::new(LocalFragment {
+                running: self.local()?,
+                planned: Arc::clone(&self.fragment),
+            }))
         } else {
             FragmentPlan::Encoded(self.encoded()?)
         };
@@ -340,7 +419,8 @@ impl ExecutionPlan for ScatterExec {
             settings: statement.settings.to_bytes().into(),
             share: None,
         };
-        let (requests, directory, group) = (Arc::clone(&self.requests), Arc::clone(&statement.directory), target.group);
+        let (requests, directory, group) =
+            (Arc::clone(&self.requests), Arc::clone(&statement.directory), target.group);
         let opened = async move { requests.fragment(directory.as_ref(), group, request).await };
         let stream = futures::stream::once(opened).try_flatten().map_err(raise);
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.boxed())))

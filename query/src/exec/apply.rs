@@ -1,7 +1,8 @@
 //! Runs an [`Apply`]: the dependent plan once for each set of outer values.
 //!
-//! The values of the input's rows are looked up among the answers that are there; for new ones the outer columns of the dependent plan become
-//! constants, so that its scans read only the partitions that these leave, and several run at the same time. Answers are kept while there is memory.
+//! The values of the input's rows are looked up among the answers that are there; for new ones the
+//! outer columns of the dependent plan become constants, so that its scans read only the partitions
+//! that these leave, and several run at the same time. Answers are kept while there is memory.
 
 mod output;
 
@@ -26,7 +27,10 @@ use datafusion::optimizer::Optimizer;
 use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties, execute_stream};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+    execute_stream,
+};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use functions::effects::is_volatile_plan;
 use futures::{StreamExt, TryStreamExt};
@@ -63,11 +67,12 @@ impl ExtensionPlanner for ApplyPlanner {
         _: &datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let Some(apply) = node.as_any().downcast_ref::<Apply>() else { return Ok(None) };
-        let [input] = inputs else { return Err(DataFusionError::Internal("an apply that is not sealed".into())) };
-        let session = session
-            .as_any()
-            .downcast_ref::<SessionState>()
-            .ok_or_else(|| DataFusionError::Internal("an apply is planned by a foreign session".into()))?;
+        let [input] = inputs else {
+            return Err(DataFusionError::Internal("an apply that is not sealed".into()));
+        };
+        let session = session.as_any().downcast_ref::<SessionState>().ok_or_else(|| {
+            DataFusionError::Internal("an apply is planned by a foreign session".into())
+        })?;
         let columns = apply.outer_columns()?;
         let dependent = Dependent {
             plan: Arc::clone(&apply.dependent),
@@ -81,7 +86,13 @@ impl ExtensionPlanner for ApplyPlanner {
             Some(guard) => Some(session.create_physical_expr(guard.clone(), apply.input.schema())?),
             None => None,
         };
-        Ok(Some(Arc::new(ApplyExec::new(Arc::clone(input), Arc::new(dependent), apply.kind, guard, schema))))
+        Ok(Some(Arc::new(ApplyExec::new(
+            Arc::clone(input),
+            Arc::new(dependent),
+            apply.kind,
+            guard,
+            schema,
+        ))))
     }
 }
 
@@ -108,11 +119,16 @@ impl fmt::Debug for Dependent {
 
 impl Dependent {
     /// Starts it with these values.
-    async fn start(&self, values: &[ScalarValue], task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    async fn start(
+        &self,
+        values: &[ScalarValue],
+        task: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let by_column = self.columns.iter().map(|(column, _)| column).zip(values).collect();
         let plan = with_values(LogicalPlan::clone(&self.plan), &by_column)?;
         let plan = self.simplifier.optimize(plan, self.session.as_ref(), |_, _| {})?;
-        let plan = self.session.query_planner().create_physical_plan(&plan, self.session.as_ref()).await?;
+        let plan =
+            self.session.query_planner().create_physical_plan(&plan, self.session.as_ref()).await?;
         execute_stream(plan, task)
     }
 }
@@ -121,7 +137,11 @@ impl Dependent {
 fn with_values(plan: LogicalPlan, values: &HashMap<&Column, &ScalarValue>) -> Result<LogicalPlan> {
     let is_known = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if values.contains_key(column));
     let without = |subquery: Subquery| Subquery {
-        outer_ref_columns: subquery.outer_ref_columns.into_iter().filter(|e| !is_known(e)).collect(),
+        outer_ref_columns: subquery
+            .outer_ref_columns
+            .into_iter()
+            .filter(|e| !is_known(e))
+            .collect(),
         ..subquery
     };
     let constant = |expr: Expr| {
@@ -129,7 +149,9 @@ fn with_values(plan: LogicalPlan, values: &HashMap<&Column, &ScalarValue>) -> Re
             Expr::OuterReferenceColumn(_, column) if values.contains_key(&column) => {
                 Transformed::yes(Expr::Literal(values[&column].clone(), None))
             }
-            Expr::ScalarSubquery(subquery) => Transformed::yes(Expr::ScalarSubquery(without(subquery))),
+            Expr::ScalarSubquery(subquery) => {
+                Transformed::yes(Expr::ScalarSubquery(without(subquery)))
+            }
             Expr::Exists(mut exists) => {
                 exists.subquery = without(exists.subquery);
                 Transformed::yes(Expr::Exists(exists))
@@ -142,8 +164,14 @@ fn with_values(plan: LogicalPlan, values: &HashMap<&Column, &ScalarValue>) -> Re
         })
     };
     let replaced = plan.transform_up_with_subqueries(|node| {
-        let changed = crate::optimizer::simplify::rewrite_expressions(node, |expr| expr.transform_up(constant))?;
-        if changed.transformed { changed.map_data(LogicalPlan::recompute_schema) } else { Ok(changed) }
+        let changed = crate::optimizer::simplify::rewrite_expressions(node, |expr| {
+            expr.transform_up(constant)
+        })?;
+        if changed.transformed {
+            changed.map_data(LogicalPlan::recompute_schema)
+        } else {
+            Ok(changed)
+        }
     })?;
     Ok(replaced.data)
 }
@@ -170,7 +198,9 @@ impl ApplyExec {
         let order = input.output_ordering().cloned();
         let properties = PlanProperties::new(
             EquivalenceProperties::new_with_orderings(Arc::clone(&schema), order),
-            datafusion::physical_plan::Partitioning::UnknownPartitioning(input.output_partitioning().partition_count()),
+            datafusion::physical_plan::Partitioning::UnknownPartitioning(
+                input.output_partitioning().partition_count(),
+            ),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
@@ -213,26 +243,51 @@ impl ExecutionPlan for ApplyExec {
 
     // What depends on nothing runs once for all rows, which shows when it is volatile.
     fn required_input_distribution(&self) -> Vec<Distribution> {
-        vec![if is_volatile_plan(&self.dependent.plan) { Distribution::SinglePartition } else { Distribution::UnspecifiedDistribution }]
+        vec![if is_volatile_plan(&self.dependent.plan) {
+            Distribution::SinglePartition
+        } else {
+            Distribution::UnspecifiedDistribution
+        }]
     }
 
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let input = children.pop().ok_or_else(|| DataFusionError::Internal("an apply has an input".into()))?;
-        Ok(Arc::new(Self::new(input, Arc::clone(&self.dependent), self.kind, self.guard.clone(), Arc::clone(&self.schema))))
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let input = children
+            .pop()
+            .ok_or_else(|| DataFusionError::Internal("an apply has an input".into()))?;
+        Ok(Arc::new(Self::new(
+            input,
+            Arc::clone(&self.dependent),
+            self.kind,
+            self.guard.clone(),
+            Arc::clone(&self.schema),
+        )))
     }
 
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let input = self.input.execute(partition, Arc::clone(&context))?;
-        // The answers that are kept for later rows can be dropped, which is as good as spilling them.
-        let memory = MemoryConsumer::new("the kept answers of a subquery").with_can_spill(true).register(context.memory_pool());
+        // The answers that are kept for later rows can be dropped, which is as good as spilling
+        // them.
+        let memory = MemoryConsumer::new("the kept answers of a subquery")
+            .with_can_spill(true)
+            .register(context.memory_pool());
         let running = Running {
             dependent: Arc::clone(&self.dependent),
             kind: self.kind,
@@ -242,15 +297,26 @@ impl ExecutionPlan for ApplyExec {
             answers: HashMap::new(),
             memory,
         };
-        let rows_max = if matches!(self.kind, ApplyKind::Inner | ApplyKind::Left) { JOINED_ROWS_MAX } else { usize::MAX };
-        let input = input.map_ok(move |batch| futures::stream::iter(slices(batch, usize::MAX, rows_max).map(Ok::<_, DataFusionError>)));
-        let rows = futures::stream::try_unfold((input.try_flatten().boxed(), running), |(mut input, mut running)| async move {
-            let Some(batch) = input.try_next().await? else { return Ok(None) };
-            let memory = MemoryConsumer::new("the answers of a subquery").register(running.task.memory_pool());
-            let answers = running.answer(&batch, &memory).await?;
-            let output = Output::new(running.kind, Arc::clone(&running.schema), batch, answers, memory);
-            Ok::<_, DataFusionError>(Some((futures::stream::iter(output), (input, running))))
+        let rows_max = if matches!(self.kind, ApplyKind::Inner | ApplyKind::Left) {
+            JOINED_ROWS_MAX
+        } else {
+            usize::MAX
+        };
+        let input = input.map_ok(move |batch| {
+            futures::stream::iter(slices(batch, usize::MAX, rows_max).map(Ok::<_, DataFusionError>))
         });
+        let rows = futures::stream::try_unfold(
+            (input.try_flatten().boxed(), running),
+            |(mut input, mut running)| async move {
+                let Some(batch) = input.try_next().await? else { return Ok(None) };
+                let memory = MemoryConsumer::new("the answers of a subquery")
+                    .register(running.task.memory_pool());
+                let answers = running.answer(&batch, &memory).await?;
+                let output =
+                    Output::new(running.kind, Arc::clone(&running.schema), batch, answers, memory);
+                Ok::<_, DataFusionError>(Some((futures::stream::iter(output), (input, running))))
+            },
+        );
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten().boxed())))
     }
 }
@@ -286,13 +352,24 @@ struct Running {
 
 impl Running {
     /// The answer for each row; `memory` grows by those that are new.
-    async fn answer(&mut self, batch: &RecordBatch, memory: &MemoryReservation) -> Result<Vec<Arc<Answer>>> {
+    async fn answer(
+        &mut self,
+        batch: &RecordBatch,
+        memory: &MemoryReservation,
+    ) -> Result<Vec<Arc<Answer>>> {
         let is_asked = self.asked(batch)?;
         let mut keys = Vec::with_capacity(batch.num_rows());
         for row in 0..batch.num_rows() {
             let columns = self.dependent.columns.iter();
-            let key = columns.map(|(_, at)| ScalarValue::try_from_array(batch.column(*at), row)).collect::<Result<Vec<_>>>()?;
-            keys.push(is_asked.as_ref().is_none_or(|asked| asked.is_valid(row) && asked.value(row)).then_some(key));
+            let key = columns
+                .map(|(_, at)| ScalarValue::try_from_array(batch.column(*at), row))
+                .collect::<Result<Vec<_>>>()?;
+            keys.push(
+                is_asked
+                    .as_ref()
+                    .is_none_or(|asked| asked.is_valid(row) && asked.value(row))
+                    .then_some(key),
+            );
         }
         if self.dependent.is_for_each_row {
             return self.one_by_one(keys, memory).await;
@@ -314,7 +391,8 @@ impl Running {
             let rows = dependent.start(&key, Arc::clone(task)).await?;
             Ok::<_, DataFusionError>((key, Arc::new(collect(kind, rows, memory).await?)))
         });
-        let new: Vec<(Vec<ScalarValue>, Arc<Answer>)> = futures::stream::iter(calls).buffered(RUNNING_MAX).try_collect().await?;
+        let new: Vec<(Vec<ScalarValue>, Arc<Answer>)> =
+            futures::stream::iter(calls).buffered(RUNNING_MAX).try_collect().await?;
         for (key, answer) in &new {
             known.insert(key, Arc::clone(answer));
         }
@@ -324,17 +402,29 @@ impl Running {
             None => Some(Arc::clone(&unasked)),
         };
         let answers: Option<Vec<Arc<Answer>>> = keys.iter().map(answer).collect();
-        let answers = answers.ok_or_else(|| DataFusionError::Internal("a row of an apply has no answer".into()))?;
+        let answers = answers
+            .ok_or_else(|| DataFusionError::Internal("a row of an apply has no answer".into()))?;
         drop(known);
         self.keep(new);
         Ok(answers)
     }
 
-    async fn one_by_one(&self, keys: Vec<Option<Vec<ScalarValue>>>, memory: &MemoryReservation) -> Result<Vec<Arc<Answer>>> {
+    async fn one_by_one(
+        &self,
+        keys: Vec<Option<Vec<ScalarValue>>>,
+        memory: &MemoryReservation,
+    ) -> Result<Vec<Arc<Answer>>> {
         let mut answers = Vec::with_capacity(keys.len());
         for key in keys {
             answers.push(match key {
-                Some(key) => Arc::new(collect(self.kind, self.dependent.start(&key, Arc::clone(&self.task)).await?, memory).await?),
+                Some(key) => Arc::new(
+                    collect(
+                        self.kind,
+                        self.dependent.start(&key, Arc::clone(&self.task)).await?,
+                        memory,
+                    )
+                    .await?,
+                ),
                 None => self.unasked()?,
             });
         }
@@ -359,7 +449,12 @@ impl Running {
 
     /// Keeps answers for rows to come; without memory for them, drops all that were kept.
     fn keep(&mut self, new: Vec<(Vec<ScalarValue>, Arc<Answer>)>) {
-        let bytes: usize = new.iter().map(|(key, answer)| answer.bytes() + key.iter().map(ScalarValue::size).sum::<usize>() + 64).sum();
+        let bytes: usize = new
+            .iter()
+            .map(|(key, answer)| {
+                answer.bytes() + key.iter().map(ScalarValue::size).sum::<usize>() + 64
+            })
+            .sum();
         if self.memory.try_grow(bytes).is_ok() {
             self.answers.extend(new);
         } else {
@@ -370,7 +465,11 @@ impl Running {
 }
 
 /// Reads as much of the rows as the kind needs.
-async fn collect(kind: ApplyKind, mut rows: SendableRecordBatchStream, memory: &MemoryReservation) -> Result<Answer> {
+async fn collect(
+    kind: ApplyKind,
+    mut rows: SendableRecordBatchStream,
+    memory: &MemoryReservation,
+) -> Result<Answer> {
     let schema = rows.schema();
     match kind {
         ApplyKind::Exists => {
@@ -415,7 +514,11 @@ pub(crate) struct QueryPlanner {
 
 impl QueryPlanner {
     pub(crate) fn new(simplifier: Arc<Optimizer>) -> Self {
-        Self { planner: DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(ApplyPlanner { simplifier })]) }
+        Self {
+            planner: DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(
+                ApplyPlanner { simplifier },
+            )]),
+        }
     }
 }
 
@@ -427,7 +530,11 @@ impl fmt::Debug for QueryPlanner {
 
 #[async_trait::async_trait]
 impl datafusion::execution::context::QueryPlanner for QueryPlanner {
-    async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
+    async fn create_physical_plan(
+        &self,
+        plan: &LogicalPlan,
+        session: &dyn Session,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let last_steps = |node| {
             lower_waiting_calls(node)?
                 .transform_data(last_keys)?

@@ -1,7 +1,9 @@
 //! Batches are limited in bytes, not only in rows.
 //!
-//! DataFusion's operators fill batches of 8,192 rows whatever these take, and read that number once, when they start. So each operator that may meet
-//! wide rows is replaced by a [`LimitedExec`], which runs a copy of it over inputs that it has prepared, and cuts what comes out into slices:
+//! DataFusion's operators fill batches of 8,192 rows whatever these take, and read that number
+//! once, when they start. So each operator that may meet wide rows is replaced by a
+//! [`LimitedExec`], which runs a copy of it over inputs that it has prepared, and cuts what comes
+//! out into slices:
 //!
 //! | operator | how its batches stay small |
 //! | --- | --- |
@@ -13,7 +15,8 @@
 //! | join | probes with a batch size that follows the widest rows on both sides (`joins`) |
 //! | unnest | its input is sliced by the size of the output, long lists too (`unnest`) |
 //!
-//! Operators whose rows are narrow by their types stay as they are. The rule runs last: other rules and the plan codec never meet a [`LimitedExec`].
+//! Operators whose rows are narrow by their types stay as they are. The rule runs last: other rules
+//! and the plan codec never meet a [`LimitedExec`].
 
 mod blocking;
 mod input;
@@ -37,14 +40,18 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricValue, MetricsSet};
+use datafusion::physical_plan::metrics::{
+    ExecutionPlanMetricsSet, MetricBuilder, MetricValue, MetricsSet,
+};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+};
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 
@@ -115,7 +122,11 @@ impl Kind {
         } else if plan.is::<SortExec>() {
             (Self::Sort, true)
         } else if plan.is::<SortPreservingMergeExec>() {
-            (Self::Merge, has_wide_input() && plan.fetch().is_none_or(|fetch| fetch > blocking::MEASURED_ROWS))
+            (
+                Self::Merge,
+                has_wide_input()
+                    && plan.fetch().is_none_or(|fetch| fetch > blocking::MEASURED_ROWS),
+            )
         } else if plan.is::<HashJoinExec>() || plan.is::<CrossJoinExec>() {
             (Self::Join, has_wide_input())
         } else if plan.is::<NestedLoopJoinExec>() {
@@ -147,10 +158,16 @@ struct Operator {
 }
 
 impl Operator {
-    /// One partition of the only input, in slices that the operator's expressions do not make too large.
-    fn input(&self, partition: usize, task: &Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    /// One partition of the only input, in slices that the operator's expressions do not make too
+    /// large.
+    fn input(
+        &self,
+        partition: usize,
+        task: &Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let input = self.plan.children()[0].execute(partition, Arc::clone(task))?;
-        let (plan, constants, widening) = (Arc::clone(&self.plan), widening::constants(&self.plan), OnceCell::new());
+        let (plan, constants, widening) =
+            (Arc::clone(&self.plan), widening::constants(&self.plan), OnceCell::new());
         Ok(flat_map_batches(input, move |batch| {
             let widening = || widening.get_or_init(|| Widening::new(&plan));
             let (bytes_max, rows_max) = widening::limits(&batch, &constants, widening);
@@ -159,17 +176,27 @@ impl Operator {
     }
 
     /// A copy whose only input has these partitions.
-    fn over(&self, inputs: impl IntoIterator<Item = (usize, SendableRecordBatchStream)>) -> Result<Plan> {
+    fn over(
+        &self,
+        inputs: impl IntoIterator<Item = (usize, SendableRecordBatchStream)>,
+    ) -> Result<Plan> {
         let input = Arc::new(InputExec::new(Arc::clone(self.plan.children()[0].properties())));
         inputs.into_iter().for_each(|(partition, rows)| input.put(partition, rows));
         replace_children_if_necessary(Arc::clone(&self.plan), vec![input as Plan])
     }
 
     /// Starts a partition of a copy, whose time counts as the operator's.
-    fn start(&self, copy: &Plan, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn start(
+        &self,
+        copy: &Plan,
+        partition: usize,
+        task: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let rows = copy.execute(partition, task)?;
         for metric in copy.metrics().unwrap_or_default().iter() {
-            if metric.partition() == Some(partition) && matches!(metric.value(), MetricValue::ElapsedCompute(_)) {
+            if metric.partition() == Some(partition)
+                && matches!(metric.value(), MetricValue::ElapsedCompute(_))
+            {
                 self.metrics.register(Arc::clone(metric));
             }
         }
@@ -177,7 +204,12 @@ impl Operator {
     }
 
     /// Starts a copy over one partition of the only input.
-    fn start_over(&self, input: SendableRecordBatchStream, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn start_over(
+        &self,
+        input: SendableRecordBatchStream,
+        partition: usize,
+        task: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         self.start(&self.over([(partition, input)])?, partition, task)
     }
 }
@@ -187,7 +219,10 @@ fn with_batch_rows(task: &Arc<TaskContext>, rows: usize) -> Arc<TaskContext> {
     if rows >= task.session_config().batch_size() {
         return Arc::clone(task);
     }
-    Arc::new(memory::task(task.session_config().clone().with_batch_size(rows.max(1)), task.runtime_env()))
+    Arc::new(memory::task(
+        task.session_config().clone().with_batch_size(rows.max(1)),
+        task.runtime_env(),
+    ))
 }
 
 /// What a slot holds; the first caller makes it.
@@ -210,7 +245,11 @@ impl LimitedExec {
         plan.downcast_ref::<Self>().map_or(plan, |limited| &limited.operator.plan)
     }
 
-    fn filter(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn filter(
+        &self,
+        partition: usize,
+        task: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let mut copy = self.operator.over([(partition, self.operator.input(partition, &task)?)])?;
         // With batches of one row as its goal, an operator passes each batch on as it is.
         if let Some(filter) = copy.downcast_ref::<FilterExec>() {
@@ -220,13 +259,21 @@ impl LimitedExec {
         Ok(coalesced(self.operator.start(&copy, partition, task)?, rows))
     }
 
-    fn repartition(&self, partition: usize, task: &Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn repartition(
+        &self,
+        partition: usize,
+        task: &Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let copy = shared(&self.shared_repartition, || {
-            let partitions = 0..self.operator.plan.children()[0].output_partitioning().partition_count();
+            let partitions =
+                0..self.operator.plan.children()[0].output_partitioning().partition_count();
             let inputs = partitions.map(|at| Ok((at, self.operator.input(at, task)?)));
             self.operator.over(inputs.collect::<Result<Vec<_>>>()?)
         })?;
-        Ok(coalesced(self.operator.start(&copy, partition, with_batch_rows(task, 1))?, task.session_config().batch_size()))
+        Ok(coalesced(
+            self.operator.start(&copy, partition, with_batch_rows(task, 1))?,
+            task.session_config().batch_size(),
+        ))
     }
 }
 
@@ -249,19 +296,29 @@ impl ExecutionPlan for LimitedExec {
         self.operator.plan.children()
     }
 
-    fn apply_expressions(&self, visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         self.operator.plan.apply_expressions(visit)
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
-        Ok(Arc::new(Self::new(replace_children_if_necessary(Arc::clone(&self.operator.plan), children)?, self.kind)))
+        Ok(Arc::new(Self::new(
+            replace_children_if_necessary(Arc::clone(&self.operator.plan), children)?,
+            self.kind,
+        )))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
         Some(self.operator.metrics.clone_inner())
     }
 
-    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(
+        &self,
+        partition: usize,
+        task: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let operator = &self.operator;
         let input = || operator.input(partition, &task);
         let output = match self.kind {
@@ -273,9 +330,16 @@ impl ExecutionPlan for LimitedExec {
             Kind::Merge => blocking::merge(operator, task)?,
             Kind::Window => windows::window(operator, compact(input()?), partition, task)?,
             Kind::Join => joins::join(operator, &self.shared_join, partition, &task)?,
-            Kind::Unnest => operator.start_over(unnest::sliced_input(&operator.plan, input()?), partition, task)?,
+            Kind::Unnest => operator.start_over(
+                unnest::sliced_input(&operator.plan, input()?),
+                partition,
+                task,
+            )?,
         };
         let rows = MetricBuilder::new(&operator.metrics).output_rows(partition);
-        Ok(stream(self.schema(), sliced(output).inspect_ok(move |batch| rows.add(batch.num_rows()))))
+        Ok(stream(
+            self.schema(),
+            sliced(output).inspect_ok(move |batch| rows.add(batch.num_rows())),
+        ))
     }
 }

@@ -1,6 +1,8 @@
-//! Functions with effects are called in PostgreSQL's order: row after row as they are sorted, and within a row from left to right.
+//! Functions with effects are called in PostgreSQL's order: row after row as they are sorted, and
+//! within a row from left to right.
 //!
-//! `SELECT nextval('s'), currval('s')` shows one number twice, which it would not if one column were computed after the other.
+//! `SELECT nextval('s'), currval('s')` shows one number twice, which it would not if one column
+//! were computed after the other.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,18 +16,27 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::physical_expr::{Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr};
+use datafusion::physical_expr::{
+    Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr,
+};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning,
+    PlanProperties,
+};
 use futures::StreamExt;
 
 use crate::exec::coordinator_only::is_bound_to_coordinator;
 
-/// VALUES with its volatile expressions computed, row after row; DataFusion would compute them next, column after column.
-pub(crate) fn compute_values(node: LogicalPlan, session: &dyn Session) -> Result<Transformed<LogicalPlan>> {
+/// VALUES with its volatile expressions computed, row after row; DataFusion would compute them
+/// next, column after column.
+pub(crate) fn compute_values(
+    node: LogicalPlan,
+    session: &dyn Session,
+) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Values(mut values) = node else { return Ok(Transformed::no(node)) };
     for expr in values.values.iter_mut().flatten().filter(|expr| expr.is_volatile()) {
         *expr = crate::optimizer::simplify::computed(expr, session.execution_props())?;
@@ -38,9 +49,15 @@ pub(crate) fn compute_values(node: LogicalPlan, session: &dyn Session) -> Result
 pub(crate) struct KeepCallOrder;
 
 impl PhysicalOptimizerRule for KeepCallOrder {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let kept = plan.transform_up(|node| {
-            let Some(projection) = node.downcast_ref::<ProjectionExec>() else { return Ok(Transformed::no(node)) };
+            let Some(projection) = node.downcast_ref::<ProjectionExec>() else {
+                return Ok(Transformed::no(node));
+            };
             let mut calls = 0;
             for output in projection.expr() {
                 output.expr.apply(|part| {
@@ -56,8 +73,15 @@ impl PhysicalOptimizerRule for KeepCallOrder {
             if calls < 2 && order.is_none() && !is_parallel {
                 return Ok(Transformed::no(node));
             }
-            let calls = Calls { outputs: projection.expr().to_vec(), schema: node.schema(), order, are_several: calls > 1 };
-            Ok(Transformed::yes(Arc::new(CallsExec::new(input, Arc::new(calls))) as Arc<dyn ExecutionPlan>))
+            let calls = Calls {
+                outputs: projection.expr().to_vec(),
+                schema: node.schema(),
+                order,
+                are_several: calls > 1,
+            };
+            Ok(Transformed::yes(
+                Arc::new(CallsExec::new(input, Arc::new(calls))) as Arc<dyn ExecutionPlan>
+            ))
         })?;
         Ok(kept.data)
     }
@@ -92,10 +116,15 @@ struct Calls {
 impl Calls {
     fn of_rows(&self, batch: &RecordBatch) -> Result<RecordBatch> {
         if self.are_several && batch.num_rows() > 1 {
-            let rows = (0..batch.num_rows()).map(|row| self.of_rows(&batch.slice(row, 1))).collect::<Result<Vec<_>>>()?;
+            let rows = (0..batch.num_rows())
+                .map(|row| self.of_rows(&batch.slice(row, 1)))
+                .collect::<Result<Vec<_>>>()?;
             return Ok(concat_batches(&self.schema, &rows)?);
         }
-        let columns = self.outputs.iter().map(|output| output.expr.evaluate(batch)?.into_array(batch.num_rows()));
+        let columns = self
+            .outputs
+            .iter()
+            .map(|output| output.expr.evaluate(batch)?.into_array(batch.num_rows()));
         Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Result<_>>()?)?)
     }
 }
@@ -103,8 +132,12 @@ impl Calls {
 impl CallsExec {
     fn new(input: Arc<dyn ExecutionPlan>, calls: Arc<Calls>) -> Self {
         let equivalences = EquivalenceProperties::new(Arc::clone(&calls.schema));
-        let properties =
-            PlanProperties::new(equivalences, Partitioning::UnknownPartitioning(1), input.pipeline_behavior(), input.boundedness());
+        let properties = PlanProperties::new(
+            equivalences,
+            Partitioning::UnknownPartitioning(1),
+            input.pipeline_behavior(),
+            input.boundedness(),
+        );
         Self { input, calls, properties: Arc::new(properties) }
     }
 
@@ -140,18 +173,31 @@ impl ExecutionPlan for CallsExec {
         vec![self.calls.order.clone().map(Into::into)]
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let input = children.pop().ok_or_else(|| DataFusionError::Internal("calls have one input".into()))?;
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let input = children
+            .pop()
+            .ok_or_else(|| DataFusionError::Internal("calls have one input".into()))?;
         Ok(Arc::new(Self::new(input, Arc::clone(&self.calls))))
     }
 
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let calls = Arc::clone(&self.calls);
-        let batches = self.input.execute(partition, context)?.map(move |batch| calls.of_rows(&batch?));
+        let batches =
+            self.input.execute(partition, context)?.map(move |batch| calls.of_rows(&batch?));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 }

@@ -1,4 +1,5 @@
-//! Which expressions only a coordinator can compute: those that read the catalog or the session, or that a worker cannot decode.
+//! Which expressions only a coordinator can compute: those that read the catalog or the session, or
+//! that a worker cannot decode.
 
 use datafusion::common::tree_node::TreeNode;
 use std::sync::Arc;
@@ -17,9 +18,12 @@ pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
     part.downcast_ref::<ScalarSubqueryExpr>().is_some() || part.downcast_ref().is_some_and(stays)
 }
 
-/// Whether an expression can be computed anywhere and any number of times, with the same result and no effect.
+/// Whether an expression can be computed anywhere and any number of times, with the same result and
+/// no effect.
 pub(crate) fn is_repeatable(expr: &Arc<dyn PhysicalExpr>) -> bool {
-    !expr.exists(|part| Ok(part.is_volatile_node() || is_bound_to_coordinator(part))).unwrap_or(true)
+    !expr
+        .exists(|part| Ok(part.is_volatile_node() || is_bound_to_coordinator(part)))
+        .unwrap_or(true)
 }
 
 /// Functions that ask the catalog or the session.

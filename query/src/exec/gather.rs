@@ -1,4 +1,5 @@
-//! Several streams as one, in their order: what comes first in a UNION ALL, or in a table, comes first.
+//! Several streams as one, in their order: what comes first in a UNION ALL, or in a table, comes
+//! first.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,17 +15,28 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::union::UnionExec;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning,
+    PlanProperties,
+};
 use futures::StreamExt;
 
 /// Batches that a stream makes before they are asked for.
 const BATCHES_AHEAD: usize = 4;
 
-/// The streams of a plan, to be read one behind the other. All of them are at work from the beginning.
-pub(crate) fn streams(plan: &Arc<dyn ExecutionPlan>, task: &Arc<TaskContext>) -> Result<Vec<SendableRecordBatchStream>> {
+/// The streams of a plan, to be read one behind the other. All of them are at work from the
+/// beginning.
+pub(crate) fn streams(
+    plan: &Arc<dyn ExecutionPlan>,
+    task: &Arc<TaskContext>,
+) -> Result<Vec<SendableRecordBatchStream>> {
     let count = plan.output_partitioning().partition_count();
     if count <= 1 {
-        return if count == 0 { Ok(Vec::new()) } else { Ok(vec![plan.execute(0, Arc::clone(task))?]) };
+        return if count == 0 {
+            Ok(Vec::new())
+        } else {
+            Ok(vec![plan.execute(0, Arc::clone(task))?])
+        };
     }
     let stream = |partition| {
         let mut input = plan.execute(partition, Arc::clone(task))?;
@@ -54,7 +66,8 @@ impl GatherExec {
     fn new(input: Arc<dyn ExecutionPlan>) -> Self {
         let equivalences = EquivalenceProperties::new(input.schema());
         let one = Partitioning::UnknownPartitioning(1);
-        let properties = PlanProperties::new(equivalences, one, EmissionType::Incremental, Boundedness::Bounded);
+        let properties =
+            PlanProperties::new(equivalences, one, EmissionType::Incremental, Boundedness::Bounded);
         Self { input, properties: Arc::new(properties) }
     }
 }
@@ -78,33 +91,53 @@ impl ExecutionPlan for GatherExec {
         vec![&self.input]
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let input = children.pop().ok_or_else(|| DataFusionError::Internal("a gather has one input".into()))?;
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let input = children
+            .pop()
+            .ok_or_else(|| DataFusionError::Internal("a gather has one input".into()))?;
         Ok(Arc::new(Self::new(input)))
     }
 
-    fn execute(&self, _partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(
+        &self,
+        _partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let batches = futures::stream::iter(streams(&self.input, &context)?).flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches.boxed())))
     }
 }
 
-/// Where the streams of a UNION ALL become one, they do so in their order: aggregates that tell the order of rows see it.
+/// Where the streams of a UNION ALL become one, they do so in their order: aggregates that tell the
+/// order of rows see it.
 #[derive(Debug)]
 pub(crate) struct GatherUnions;
 
 impl PhysicalOptimizerRule for GatherUnions {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let gathered = plan.transform_up(|node| {
-            let Some(coalesce) = node.downcast_ref::<CoalescePartitionsExec>() else { return Ok(Transformed::no(node)) };
+            let Some(coalesce) = node.downcast_ref::<CoalescePartitionsExec>() else {
+                return Ok(Transformed::no(node));
+            };
             if !coalesce.input().exists(|below| Ok(below.is::<UnionExec>()))? {
                 return Ok(Transformed::no(node));
             }
-            let gather: Arc<dyn ExecutionPlan> = Arc::new(GatherExec::new(Arc::clone(coalesce.input())));
+            let gather: Arc<dyn ExecutionPlan> =
+                Arc::new(GatherExec::new(Arc::clone(coalesce.input())));
             Ok(Transformed::yes(match coalesce.fetch() {
                 Some(fetch) => Arc::new(GlobalLimitExec::new(gather, 0, Some(fetch))),
                 None => gather,

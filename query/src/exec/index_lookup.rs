@@ -1,13 +1,16 @@
 //! From entries of a global index to the rows: keys in, rows out.
 //!
-//! Keys are sent to the rows' owners in batches, all owners at once. A key whose row is not there at the snapshot gives nothing; the conditions of
-//! the statement are checked again above, on the row itself.
+//! Keys are sent to the rows' owners in batches, all owners at once. A key whose row is not there
+//! at the snapshot gives nothing; the conditions of the statement are checked again above, on the
+//! row itself.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, BinaryBuilder, RecordBatch, RecordBatchOptions, UInt32Builder, UInt64Builder};
+use arrow::array::{
+    Array, AsArray, BinaryBuilder, RecordBatch, RecordBatchOptions, UInt32Builder, UInt64Builder,
+};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use catalog::objects::Table;
@@ -19,7 +22,9 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
+};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use rpc::worker_api::{FoundRow, GetRequest};
@@ -47,7 +52,13 @@ pub struct IndexLookupExec {
 
 impl IndexLookupExec {
     /// Looks up the rows whose keys `entries` gives in its only column.
-    pub fn new(entries: Arc<dyn ExecutionPlan>, table: Arc<Table>, columns: Vec<ScanColumn>, schema: SchemaRef, repeats: bool) -> Self {
+    pub fn new(
+        entries: Arc<dyn ExecutionPlan>,
+        table: Arc<Table>,
+        columns: Vec<ScanColumn>,
+        schema: SchemaRef,
+        repeats: bool,
+    ) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
             Partitioning::UnknownPartitioning(1),
@@ -84,22 +95,41 @@ impl ExecutionPlan for IndexLookupExec {
         vec![&self.entries]
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let entries = children.pop().ok_or_else(|| DataFusionError::Internal("an index lookup has one input".into()))?;
-        Ok(Arc::new(Self::new(entries, Arc::clone(&self.table), self.columns.clone(), self.schema(), self.repeats)))
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let entries = children
+            .pop()
+            .ok_or_else(|| DataFusionError::Internal("an index lookup has one input".into()))?;
+        Ok(Arc::new(Self::new(
+            entries,
+            Arc::clone(&self.table),
+            self.columns.clone(),
+            self.schema(),
+            self.repeats,
+        )))
     }
 
-    fn execute(&self, _partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let statement = context
-            .session_config()
-            .get_extension::<StatementContext>()
-            .ok_or_else(|| DataFusionError::Internal("an index is read outside of a statement".into()))?;
+    fn execute(
+        &self,
+        _partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let statement =
+            context.session_config().get_extension::<StatementContext>().ok_or_else(|| {
+                DataFusionError::Internal("an index is read outside of a statement".into())
+            })?;
         let inputs = 0..self.entries.properties().partitioning.partition_count();
-        let inputs: Result<Vec<_>> = inputs.map(|at| self.entries.execute(at, Arc::clone(&context))).collect();
+        let inputs: Result<Vec<_>> =
+            inputs.map(|at| self.entries.execute(at, Arc::clone(&context))).collect();
         let lookup = Lookup {
             statement,
             table: Arc::clone(&self.table),
@@ -110,14 +140,19 @@ impl ExecutionPlan for IndexLookupExec {
             size: RequestSize::default(),
         };
         let batches = futures::stream::select_all(inputs?);
-        let rows = futures::stream::try_unfold((batches, None, lookup), |(mut batches, rest, mut lookup)| async move {
-            let entries: Option<RecordBatch> = if rest.is_some() { rest } else { batches.try_next().await? };
-            let Some(entries) = entries else { return Ok(None) };
-            let count = lookup.size.keys().min(entries.num_rows());
-            let rows = lookup.rows(&entries.slice(0, count)).await.map_err(raise)?;
-            let rest = (count < entries.num_rows()).then(|| entries.slice(count, entries.num_rows() - count));
-            Ok::<_, DataFusionError>(Some((rows, (batches, rest, lookup))))
-        });
+        let rows = futures::stream::try_unfold(
+            (batches, None, lookup),
+            |(mut batches, rest, mut lookup)| async move {
+                let entries: Option<RecordBatch> =
+                    if rest.is_some() { rest } else { batches.try_next().await? };
+                let Some(entries) = entries else { return Ok(None) };
+                let count = lookup.size.keys().min(entries.num_rows());
+                let rows = lookup.rows(&entries.slice(0, count)).await.map_err(raise)?;
+                let rest = (count < entries.num_rows())
+                    .then(|| entries.slice(count, entries.num_rows() - count));
+                Ok::<_, DataFusionError>(Some((rows, (batches, rest, lookup))))
+            },
+        );
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.boxed())))
     }
 }
@@ -136,7 +171,8 @@ impl Lookup {
     async fn rows(&mut self, entries: &RecordBatch) -> Result<RecordBatch, Report> {
         let keys = entries.column(0).as_binary::<i32>();
         let mut by_partition: BTreeMap<usize, Vec<Bytes>> = BTreeMap::new();
-        let missing = || Report::internal(format!("relation \"{}\" has no partition map", self.table.name));
+        let missing =
+            || Report::internal(format!("relation \"{}\" has no partition map", self.table.name));
         let map = self.statement.catalog.partition_map(self.table.storage).ok_or_else(missing)?;
         let bounds = self.statement.catalog.bounds(self.table.storage).ok_or_else(missing)?;
         for key in keys.iter().flatten() {
@@ -154,7 +190,14 @@ impl Lookup {
             telemetry::tally::touch([partition.id.0]);
             let leader = self.statement.directory.leader(partition.group);
             if let Some(reads) = &self.statement.reads {
-                keys.iter().for_each(|key| reads.add_key(partition.group, partition_ref(partition), self.table.storage, key));
+                keys.iter().for_each(|key| {
+                    reads.add_key(
+                        partition.group,
+                        partition_ref(partition),
+                        self.table.storage,
+                        key,
+                    )
+                });
             }
             let request = GetRequest {
                 context: self.statement.read.at_group(partition.group),
@@ -170,14 +213,28 @@ impl Lookup {
         self.batch(found.into_iter().flat_map(|(keys, rows)| keys.into_iter().zip(rows)))
     }
 
-    fn batch(&self, found: impl Iterator<Item = (Bytes, Option<FoundRow>)>) -> Result<RecordBatch, Report> {
-        let stored: Vec<usize> =
-            self.columns.iter().filter_map(|c| if let ScanColumn::Stored(at) = c { Some(*at) } else { None }).collect();
-        let places: Vec<usize> = (0..self.columns.len()).filter(|at| matches!(self.columns[*at], ScanColumn::Stored(_))).collect();
+    fn batch(
+        &self,
+        found: impl Iterator<Item = (Bytes, Option<FoundRow>)>,
+    ) -> Result<RecordBatch, Report> {
+        let stored: Vec<usize> = self
+            .columns
+            .iter()
+            .filter_map(|c| if let ScanColumn::Stored(at) = c { Some(*at) } else { None })
+            .collect();
+        let places: Vec<usize> = (0..self.columns.len())
+            .filter(|at| matches!(self.columns[*at], ScanColumn::Stored(_)))
+            .collect();
         let internal = |e: arrow::error::ArrowError| Report::internal(e.to_string());
         let schema = Arc::new(self.schema.project(&places).map_err(internal)?);
-        let mut builder = BatchBuilder::new((&self.table.row_types(), &self.table.missing_values()), &stored, schema, 0);
-        let (mut keys, mut versions, mut xmins) = (BinaryBuilder::new(), UInt64Builder::new(), UInt32Builder::new());
+        let mut builder = BatchBuilder::new(
+            (&self.table.row_types(), &self.table.missing_values()),
+            &stored,
+            schema,
+            0,
+        );
+        let (mut keys, mut versions, mut xmins) =
+            (BinaryBuilder::new(), UInt64Builder::new(), UInt32Builder::new());
         for (key, row) in found {
             let Some(row) = row else { continue };
             builder.append(&row.row).map_err(|e| e.report())?;
@@ -186,17 +243,21 @@ impl Lookup {
             xmins.append_value(common::row::xmin(&row.row, row.version.0));
         }
         let rows = builder.finish().map_err(internal)?;
-        let (keys, versions): (Arc<dyn Array>, Arc<dyn Array>) = (Arc::new(keys.finish()), Arc::new(versions.finish()));
+        let (keys, versions): (Arc<dyn Array>, Arc<dyn Array>) =
+            (Arc::new(keys.finish()), Arc::new(versions.finish()));
         let (xmins, count): (Arc<dyn Array>, _) = (Arc::new(xmins.finish()), keys.len());
         let mut of_row = rows.columns().iter();
         let arrays = self.columns.iter().map(|column| match column {
-            ScanColumn::Stored(_) => of_row.next().map(Arc::clone).ok_or_else(|| Report::internal("a column is missing")),
+            ScanColumn::Stored(_) => {
+                of_row.next().map(Arc::clone).ok_or_else(|| Report::internal("a column is missing"))
+            }
             ScanColumn::RowKey => Ok(Arc::clone(&keys)),
             ScanColumn::RowVersion => Ok(Arc::clone(&versions)),
             ScanColumn::RowXmin => Ok(Arc::clone(&xmins)),
         });
         let arrays = arrays.collect::<Result<Vec<_>, Report>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(count));
-        RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &options).map_err(internal)
+        RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &options)
+            .map_err(internal)
     }
 }

@@ -1,7 +1,8 @@
 //! WITH RECURSIVE: the step runs over the rows that the step before has added, until it adds none.
 //!
-//! Those rows, the *working table*, travel with the task, so that any number of scans find them, those in the dependent plan of an apply too. The rows of
-//! a UNION without ALL have twice their columns: the values, and then the keys that tell equal ones, as `1.0` and `1.00` are.
+//! Those rows, the *working table*, travel with the task, so that any number of scans find them,
+//! those in the dependent plan of an apply too. The rows of a UNION without ALL have twice their
+//! columns: the values, and then the keys that tell equal ones, as `1.0` and `1.00` are.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -27,7 +28,9 @@ use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, execute_stream};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, execute_stream,
+};
 use futures::TryStreamExt;
 
 /// The working tables of the recursions that a task runs in, by name.
@@ -44,15 +47,22 @@ pub(crate) fn reads_working_table(plan: &LogicalPlan) -> bool {
 }
 
 fn is_working_table(scan: &TableScan) -> bool {
-    source_as_provider(&scan.source).is_ok_and(|provider| provider.downcast_ref::<CteWorkTable>().is_some())
+    source_as_provider(&scan.source)
+        .is_ok_and(|provider| provider.downcast_ref::<CteWorkTable>().is_some())
 }
 
 /// An operator that scans a working table, as one that finds it in the task.
 pub(crate) fn scan_of_task(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match node {
         LogicalPlan::TableScan(scan) if is_working_table(&scan) => {
-            let rows = Arc::new(WorkingRows { name: scan.table_name.table().to_owned(), schema: scan.source.schema() });
-            let source = provider_as_source(Arc::new(StreamingTable::try_new(scan.source.schema(), vec![rows])?));
+            let rows = Arc::new(WorkingRows {
+                name: scan.table_name.table().to_owned(),
+                schema: scan.source.schema(),
+            });
+            let source = provider_as_source(Arc::new(StreamingTable::try_new(
+                scan.source.schema(),
+                vec![rows],
+            )?));
             Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan })))
         }
         other => Ok(Transformed::no(other)),
@@ -73,17 +83,28 @@ impl PartitionStream for WorkingRows {
     fn execute(&self, task: Arc<TaskContext>) -> SendableRecordBatchStream {
         let tables = task.session_config().get_extension::<WorkingTables>();
         let batches = match tables.as_ref().and_then(|tables| tables.0.get(&self.name)) {
-            Some(table) => table.load().iter().map(|batch| with_schema(batch, &self.schema)).collect(),
-            None => vec![Err(DataFusionError::Internal("a working table is read outside of its recursion".into()))],
+            Some(table) => {
+                table.load().iter().map(|batch| with_schema(batch, &self.schema)).collect()
+            }
+            None => vec![Err(DataFusionError::Internal(
+                "a working table is read outside of its recursion".into(),
+            ))],
         };
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), futures::stream::iter(batches)))
+        Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&self.schema),
+            futures::stream::iter(batches),
+        ))
     }
 }
 
 /// The first columns of a batch, under these names.
 fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
     let columns = batch.columns().iter().take(schema.fields().len()).cloned().collect();
-    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns, &RecordBatchOptions::new().with_row_count(Some(batch.num_rows())))?)
+    Ok(RecordBatch::try_new_with_options(
+        Arc::clone(schema),
+        columns,
+        &RecordBatchOptions::new().with_row_count(Some(batch.num_rows())),
+    )?)
 }
 
 /// Puts [`RecursionExec`] in the place of DataFusion's operator.
@@ -91,9 +112,15 @@ fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
 pub(crate) struct OwnRecursion;
 
 impl PhysicalOptimizerRule for OwnRecursion {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let replaced = plan.transform_up(|node| {
-            let Some(query) = node.downcast_ref::<RecursiveQueryExec>() else { return Ok(Transformed::no(node)) };
+            let Some(query) = node.downcast_ref::<RecursiveQueryExec>() else {
+                return Ok(Transformed::no(node));
+            };
             Ok(Transformed::yes(Arc::new(RecursionExec {
                 name: query.name().to_owned(),
                 terms: [Arc::clone(query.static_term()), Arc::clone(query.recursive_term())],
@@ -145,30 +172,49 @@ impl ExecutionPlan for RecursionExec {
         vec![Distribution::SinglePartition; 2]
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let terms = children.try_into().map_err(|_| DataFusionError::Internal("a recursion has two terms".into()))?;
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let terms = children
+            .try_into()
+            .map_err(|_| DataFusionError::Internal("a recursion has two terms".into()))?;
         Ok(Arc::new(Self { terms, ..Self::clone(&self) }))
     }
 
     fn execute(&self, _: usize, around: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let mut tables = around.session_config().get_extension::<WorkingTables>().map(Arc::unwrap_or_clone).unwrap_or_default();
+        let mut tables = around
+            .session_config()
+            .get_extension::<WorkingTables>()
+            .map(Arc::unwrap_or_clone)
+            .unwrap_or_default();
         let table = Arc::default();
         tables.0.insert(self.name.clone(), Arc::clone(&table));
         let config = around.session_config().clone().with_extension(Arc::new(tables));
         let running = Running {
             recursion: self.clone(),
-            task: Arc::new(TaskContext::default().with_session_config(config).with_runtime(around.runtime_env())),
+            task: Arc::new(
+                TaskContext::default()
+                    .with_session_config(config)
+                    .with_runtime(around.runtime_env()),
+            ),
             memory: MemoryConsumer::new("Recursion").register(around.memory_pool()),
             rows: execute_stream(Arc::clone(&self.terms[0]), around)?,
             table,
             added: Vec::new(),
             seen: HashSet::new(),
         };
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), futures::stream::try_unfold(running, Running::next))))
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            self.schema(),
+            futures::stream::try_unfold(running, Running::next),
+        )))
     }
 }
 
@@ -192,7 +238,8 @@ impl Running {
             match self.rows.try_next().await? {
                 Some(batch) => {
                     let batch = with_schema(&batch, &self.recursion.schema())?;
-                    let batch = if self.recursion.is_distinct { self.unseen(&batch)? } else { batch };
+                    let batch =
+                        if self.recursion.is_distinct { self.unseen(&batch)? } else { batch };
                     if batch.num_rows() > 0 {
                         self.memory.try_grow(batch.get_array_memory_size())?;
                         self.added.push(batch.clone());
@@ -203,7 +250,10 @@ impl Running {
                 None => {
                     let before = self.table.swap(Arc::new(std::mem::take(&mut self.added)));
                     self.memory.shrink(before.iter().map(RecordBatch::get_array_memory_size).sum());
-                    self.rows = execute_stream(reset_plan_states(Arc::clone(&self.recursion.terms[1]))?, Arc::clone(&self.task))?;
+                    self.rows = execute_stream(
+                        reset_plan_states(Arc::clone(&self.recursion.terms[1]))?,
+                        Arc::clone(&self.task),
+                    )?;
                 }
             }
         }
@@ -212,7 +262,10 @@ impl Running {
     /// The rows that are the first of their keys.
     fn unseen(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
         let keys = &batch.columns()[batch.num_columns() / 2..];
-        let encoded = RowConverter::new(keys.iter().map(|key| SortField::new(key.data_type().clone())).collect())?.convert_columns(keys)?;
+        let encoded = RowConverter::new(
+            keys.iter().map(|key| SortField::new(key.data_type().clone())).collect(),
+        )?
+        .convert_columns(keys)?;
         let (mut are_new, mut bytes) = (Vec::with_capacity(batch.num_rows()), 0);
         for row in 0..batch.num_rows() {
             let key = if keys.is_empty() { &[] } else { encoded.row(row).data() };

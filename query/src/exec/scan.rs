@@ -7,9 +7,13 @@ use arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_expr::{
+    EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr,
+};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
+};
 use partition::hash::bucket_ranges;
 use partition::range::KeyRange;
 use rpc::worker_api::ReadContext;
@@ -71,7 +75,8 @@ impl ScanExec {
 
     /// The same scan of another spec.
     fn with_spec(&self, spec: ScanSpec, order: Option<LexOrdering>) -> Self {
-        Self::in_order(Arc::new(spec), Arc::clone(&self.schema), order).in_buckets(self.buckets.clone())
+        Self::in_order(Arc::new(spec), Arc::clone(&self.schema), order)
+            .in_buckets(self.buckets.clone())
     }
 
     /// The order of each stream.
@@ -86,8 +91,16 @@ impl ScanExec {
 
     /// The same the other way round, when it has an order.
     pub fn reversed(&self) -> Option<Self> {
-        let order = self.order.as_ref()?.iter().map(|key| PhysicalSortExpr::new(Arc::clone(&key.expr), !key.options));
-        let flipped = |column: &MergeColumn| MergeColumn { descending: !column.descending, nulls_first: !column.nulls_first, ..*column };
+        let order = self
+            .order
+            .as_ref()?
+            .iter()
+            .map(|key| PhysicalSortExpr::new(Arc::clone(&key.expr), !key.options));
+        let flipped = |column: &MergeColumn| MergeColumn {
+            descending: !column.descending,
+            nulls_first: !column.nulls_first,
+            ..*column
+        };
         let merge = self.spec.merge.iter().map(flipped).collect();
         let spec = ScanSpec { reverse: !self.spec.reverse, merge, ..ScanSpec::clone(&self.spec) };
         Some(self.with_spec(spec, LexOrdering::new(order)))
@@ -95,13 +108,17 @@ impl ScanExec {
 
     /// The same with the buckets of each stream merged, when they are not yet and not too many.
     pub fn merged(&self) -> Option<Self> {
-        let buckets = self.buckets.as_ref().filter(|_| self.spec.merge.is_empty() && self.order.is_none())?;
-        let cut = |pieces: &Vec<ScanPiece>| pieces.iter().flat_map(|piece| buckets.cut(piece)).collect::<Vec<_>>();
+        let buckets =
+            self.buckets.as_ref().filter(|_| self.spec.merge.is_empty() && self.order.is_none())?;
+        let cut = |pieces: &Vec<ScanPiece>| {
+            pieces.iter().flat_map(|piece| buckets.cut(piece)).collect::<Vec<_>>()
+        };
         let streams: Vec<_> = self.spec.streams.iter().map(cut).collect();
         if streams.iter().any(|pieces| pieces.len() > MERGED_MAX) {
             return None;
         }
-        let spec = ScanSpec { streams, merge: buckets.columns.clone(), ..ScanSpec::clone(&self.spec) };
+        let spec =
+            ScanSpec { streams, merge: buckets.columns.clone(), ..ScanSpec::clone(&self.spec) };
         let order = spec.merge_order(&self.schema);
         Some(self.with_spec(spec, order))
     }
@@ -116,8 +133,12 @@ impl BucketOrder {
     /// A piece as the parts of it that are in one bucket each.
     fn cut(&self, piece: &ScanPiece) -> Vec<ScanPiece> {
         let whole = KeyRange { lo: piece.lo.clone(), hi: piece.hi.clone() };
-        let parts = bucket_ranges(self.buckets).map(|range| range.intersect(&whole)).filter(|part| !part.is_empty());
-        parts.map(|part| ScanPiece { partition: piece.partition, lo: part.lo, hi: part.hi }).collect()
+        let parts = bucket_ranges(self.buckets)
+            .map(|range| range.intersect(&whole))
+            .filter(|part| !part.is_empty());
+        parts
+            .map(|part| ScanPiece { partition: piece.partition, lo: part.lo, hi: part.hi })
+            .collect()
     }
 }
 
@@ -147,11 +168,17 @@ impl ExecutionPlan for ScanExec {
         Vec::new()
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+    fn with_new_children(
+        self: Arc<Self>,
+        _: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(self)
     }
 
@@ -160,14 +187,26 @@ impl ExecutionPlan for ScanExec {
     }
 
     fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn ExecutionPlan>> {
-        Some(Arc::new(self.with_spec(ScanSpec { limit, ..ScanSpec::clone(&self.spec) }, self.order.clone())))
+        Some(Arc::new(
+            self.with_spec(ScanSpec { limit, ..ScanSpec::clone(&self.spec) }, self.order.clone()),
+        ))
     }
 
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         let fragment = context
             .session_config()
             .get_extension::<FragmentContext>()
             .ok_or_else(|| DataFusionError::Internal("a scan runs outside of a worker".into()))?;
-        fragment.source.open(&self.spec, partition, fragment.read, Arc::clone(&self.schema), &context)
+        fragment.source.open(
+            &self.spec,
+            partition,
+            fragment.read,
+            Arc::clone(&self.schema),
+            &context,
+        )
     }
 }

@@ -1,6 +1,7 @@
 //! The rows of a system relation, which are in memory and keep the relation's name for EXPLAIN.
 //!
-//! The name is that of one more column, which the source projects away. So the optimizer sees an ordinary source, and no schema has metadata.
+//! The name is that of one more column, which the source projects away. So the optimizer sees an
+//! ordinary source, and no schema has metadata.
 
 use std::sync::Arc;
 
@@ -21,7 +22,11 @@ pub fn scan(relation: &str, rows: &RecordBatch) -> Result<Arc<dyn ExecutionPlan>
     columns.push(Arc::new(NullArray::new(rows.num_rows())));
     let named = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?;
     let schema = named.schema();
-    Ok(MemorySourceConfig::try_new_exec(&[vec![named]], schema, Some((0..rows.num_columns()).collect()))?)
+    Ok(MemorySourceConfig::try_new_exec(
+        &[vec![named]],
+        schema,
+        Some((0..rows.num_columns()).collect()),
+    )?)
 }
 
 /// The relation of a source that [`scan`] has returned.

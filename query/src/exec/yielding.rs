@@ -1,8 +1,10 @@
 //! Plans that can be interrupted and that let other sessions run, by [`common::interrupt`].
 //!
-//! DataFusion's rules and operators have no interruption points, so they get them from outside: each optimizer rule is wrapped here, `checkpoints` puts
-//! them between operators and into the loops of joins, `execution` gives the tasks of a running plan their signal, and `tasks` keeps them from
-//! filling the runtime. The memory pool has one more interruption point, the only one inside a sort (`crate::memory`).
+//! DataFusion's rules and operators have no interruption points, so they get them from outside:
+//! each optimizer rule is wrapped here, `checkpoints` puts them between operators and into the
+//! loops of joins, `execution` gives the tasks of a running plan their signal, and `tasks` keeps
+//! them from filling the runtime. The memory pool has one more interruption point, the only one
+//! inside a sort (`crate::memory`).
 
 mod checkpoints;
 mod execution;
@@ -20,7 +22,9 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizerContext;
 use datafusion::physical_plan::ExecutionPlan;
 
-pub(crate) use checkpoints::{CheckpointExec, with_checkpoints, without_checkpoints, written_condition};
+pub(crate) use checkpoints::{
+    CheckpointExec, with_checkpoints, without_checkpoints, written_condition,
+};
 pub(crate) use execution::{Polled, start};
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -48,14 +52,22 @@ impl OptimizerRule for Checked<LogicalRule> {
         self.0.apply_order()
     }
 
-    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
         interrupt::check();
         self.0.rewrite(plan, config)
     }
 }
 
 impl PhysicalOptimizerRule for Checked<PhysicalRule> {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         interrupt::check();
         self.0.optimize(plan, config)
     }

@@ -1,7 +1,7 @@
 //! Expressions and column names as people write them.
 //!
-//! Columns of plans have names that are unique ([`PLAN_NAME_SEPARATOR`]), functions have names that tell their signature, and comparisons go through
-//! keys. None of that is shown.
+//! Columns of plans have names that are unique ([`PLAN_NAME_SEPARATOR`]), functions have names that
+//! tell their signature, and comparisons go through keys. None of that is shown.
 
 use common::columns::cell;
 use common::datum::Datum;
@@ -16,7 +16,8 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{
-    BinaryExpr, CaseExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NotExpr,
+    BinaryExpr, CaseExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr,
+    Literal, NotExpr,
 };
 use datafusion::physical_expr::projection::ProjectionExpr;
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
@@ -36,10 +37,19 @@ pub(super) fn text(expr: &Arc<dyn PhysicalExpr>) -> String {
         let compares_numerics = [binary.left(), binary.right()].into_iter().any(is_numeric_key);
         // AND and OR chain without parentheses.
         let side = |expr: &Arc<dyn PhysicalExpr>| match expr.downcast_ref::<BinaryExpr>() {
-            Some(inner) if self::level(inner.op()) > level || (inner.op() == binary.op() && level < COMPARISON) => text(expr),
+            Some(inner)
+                if self::level(inner.op()) > level
+                    || (inner.op() == binary.op() && level < COMPARISON) =>
+            {
+                text(expr)
+            }
             Some(_) => format!("({})", text(expr)),
-            None if let (true, Some(number)) = (compares_numerics, numeric(expr)) => number.to_string(),
-            None if level <= COMPARISON && (call_of(expr).is_some() || level < COMPARISON) => text(expr),
+            None if let (true, Some(number)) = (compares_numerics, numeric(expr)) => {
+                number.to_string()
+            }
+            None if level <= COMPARISON && (call_of(expr).is_some() || level < COMPARISON) => {
+                text(expr)
+            }
             None => operand(expr),
         };
         return format!("{} {} {}", side(binary.left()), binary.op(), side(binary.right()));
@@ -58,9 +68,16 @@ pub(super) fn text(expr: &Arc<dyn PhysicalExpr>) -> String {
     }
     if let Some(list) = expr.downcast_ref::<InListExpr>() {
         let not = if list.negated() { "NOT " } else { "" };
-        let element =
-            |element| numeric(element).filter(|_| is_numeric_key(list.expr())).map_or_else(|| text(element), |number| number.to_string());
-        return format!("{} {not}IN ({})", operand(list.expr()), list.list().iter().map(element).collect::<Vec<_>>().join(", "));
+        let element = |element| {
+            numeric(element)
+                .filter(|_| is_numeric_key(list.expr()))
+                .map_or_else(|| text(element), |number| number.to_string())
+        };
+        return format!(
+            "{} {not}IN ({})",
+            operand(list.expr()),
+            list.list().iter().map(element).collect::<Vec<_>>().join(", ")
+        );
     }
     if let Some(case) = expr.downcast_ref::<CaseExpr>() {
         return self::case(case);
@@ -85,7 +102,11 @@ fn is_numeric_key(expr: &Arc<dyn PhysicalExpr>) -> bool {
 
 /// A constant that has become a numeric's key.
 fn numeric(expr: &Arc<dyn PhysicalExpr>) -> Option<Numeric> {
-    if let ScalarValue::Binary(Some(key)) = expr.downcast_ref::<Literal>()?.value() { numeric_of_key(key) } else { None }
+    if let ScalarValue::Binary(Some(key)) = expr.downcast_ref::<Literal>()?.value() {
+        numeric_of_key(key)
+    } else {
+        None
+    }
 }
 
 /// How an operator that is a comparison binds; arithmetic binds closer.
@@ -136,7 +157,8 @@ pub(super) fn sort_keys<'e>(keys: impl IntoIterator<Item = &'e PhysicalSortExpr>
 pub(super) fn aggregate(call: &AggregateFunctionExpr) -> String {
     let distinct = if call.is_distinct() { "DISTINCT " } else { "" };
     let args = call.expressions();
-    let is_star = call.fun().name() == "count" && args.iter().all(|a| a.downcast_ref::<Literal>().is_some());
+    let is_star =
+        call.fun().name() == "count" && args.iter().all(|a| a.downcast_ref::<Literal>().is_some());
     let args = if is_star { "*".to_owned() } else { texts(&args) };
     format!("{}({distinct}{args})", plain_function(call.fun().name()))
 }
@@ -144,8 +166,11 @@ pub(super) fn aggregate(call: &AggregateFunctionExpr) -> String {
 /// A name without what makes it unique.
 pub fn name(of: &str) -> String {
     // The names of hidden columns begin with the separator.
-    let of = of.trim_start_matches(PLAN_NAME_SEPARATOR).split(PLAN_NAME_SEPARATOR).next().unwrap_or(of);
-    if let Some((signature, args)) = of.split_once(";").and_then(|(head, rest)| Some((head, rest.split_once('(')?.1))) {
+    let of =
+        of.trim_start_matches(PLAN_NAME_SEPARATOR).split(PLAN_NAME_SEPARATOR).next().unwrap_or(of);
+    if let Some((signature, args)) =
+        of.split_once(";").and_then(|(head, rest)| Some((head, rest.split_once('(')?.1)))
+    {
         return format!("{}({})", plain_function(signature), name(args.trim_end_matches(')')));
     }
     if of == "count(Int64(1))" {
@@ -156,7 +181,8 @@ pub fn name(of: &str) -> String {
 
 /// A logical expression's text with constants in SQL's form.
 pub(super) fn logical(of: &str) -> String {
-    const TYPES: [&str; 8] = ["Int16(", "Int32(", "Int64(", "Float64(", "Utf8(", "Boolean(", "outer_ref(", "Date32("];
+    const TYPES: [&str; 8] =
+        ["Int16(", "Int32(", "Int64(", "Float64(", "Utf8(", "Boolean(", "outer_ref(", "Date32("];
     let mut shown = without_qualifiers(of);
     for ty in TYPES {
         while let Some(start) = shown.find(ty) {
@@ -169,7 +195,8 @@ pub(super) fn logical(of: &str) -> String {
     let mut plain = String::with_capacity(shown.len());
     let mut is_unique_part = false;
     for c in shown.chars() {
-        is_unique_part = c == PLAN_NAME_SEPARATOR || (is_unique_part && (c.is_alphanumeric() || c == '_'));
+        is_unique_part =
+            c == PLAN_NAME_SEPARATOR || (is_unique_part && (c.is_alphanumeric() || c == '_'));
         if !is_unique_part {
             plain.push(c);
         }
@@ -201,7 +228,9 @@ fn without_qualifiers(of: &str) -> String {
 fn is_qualifier(word: &str) -> bool {
     let digits = word.trim_start_matches(|c: char| c.is_ascii_alphabetic());
     let letters = &word[..word.len() - digits.len()];
-    let is_ours = matches!(letters, "r" | "q" | "x" | "apply" | "rest") && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
+    let is_ours = matches!(letters, "r" | "q" | "x" | "apply" | "rest")
+        && !digits.is_empty()
+        && digits.bytes().all(|b| b.is_ascii_digit());
     is_ours || word.starts_with("__")
 }
 
@@ -216,23 +245,35 @@ fn is_operator(name: &str) -> bool {
 
 /// The symbol of a call that is written between its operands.
 pub fn infix(name: &str) -> Option<&str> {
-    Some(match name.strip_prefix("decimal_").or_else(|| name.strip_prefix("exact_")).unwrap_or(name) {
-        "add" => "+",
-        "subtract" => "-",
-        "multiply" => "*",
-        "divide" => "/",
-        "remainder" => "%",
-        "~~" | "like_rows" => "LIKE",
-        "!~~" => "NOT LIKE",
-        symbol if is_operator(symbol) => symbol,
-        _ => return None,
-    })
+    Some(
+        match name.strip_prefix("decimal_").or_else(|| name.strip_prefix("exact_")).unwrap_or(name)
+        {
+            "add" => "+",
+            "subtract" => "-",
+            "multiply" => "*",
+            "divide" => "/",
+            "remainder" => "%",
+            "~~" | "like_rows" => "LIKE",
+            "!~~" => "NOT LIKE",
+            symbol if is_operator(symbol) => symbol,
+            _ => return None,
+        },
+    )
 }
 
-/// Whether a call stands for its first argument: a key in a comparison, or another form of the same value.
+/// Whether a call stands for its first argument: a key in a comparison, or another form of the same
+/// value.
 pub fn is_transparent(name: &str) -> bool {
     name.ends_with("_key")
-        || matches!(name, "numeric_bytes" | "decimal_widen" | "midnight" | "midnight_in_zone" | "assign" | "assign_by_settings")
+        || matches!(
+            name,
+            "numeric_bytes"
+                | "decimal_widen"
+                | "midnight"
+                | "midnight_in_zone"
+                | "assign"
+                | "assign_by_settings"
+        )
 }
 
 /// The numeric whose comparison key this is, which is its form in a stored key too.
@@ -242,7 +283,11 @@ pub fn numeric_of_key(key: &[u8]) -> Option<Numeric> {
     column.encode(&Datum::Numeric(Numeric::zero()), &mut marked).ok()?;
     marked.truncate(1);
     marked.extend_from_slice(key);
-    match (KeySchema { columns: vec![column], hash_columns: 0, hash_buckets: 1, salts: Vec::new() }).decode(&marked).0.pop()? {
+    match (KeySchema { columns: vec![column], hash_columns: 0, hash_buckets: 1, salts: Vec::new() })
+        .decode(&marked)
+        .0
+        .pop()?
+    {
         Datum::Numeric(number) => Some(number),
         _ => None,
     }
@@ -257,12 +302,16 @@ fn function(plain: &str, call: &ScalarFunctionExpr) -> String {
     let described = functions::described_types(call.fun());
     let argument = |(at, arg): (usize, &Arc<dyn PhysicalExpr>)| {
         let ty = described.and_then(|(types, _)| types.get(at).copied());
-        let value = arg
-            .downcast_ref::<Literal>()
-            .zip(ty)
-            .and_then(|(constant, ty)| Some((cell(&constant.value().to_array().ok()?, 0, ty).ok()?, ty)));
-        match value.filter(|(value, _)| !value.is_null()).map(|(value, ty)| (to_text(&value, ty, &FormatSettings::default()), ty)) {
-            Some((shown, ty)) if ty.is_array || ty.scalar.category() != 'N' => format!("'{}'", shown.replace('\'', "''")),
+        let value = arg.downcast_ref::<Literal>().zip(ty).and_then(|(constant, ty)| {
+            Some((cell(&constant.value().to_array().ok()?, 0, ty).ok()?, ty))
+        });
+        match value
+            .filter(|(value, _)| !value.is_null())
+            .map(|(value, ty)| (to_text(&value, ty, &FormatSettings::default()), ty))
+        {
+            Some((shown, ty)) if ty.is_array || ty.scalar.category() != 'N' => {
+                format!("'{}'", shown.replace('\'', "''"))
+            }
             Some((shown, _)) => shown,
             None => operand(arg),
         }
@@ -270,7 +319,9 @@ fn function(plain: &str, call: &ScalarFunctionExpr) -> String {
     let args: Vec<String> = call.args().iter().enumerate().map(argument).collect();
     match (plain.split_once(' '), infix(plain), args.as_slice()) {
         _ if let (true, Some(value)) = (is_transparent(plain), call.args().first()) => text(value),
-        (Some((quantifier, op)), _, [value, array]) => format!("{value} {op} {} ({array})", quantifier.to_uppercase()),
+        (Some((quantifier, op)), _, [value, array]) => {
+            format!("{value} {op} {} ({array})", quantifier.to_uppercase())
+        }
         (_, Some(symbol), [left, right]) => format!("{left} {symbol} {right}"),
         (_, Some(symbol), [only]) => format!("{symbol}{only}"),
         (.., [value]) if let (true, Some((_, result))) = (plain.starts_with("cast"), described) => {
@@ -316,19 +367,28 @@ pub fn literal(value: &ScalarValue) -> String {
         return "NULL".to_owned();
     }
     match value {
-        ScalarValue::Utf8(Some(text)) | ScalarValue::LargeUtf8(Some(text)) | ScalarValue::Utf8View(Some(text)) => {
+        ScalarValue::Utf8(Some(text))
+        | ScalarValue::LargeUtf8(Some(text))
+        | ScalarValue::Utf8View(Some(text)) => {
             format!("'{}'", text.replace('\'', "''"))
         }
         ScalarValue::Boolean(Some(value)) => value.to_string(),
-        ScalarValue::Decimal128(..) | ScalarValue::Decimal256(..) => {
-            value.to_array().ok().and_then(|array| arrow::util::display::array_value_to_string(&array, 0).ok()).unwrap_or_default()
-        }
+        ScalarValue::Decimal128(..) | ScalarValue::Decimal256(..) => value
+            .to_array()
+            .ok()
+            .and_then(|array| arrow::util::display::array_value_to_string(&array, 0).ok())
+            .unwrap_or_default(),
         number if number.data_type().is_numeric() => number.to_string(),
         other => {
-            let shown = other.to_array().ok().and_then(|array| arrow::util::display::array_value_to_string(&array, 0).ok());
+            let shown = other
+                .to_array()
+                .ok()
+                .and_then(|array| arrow::util::display::array_value_to_string(&array, 0).ok());
             let shown = shown.unwrap_or_else(|| other.to_string());
             match other {
-                ScalarValue::TimestampMicrosecond(..) => format!("'{}'", shown.replace('T', " ").replace('Z', "+00")),
+                ScalarValue::TimestampMicrosecond(..) => {
+                    format!("'{}'", shown.replace('T', " ").replace('Z', "+00"))
+                }
                 _ => format!("'{shown}'"),
             }
         }

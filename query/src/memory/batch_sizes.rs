@@ -63,7 +63,8 @@ pub fn fixed_width(ty: &DataType) -> Option<usize> {
 
 /// Whether all rows of the schema are small, whatever their values.
 pub(crate) fn is_narrow(schema: &Schema) -> bool {
-    let width: Option<usize> = schema.fields().iter().map(|field| fixed_width(field.data_type())).sum();
+    let width: Option<usize> =
+        schema.fields().iter().map(|field| fixed_width(field.data_type())).sum();
     width.is_some_and(|width| width <= NARROW_ROW_BYTES)
 }
 
@@ -76,14 +77,24 @@ fn span(offsets: &[i32], rows: Range<usize>) -> Range<usize> {
 pub fn column_bytes(column: &dyn Array, rows: Range<usize>) -> usize {
     let count = rows.len();
     match column.data_type() {
-        DataType::Utf8 => span(column.as_string::<i32>().value_offsets(), rows).len() + OFFSET_BYTES * count,
-        DataType::Binary => span(column.as_binary::<i32>().value_offsets(), rows).len() + OFFSET_BYTES * count,
+        DataType::Utf8 => {
+            span(column.as_string::<i32>().value_offsets(), rows).len() + OFFSET_BYTES * count
+        }
+        DataType::Binary => {
+            span(column.as_binary::<i32>().value_offsets(), rows).len() + OFFSET_BYTES * count
+        }
         DataType::List(_) => {
             let list = column.as_list::<i32>();
             column_bytes(list.values(), span(list.value_offsets(), rows)) + OFFSET_BYTES * count
         }
-        DataType::Struct(_) => column.as_struct().columns().iter().map(|field| column_bytes(field, rows.clone())).sum(),
-        other => count * fixed_width(other).unwrap_or_else(|| column.get_array_memory_size() / column.len().max(1)),
+        DataType::Struct(_) => {
+            column.as_struct().columns().iter().map(|field| column_bytes(field, rows.clone())).sum()
+        }
+        other => {
+            count
+                * fixed_width(other)
+                    .unwrap_or_else(|| column.get_array_memory_size() / column.len().max(1))
+        }
     }
 }
 
@@ -105,19 +116,26 @@ pub(crate) fn average_row_bytes(batch: &RecordBatch) -> usize {
 /// A size that no row of these columns exceeds; at least 1.
 pub(crate) fn widest_row_bytes<'a>(columns: impl IntoIterator<Item = &'a ArrayRef>) -> usize {
     let longest = |offsets: &[i32]| {
-        let length = offsets.iter().zip(&offsets[1..]).map(|(start, end)| end.wrapping_sub(*start)).max();
+        let length =
+            offsets.iter().zip(&offsets[1..]).map(|(start, end)| end.wrapping_sub(*start)).max();
         length.and_then(|length| usize::try_from(length).ok()).unwrap_or(0) + OFFSET_BYTES
     };
     let widest = |column: &ArrayRef| match column.data_type() {
         DataType::Utf8 => longest(column.as_string::<i32>().value_offsets()),
         DataType::Binary => longest(column.as_binary::<i32>().value_offsets()),
-        other => fixed_width(other).or_else(|| (0..column.len()).map(|row| column_bytes(column, row..row + 1)).max()).unwrap_or(0),
+        other => fixed_width(other)
+            .or_else(|| (0..column.len()).map(|row| column_bytes(column, row..row + 1)).max())
+            .unwrap_or(0),
     };
     columns.into_iter().map(widest).sum::<usize>().max(1)
 }
 
 /// The batch in slices of at most so many bytes and rows. A slice has one row at least.
-pub(crate) fn slices(batch: RecordBatch, bytes_max: usize, rows_max: usize) -> impl Iterator<Item = RecordBatch> {
+pub(crate) fn slices(
+    batch: RecordBatch,
+    bytes_max: usize,
+    rows_max: usize,
+) -> impl Iterator<Item = RecordBatch> {
     let mut rest = Some(batch);
     std::iter::from_fn(move || {
         let batch = rest.take()?;
@@ -147,7 +165,8 @@ fn fitting_rows(batch: &RecordBatch, bytes_max: usize, rows_max: usize) -> usize
     fitting
 }
 
-/// The batch in buffers of its own if it is a small part of those that it has. Whoever keeps a batch keeps, and is charged for, its whole buffers.
+/// The batch in buffers of its own if it is a small part of those that it has. Whoever keeps a
+/// batch keeps, and is charged for, its whole buffers.
 pub fn compacted(batch: RecordBatch) -> Result<RecordBatch> {
     if get_record_batch_memory_size(&batch) <= 2 * total_bytes(&batch) + UNUSED_BYTES_MAX {
         return Ok(batch);
@@ -157,6 +176,11 @@ pub fn compacted(batch: RecordBatch) -> Result<RecordBatch> {
 
 /// A copy of some rows of a batch, which may have no columns.
 pub(crate) fn taken(batch: &RecordBatch, rows: &UInt64Array) -> Result<RecordBatch> {
-    let columns = batch.columns().iter().map(|column| take(column, rows, None)).collect::<Result<_, _>>()?;
-    Ok(RecordBatch::try_new_with_options(batch.schema(), columns, &RecordBatchOptions::new().with_row_count(Some(rows.len())))?)
+    let columns =
+        batch.columns().iter().map(|column| take(column, rows, None)).collect::<Result<_, _>>()?;
+    Ok(RecordBatch::try_new_with_options(
+        batch.schema(),
+        columns,
+        &RecordBatchOptions::new().with_row_count(Some(rows.len())),
+    )?)
 }

@@ -1,11 +1,14 @@
 //! The pool that grants and refuses reservations.
 //!
-//! Reservations are granted in the order in which they come, up to the limit. Those that can spill count twice: sorting and writing out what
-//! they hold takes as much again, and the operators that cannot spill need the room.
+//! Reservations are granted in the order in which they come, up to the limit. Those that can spill
+//! count twice: sorting and writing out what they hold takes as much again, and the operators that
+//! cannot spill need the room.
 //!
-//! Caches may [borrow](common::spare_memory) three quarters of the pool, less twice what is reserved.
+//! Caches may [borrow](common::spare_memory) three quarters of the pool, less twice what is
+//! reserved.
 //!
-//! A request is also an interruption point: a sort that merges its batches for a spill file calls no other code of ours until it has finished.
+//! A request is also an interruption point: a sort that merges its batches for a spill file calls
+//! no other code of ours until it has finished.
 
 use common::spare_memory::SPARE;
 use std::cell::Cell;
@@ -13,12 +16,16 @@ use std::fmt;
 
 use common::interrupt;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation, human_readable_size};
+use datafusion::execution::memory_pool::{
+    MemoryLimit, MemoryPool, MemoryReservation, human_readable_size,
+};
 use parking_lot::{Mutex, MutexGuard};
 
-/// A consumer with less than this fraction of the pool gains nothing by spilling: only the limit itself refuses it.
+/// A consumer with less than this fraction of the pool gains nothing by spilling: only the limit
+/// itself refuses it.
 const SMALL_CONSUMER_FRACTION: usize = 64;
-/// What one consumer holds before it spills. An aggregate puts all its groups into one batch, and a column of Arrow ends at 2 GB.
+/// What one consumer holds before it spills. An aggregate puts all its groups into one batch, and a
+/// column of Arrow ends at 2 GB.
 const SPILLABLE_BYTES_MAX: usize = 1 << 30;
 /// One pass over a state of this size takes milliseconds.
 const LARGE_STATE_BYTES: usize = 8 << 20;
@@ -74,10 +81,13 @@ impl StatementPool {
         if used.total.saturating_add(bytes) > self.limit {
             return false;
         }
-        if !reservation.consumer().can_spill() || reservation.size() < self.limit / SMALL_CONSUMER_FRACTION {
+        if !reservation.consumer().can_spill()
+            || reservation.size() < self.limit / SMALL_CONSUMER_FRACTION
+        {
             return true;
         }
-        used.total + used.spillable + 2 * bytes <= self.limit && reservation.size() + bytes <= SPILLABLE_BYTES_MAX
+        used.total + used.spillable + 2 * bytes <= self.limit
+            && reservation.size() + bytes <= SPILLABLE_BYTES_MAX
     }
 }
 
@@ -121,7 +131,8 @@ impl MemoryPool for StatementPool {
         let total = used.total;
         drop(used);
         Err(DataFusionError::ResourcesExhausted(format!(
-            "Failed on a request of {} for {}: statements use {} of the {} that they may use together.",
+            "Failed on a request of {} for {}: statements use {} of the {} that they may use \
+             together.",
             human_readable_size(additional),
             reservation.consumer().name(),
             human_readable_size(total),

@@ -1,4 +1,5 @@
-//! Data that does not fit into the budget: byte strings and batches in a file of the spill directory.
+//! Data that does not fit into the budget: byte strings and batches in a file of the spill
+//! directory.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -29,7 +30,8 @@ pub struct Extent {
     length: usize,
 }
 
-/// A temporary file that is appended to and read in any order. It is created when first written, and removed when this is dropped.
+/// A temporary file that is appended to and read in any order. It is created when first written,
+/// and removed when this is dropped.
 #[derive(Default)]
 pub struct SpillFile {
     open: Option<OpenFile>,
@@ -46,9 +48,11 @@ struct OpenFile {
 
 impl OpenFile {
     fn create() -> Result<Self, Report> {
-        let file = super::runtime().disk_manager.create_tmp_file("spilling").map_err(|e| report(&e))?;
+        let file =
+            super::runtime().disk_manager.create_tmp_file("spilling").map_err(|e| report(&e))?;
         let path = file.path().ok_or_else(|| Report::internal("a spill file has no path"))?;
-        let reader = File::open(path).map_err(|e| io_report("could not open a temporary file", &e))?;
+        let reader =
+            File::open(path).map_err(|e| io_report("could not open a temporary file", &e))?;
         Ok(Self { writer: file.open_writer().map_err(|e| report(&e))?, reader, _file: file })
     }
 }
@@ -70,7 +74,8 @@ impl SpillFile {
             Some(open) => open,
             none => none.insert(OpenFile::create()?),
         };
-        let written = open.writer.write_all(&self.pending).and_then(|()| open.writer.write_all(bytes));
+        let written =
+            open.writer.write_all(&self.pending).and_then(|()| open.writer.write_all(bytes));
         written.map_err(|e| io_report("could not write to a temporary file", &e))?;
         self.written = extent.offset + bytes.len() as u64;
         self.pending.clear();
@@ -80,29 +85,40 @@ impl SpillFile {
     /// Reads what [`Self::append`] added.
     pub fn read(&self, extent: Extent) -> Result<Vec<u8>, Report> {
         let missing = || Report::internal("an extent is not in its spill file");
-        if let Some(start) = extent.offset.checked_sub(self.written).and_then(|start| usize::try_from(start).ok()) {
-            return Ok(self.pending.get(start..start + extent.length).ok_or_else(missing)?.to_vec());
+        if let Some(start) =
+            extent.offset.checked_sub(self.written).and_then(|start| usize::try_from(start).ok())
+        {
+            return Ok(self
+                .pending
+                .get(start..start + extent.length)
+                .ok_or_else(missing)?
+                .to_vec());
         }
         let mut bytes = vec![0; extent.length];
-        let read = self.open.as_ref().ok_or_else(missing)?.reader.read_exact_at(&mut bytes, extent.offset);
+        let read =
+            self.open.as_ref().ok_or_else(missing)?.reader.read_exact_at(&mut bytes, extent.offset);
         read.map_err(|e| io_report("could not read from a temporary file", &e))?;
         Ok(bytes)
     }
 
     /// Adds a batch.
     pub fn append_batch(&mut self, batch: &RecordBatch) -> Result<Extent, Report> {
-        let encoded = StreamWriter::try_new(Vec::new(), batch.schema_ref()).and_then(|mut writer| {
-            writer.write(batch)?;
-            writer.into_inner()
-        });
+        let encoded =
+            StreamWriter::try_new(Vec::new(), batch.schema_ref()).and_then(|mut writer| {
+                writer.write(batch)?;
+                writer.into_inner()
+            });
         self.append(&encoded.map_err(|e| report(&e.into()))?)
     }
 
     /// Reads what [`Self::append_batch`] added.
     pub fn read_batch(&self, extent: Extent) -> Result<RecordBatch, Report> {
         let encoded = self.read(extent)?;
-        let batch = StreamReader::try_new(encoded.as_slice(), None).and_then(|mut reader| reader.next().transpose());
-        batch.map_err(|e| report(&e.into()))?.ok_or_else(|| Report::internal("a spilled batch is empty"))
+        let batch = StreamReader::try_new(encoded.as_slice(), None)
+            .and_then(|mut reader| reader.next().transpose());
+        batch
+            .map_err(|e| report(&e.into()))?
+            .ok_or_else(|| Report::internal("a spilled batch is empty"))
     }
 }
 
@@ -124,7 +140,11 @@ enum Spooled {
 impl Spools {
     pub(crate) fn new(count: usize) -> Self {
         let queues = std::iter::repeat_with(VecDeque::new).take(count).collect();
-        Self { queues, memory: Reservation::spillable("intermediate rows"), file: SpillFile::default() }
+        Self {
+            queues,
+            memory: Reservation::spillable("intermediate rows"),
+            file: SpillFile::default(),
+        }
     }
 
     pub(crate) fn push(&mut self, queue: usize, batch: RecordBatch) -> Result<(), Report> {

@@ -1,10 +1,12 @@
 //! The dependent join: for each row of an input, a plan that depends on the row.
 //!
-//! DataFusion turns some correlated subqueries into joins. What it cannot turn, or not without a change of meaning, is an [`Apply`]; see
-//! [`crate::optimizer::decorrelation`] for the choice and [`crate::exec::apply`] for how it runs.
+//! DataFusion turns some correlated subqueries into joins. What it cannot turn, or not without a
+//! change of meaning, is an [`Apply`]; see [`crate::optimizer::decorrelation`] for the choice and
+//! [`crate::exec::apply`] for how it runs.
 //!
-//! While a plan is optimised, the dependent plan is an input like any other, with the outer columns as `OuterReferenceColumn`s in it. Before operators
-//! are made of the plan, the node is *sealed*: it hides the dependent plan, which becomes operators once for each set of outer values.
+//! While a plan is optimised, the dependent plan is an input like any other, with the outer columns
+//! as `OuterReferenceColumn`s in it. Before operators are made of the plan, the node is *sealed*:
+//! it hides the dependent plan, which becomes operators once for each set of outer values.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -36,7 +38,8 @@ pub(crate) struct Apply {
     pub(crate) input: Arc<LogicalPlan>,
     pub(crate) dependent: Arc<LogicalPlan>,
     pub(crate) kind: ApplyKind,
-    /// A condition over the input: a row for which it does not hold needs no answer, and has NULL, or no row.
+    /// A condition over the input: a row for which it does not hold needs no answer, and has NULL,
+    /// or no row.
     pub(crate) guard: Option<Expr>,
     /// The qualifier of the column that a value or an existence becomes.
     name: String,
@@ -48,28 +51,48 @@ pub(crate) struct Apply {
 const RESULT: &str = "result";
 
 impl Apply {
-    pub(crate) fn new(input: Arc<LogicalPlan>, dependent: Arc<LogicalPlan>, kind: ApplyKind, name: String) -> Result<Self> {
+    pub(crate) fn new(
+        input: Arc<LogicalPlan>,
+        dependent: Arc<LogicalPlan>,
+        kind: ApplyKind,
+        name: String,
+    ) -> Result<Self> {
         let added = match kind {
             ApplyKind::Value => {
                 let ty = dependent.schema().field(0).data_type().clone();
-                DFSchema::new_with_metadata(vec![result_field(&name, ty, true)], Default::default())?
+                DFSchema::new_with_metadata(
+                    vec![result_field(&name, ty, true)],
+                    Default::default(),
+                )?
             }
-            ApplyKind::Exists => DFSchema::new_with_metadata(vec![result_field(&name, DataType::Boolean, false)], Default::default())?,
+            ApplyKind::Exists => DFSchema::new_with_metadata(
+                vec![result_field(&name, DataType::Boolean, false)],
+                Default::default(),
+            )?,
             ApplyKind::Inner => dependent.schema().as_ref().clone(),
             ApplyKind::Left => {
                 let nullable = |(qualifier, field): (Option<&TableReference>, &Arc<Field>)| {
                     (qualifier.cloned(), Arc::new(field.as_ref().clone().with_nullable(true)))
                 };
-                DFSchema::new_with_metadata(dependent.schema().iter().map(nullable).collect(), Default::default())?
+                DFSchema::new_with_metadata(
+                    dependent.schema().iter().map(nullable).collect(),
+                    Default::default(),
+                )?
             }
         };
-        let schema = crate::optimizer::functional_dependencies::without_dependencies(input.schema().join(&added)?)?;
+        let schema = crate::optimizer::functional_dependencies::without_dependencies(
+            input.schema().join(&added)?,
+        )?;
         Ok(Self { input, dependent, kind, guard: None, name, is_sealed: false, schema })
     }
 
     /// The apply that a plan ends with.
     pub(crate) fn of(plan: &LogicalPlan) -> Option<&Self> {
-        if let LogicalPlan::Extension(extension) = plan { extension.node.as_any().downcast_ref() } else { None }
+        if let LogicalPlan::Extension(extension) = plan {
+            extension.node.as_any().downcast_ref()
+        } else {
+            None
+        }
     }
 
     /// The same for the rows for which a condition holds.
@@ -79,7 +102,8 @@ impl Apply {
 
     /// The same over an input that has the columns which it names.
     pub(crate) fn over(&self, input: Arc<LogicalPlan>) -> Result<Self> {
-        Ok(Self::new(input, Arc::clone(&self.dependent), self.kind, self.name.clone())?.guarded(self.guard.clone()))
+        Ok(Self::new(input, Arc::clone(&self.dependent), self.kind, self.name.clone())?
+            .guarded(self.guard.clone()))
     }
 
     /// The column of a value or an existence.
@@ -99,11 +123,18 @@ impl Apply {
                 columns.insert(column.clone());
             }
         })?;
-        columns.into_iter().map(|column| Ok((column.clone(), self.input.schema().index_of_column(&column)?))).collect()
+        columns
+            .into_iter()
+            .map(|column| Ok((column.clone(), self.input.schema().index_of_column(&column)?)))
+            .collect()
     }
 }
 
-fn result_field(qualifier: &str, ty: DataType, nullable: bool) -> (Option<TableReference>, Arc<Field>) {
+fn result_field(
+    qualifier: &str,
+    ty: DataType,
+    nullable: bool,
+) -> (Option<TableReference>, Arc<Field>) {
     (Some(TableReference::bare(qualifier)), Arc::new(Field::new(RESULT, ty, nullable)))
 }
 
@@ -136,7 +167,9 @@ impl UserDefinedLogicalNodeCore for Apply {
 
     fn with_exprs_and_inputs(&self, exprs: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
         let mut inputs = inputs.into_iter().map(Arc::new);
-        let input = inputs.next().ok_or_else(|| DataFusionError::Internal("an apply has an input".into()))?;
+        let input = inputs
+            .next()
+            .ok_or_else(|| DataFusionError::Internal("an apply has an input".into()))?;
         let dependent = inputs.next().unwrap_or_else(|| Arc::clone(&self.dependent));
         let new = Self::new(input, dependent, self.kind, self.name.clone())?;
         Ok(Self { is_sealed: self.is_sealed, guard: exprs.into_iter().next(), ..new })
@@ -144,7 +177,8 @@ impl UserDefinedLogicalNodeCore for Apply {
 
     fn necessary_children_exprs(&self, output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {
         let width = self.input.schema().fields().len();
-        let mut of_input: BTreeSet<usize> = output_columns.iter().copied().filter(|at| *at < width).collect();
+        let mut of_input: BTreeSet<usize> =
+            output_columns.iter().copied().filter(|at| *at < width).collect();
         of_input.extend(self.outer_columns().ok()?.into_iter().map(|(_, at)| at));
         for column in self.guard.iter().flat_map(Expr::column_refs) {
             of_input.insert(self.input.schema().index_of_column(column).ok()?);
@@ -175,7 +209,9 @@ pub(crate) fn visit_outer(plan: &LogicalPlan, found: &mut dyn FnMut(&Column)) ->
 /// The plan with its outermost applies sealed, those in its subqueries as well.
 pub(crate) fn seal(plan: LogicalPlan) -> Result<LogicalPlan> {
     let sealed = plan.transform_down_with_subqueries(|node| match Apply::of(&node) {
-        Some(apply) if !apply.is_sealed => Ok(Transformed::yes(Apply { is_sealed: true, ..apply.clone() }.into_plan())),
+        Some(apply) if !apply.is_sealed => {
+            Ok(Transformed::yes(Apply { is_sealed: true, ..apply.clone() }.into_plan()))
+        }
         _ => Ok(Transformed::no(node)),
     })?;
     Ok(sealed.data)

@@ -1,5 +1,6 @@
-//! A subquery in a select list runs for the rows that need it: not at all when nobody reads its column, and not for those that ORDER BY … LIMIT leaves
-//! out. PostgreSQL spares them too, so that they cannot fail.
+//! A subquery in a select list runs for the rows that need it: not at all when nobody reads its
+//! column, and not for those that ORDER BY … LIMIT leaves out. PostgreSQL spares them too, so that
+//! they cannot fail.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -26,7 +27,11 @@ impl OptimizerRule for PlaceApplies {
         Some(ApplyOrder::TopDown)
     }
 
-    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        _: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
         let placed = match &plan {
             LogicalPlan::Projection(projection) => without_unread(projection)?,
             LogicalPlan::Sort(sort) => behind_first_rows(sort)?,
@@ -36,19 +41,31 @@ impl OptimizerRule for PlaceApplies {
     }
 }
 
-/// The applies right below a projection that add a column and do nothing else, the last one first; and what stands below them.
+/// The applies right below a projection that add a column and do nothing else, the last one first;
+/// and what stands below them.
 fn chain(projection: &Projection) -> (Vec<&Apply>, &Arc<LogicalPlan>) {
-    let adds_column = |apply: &&Apply| matches!(apply.kind, ApplyKind::Value | ApplyKind::Exists) && !is_volatile_plan(&apply.dependent);
+    let adds_column = |apply: &&Apply| {
+        matches!(apply.kind, ApplyKind::Value | ApplyKind::Exists)
+            && !is_volatile_plan(&apply.dependent)
+    };
     let first = Apply::of(&projection.input).filter(adds_column);
-    let applies: Vec<&Apply> = std::iter::successors(first, |apply| Apply::of(&apply.input).filter(adds_column)).collect();
+    let applies: Vec<&Apply> =
+        std::iter::successors(first, |apply| Apply::of(&apply.input).filter(adds_column)).collect();
     let below = applies.last().map_or(&projection.input, |apply| &apply.input);
     (applies, below)
 }
 
 /// The projection over these applies, and them over other rows.
-fn rebuilt(projection: &Projection, applies: &[&Apply], rows: Arc<LogicalPlan>) -> Result<LogicalPlan> {
-    let input = applies.iter().try_rfold(rows, |input, apply| apply.over(input).map(|apply| Arc::new(apply.into_plan())))?;
-    Projection::try_new_with_schema(projection.expr.clone(), input, Arc::clone(&projection.schema)).map(LogicalPlan::Projection)
+fn rebuilt(
+    projection: &Projection,
+    applies: &[&Apply],
+    rows: Arc<LogicalPlan>,
+) -> Result<LogicalPlan> {
+    let input = applies.iter().try_rfold(rows, |input, apply| {
+        apply.over(input).map(|apply| Arc::new(apply.into_plan()))
+    })?;
+    Projection::try_new_with_schema(projection.expr.clone(), input, Arc::clone(&projection.schema))
+        .map(LogicalPlan::Projection)
 }
 
 fn without_unread(projection: &Projection) -> Result<Option<LogicalPlan>> {
@@ -56,7 +73,8 @@ fn without_unread(projection: &Projection) -> Result<Option<LogicalPlan>> {
     if applies.is_empty() || projection.expr.iter().any(has_subquery) {
         return Ok(None);
     }
-    let mut read: HashSet<Column> = projection.expr.iter().flat_map(Expr::column_refs).cloned().collect();
+    let mut read: HashSet<Column> =
+        projection.expr.iter().flat_map(Expr::column_refs).cloned().collect();
     let mut kept = Vec::with_capacity(applies.len());
     for apply in &applies {
         if apply.result().try_as_col().is_some_and(|result| read.contains(result)) {
@@ -68,24 +86,40 @@ fn without_unread(projection: &Projection) -> Result<Option<LogicalPlan>> {
     (kept.len() < applies.len()).then(|| rebuilt(projection, &kept, Arc::clone(below))).transpose()
 }
 
-/// A sort that keeps its first rows stands once more below the applies, if they have no part in its keys.
+/// A sort that keeps its first rows stands once more below the applies, if they have no part in its
+/// keys.
 fn behind_first_rows(sort: &Sort) -> Result<Option<LogicalPlan>> {
-    let (Some(fetch), LogicalPlan::Projection(projection)) = (sort.fetch, sort.input.as_ref()) else { return Ok(None) };
+    let (Some(fetch), LogicalPlan::Projection(projection)) = (sort.fetch, sort.input.as_ref())
+    else {
+        return Ok(None);
+    };
     let (applies, below) = chain(projection);
-    if applies.is_empty() || below.max_rows().is_some_and(|rows| rows <= fetch) || projection.expr.iter().any(Expr::is_volatile) {
+    if applies.is_empty()
+        || below.max_rows().is_some_and(|rows| rows <= fetch)
+        || projection.expr.iter().any(Expr::is_volatile)
+    {
         return Ok(None);
     }
-    let computed = |part: Expr| match part.try_as_col().and_then(|column| projection.schema.maybe_index_of_column(column)) {
+    let computed = |part: Expr| match part
+        .try_as_col()
+        .and_then(|column| projection.schema.maybe_index_of_column(column))
+    {
         Some(at) => Ok(Transformed::yes(projection.expr[at].clone().unalias())),
         None => Ok(Transformed::no(part)),
     };
     let key = |key: &SortExpr| Ok(key.with_expr(key.expr.clone().transform_up(computed)?.data));
     let keys = sort.expr.iter().map(key).collect::<Result<Vec<_>>>()?;
-    let is_known =
-        |key: &SortExpr| !has_subquery(&key.expr) && key.expr.column_refs().iter().all(|column| below.schema().has_column(column));
+    let is_known = |key: &SortExpr| {
+        !has_subquery(&key.expr)
+            && key.expr.column_refs().iter().all(|column| below.schema().has_column(column))
+    };
     if !keys.iter().all(is_known) {
         return Ok(None);
     }
-    let first_rows = LogicalPlan::Sort(Sort { expr: keys, input: Arc::clone(below), fetch: Some(fetch) });
-    Ok(Some(LogicalPlan::Sort(Sort { input: Arc::new(rebuilt(projection, &applies, Arc::new(first_rows))?), ..sort.clone() })))
+    let first_rows =
+        LogicalPlan::Sort(Sort { expr: keys, input: Arc::clone(below), fetch: Some(fetch) });
+    Ok(Some(LogicalPlan::Sort(Sort {
+        input: Arc::new(rebuilt(projection, &applies, Arc::new(first_rows))?),
+        ..sort.clone()
+    })))
 }

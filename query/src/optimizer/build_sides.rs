@@ -1,4 +1,5 @@
-//! A hash join holds its left input in memory. This rule exchanges the inputs where the right one is expected to be much the smaller.
+//! A hash join holds its left input in memory. This rule exchanges the inputs where the right one
+//! is expected to be much the smaller.
 
 use std::sync::Arc;
 
@@ -22,13 +23,22 @@ const CLEARLY: f64 = 2.0;
 pub(crate) struct BuildSmallerSides;
 
 impl PhysicalOptimizerRule for BuildSmallerSides {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut estimator = Estimator::new(Facts::of(config)?);
         let chosen = plan.transform_up(|node| {
-            let may_swap = |join: &&HashJoinExec| !join.null_aware && join.join_type().supports_swap();
-            let Some(join) = node.downcast_ref::<HashJoinExec>().filter(may_swap) else { return Ok(Transformed::no(node)) };
+            let may_swap =
+                |join: &&HashJoinExec| !join.null_aware && join.join_type().supports_swap();
+            let Some(join) = node.downcast_ref::<HashJoinExec>().filter(may_swap) else {
+                return Ok(Transformed::no(node));
+            };
             let left = estimator.rows(join.left()).filter(|left| *left >= SMALL_ROWS);
-            if left.is_some_and(|left| estimator.rows(join.right()).is_some_and(|right| right * CLEARLY < left)) {
+            if left.is_some_and(|left| {
+                estimator.rows(join.right()).is_some_and(|right| right * CLEARLY < left)
+            }) {
                 return join.swap_inputs(*join.partition_mode()).map(Transformed::yes);
             }
             Ok(Transformed::no(node))

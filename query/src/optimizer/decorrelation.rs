@@ -1,9 +1,11 @@
 //! Which correlated subqueries DataFusion may turn into joins; all others become [`Apply`]s.
 //!
-//! DataFusion's rules pull a subquery's correlated conditions up through everything that stands above them. That keeps the meaning for filters,
-//! projections, inner joins, and for one aggregate without groups when each condition is `inner column = outer expression`. It does not for outer
-//! joins, windows, limits and set operations, so only subqueries of those shapes are left to it ([`Shape`]); and where it gives one up after all,
-//! [`ApplyTheRest`] makes an apply of it. So is a subquery without correlation of which DataFusion would not see that it may be NULL.
+//! DataFusion's rules pull a subquery's correlated conditions up through everything that stands
+//! above them. That keeps the meaning for filters, projections, inner joins, and for one aggregate
+//! without groups when each condition is `inner column = outer expression`. It does not for outer
+//! joins, windows, limits and set operations, so only subqueries of those shapes are left to it
+//! ([`Shape`]); and where it gives one up after all, [`ApplyTheRest`] makes an apply of it. So is a
+//! subquery without correlation of which DataFusion would not see that it may be NULL.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,10 +17,13 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    BinaryExpr, Case, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection, Subquery, ident, lit,
+    BinaryExpr, Case, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection,
+    Subquery, ident, lit,
 };
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
-use functions::effects::{fails_readily, has_part, has_subquery, hides_null, is_volatile_plan, plan_has_part, subquery_of};
+use functions::effects::{
+    fails_readily, has_part, has_subquery, hides_null, is_volatile_plan, plan_has_part, subquery_of,
+};
 
 use crate::optimizer::apply::{Apply, ApplyKind, visit_outer};
 use crate::optimizer::correlated_names::distinguish;
@@ -28,7 +33,8 @@ pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !plan_has_subquery(&plan)? {
         return Ok(plan);
     }
-    Applier { next: 0, prefix: "apply", trusts: true, guard: None, rewritten: HashMap::new() }.plan(plan)
+    Applier { next: 0, prefix: "apply", trusts: true, guard: None, rewritten: HashMap::new() }
+        .plan(plan)
 }
 
 /// Makes applies of the correlated subqueries that are left.
@@ -44,11 +50,24 @@ impl OptimizerRule for ApplyTheRest {
         None
     }
 
-    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        _: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
         if !plan_has_subquery(&plan)? {
             return Ok(Transformed::no(plan));
         }
-        Ok(Transformed::yes(Applier { next: 0, prefix: "rest", trusts: false, guard: None, rewritten: HashMap::new() }.plan(plan)?))
+        Ok(Transformed::yes(
+            Applier {
+                next: 0,
+                prefix: "rest",
+                trusts: false,
+                guard: None,
+                rewritten: HashMap::new(),
+            }
+            .plan(plan)?,
+        ))
     }
 }
 
@@ -65,15 +84,23 @@ impl<R: OptimizerRule> OptimizerRule for Tolerant<R> {
         self.0.apply_order()
     }
 
-    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
         let is_candidate = match &plan {
             LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => {
-                node_has_subquery(&plan)?
-                    && !plan.expressions().iter().any(|expr| {
-                        has_part(expr, |part| lacks_key(part) || matches!(part, Expr::ScalarSubquery(inner) if loses_constant(inner)))
+                node_has_subquery(&plan)? && !plan.expressions().iter().any(|expr| {
+                    has_part(expr, |part| {
+                        lacks_key(part)
+                            || matches!(part, Expr::ScalarSubquery(inner) if loses_constant(inner))
                     })
+                })
             }
-            LogicalPlan::Join(join) => matches!(join.right.as_ref(), LogicalPlan::Subquery(inner) if !loses_constant(inner)),
+            LogicalPlan::Join(join) => {
+                matches!(join.right.as_ref(), LogicalPlan::Subquery(inner) if !loses_constant(inner))
+            }
             _ => false,
         };
         if !is_candidate {
@@ -84,20 +111,25 @@ impl<R: OptimizerRule> OptimizerRule for Tolerant<R> {
     }
 }
 
-/// The join that knows of NULLs on the right of NOT IN needs a key from the left. The rule that makes it goes into subqueries by itself.
+/// The join that knows of NULLs on the right of NOT IN needs a key from the left. The rule that
+/// makes it goes into subqueries by itself.
 fn lacks_key(part: &Expr) -> bool {
     let is_keyless = |part: &Expr| matches!(part, Expr::InSubquery(within) if within.negated && !within.expr.any_column_refs());
-    is_keyless(part) || subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, is_keyless))
+    is_keyless(part)
+        || subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, is_keyless))
 }
 
-/// Whether a constant stands beside a correlated aggregate: a join would make NULL of it where there are no rows.
+/// Whether a constant stands beside a correlated aggregate: a join would make NULL of it where
+/// there are no rows.
 fn loses_constant(subquery: &Subquery) -> bool {
     let (mut plan, mut has_constant) = (subquery.subquery.as_ref(), false);
     while let LogicalPlan::Projection(projection) = plan {
         has_constant |= !projection.expr.iter().all(Expr::any_column_refs);
         plan = &projection.input;
     }
-    has_constant && matches!(plan, LogicalPlan::Aggregate(_)) && !subquery.outer_ref_columns.is_empty()
+    has_constant
+        && matches!(plan, LogicalPlan::Aggregate(_))
+        && !subquery.outer_ref_columns.is_empty()
 }
 
 /// Whether a node's own expressions hold subqueries.
@@ -112,14 +144,18 @@ fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {
 
 /// Whether a plan holds a subquery, in an expression or behind LATERAL.
 fn plan_has_subquery(plan: &LogicalPlan) -> Result<bool> {
-    Ok(plan.exists(|node| Ok(matches!(node, LogicalPlan::Subquery(_))))? || plan_has_part(plan, |part| subquery_of(part).is_some()))
+    Ok(plan.exists(|node| Ok(matches!(node, LogicalPlan::Subquery(_))))?
+        || plan_has_part(plan, |part| subquery_of(part).is_some()))
 }
 
 /// Whether an expression is a subquery that cannot stay as it is.
 fn needs_more(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarSubquery(Subquery { subquery: plan, outer_ref_columns, .. }) => {
-            !outer_ref_columns.is_empty() || hides_null(plan) || is_volatile_plan(plan) || crate::exec::recursion::reads_working_table(plan)
+            !outer_ref_columns.is_empty()
+                || hides_null(plan)
+                || is_volatile_plan(plan)
+                || crate::exec::recursion::reads_working_table(plan)
         }
         other => subquery_of(other).is_some(),
     }
@@ -130,15 +166,22 @@ fn may_have_rows(plan: &LogicalPlan) -> bool {
     plan.max_rows().is_none_or(|rows| rows > 1)
 }
 
-/// Whether computing a plan may end in an error that the data make: then it must not run where CASE does not ask for it.
+/// Whether computing a plan may end in an error that the data make: then it must not run where CASE
+/// does not ask for it.
 fn may_fail(plan: &LogicalPlan) -> bool {
-    may_have_rows(plan) || plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(_) | Expr::Cast(_)))
+    may_have_rows(plan)
+        || plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(_) | Expr::Cast(_)))
 }
 
-/// Whether an operand of AND or OR keeps rows from a subquery in the next one that would fail for them.
+/// Whether an operand of AND or OR keeps rows from a subquery in the next one that would fail for
+/// them.
 fn is_guard(first: &Expr, next: &Expr) -> bool {
     let is_risky = |part: &Expr| match part {
-        Expr::ScalarSubquery(inner) if !inner.outer_ref_columns.is_empty() && may_have_rows(&inner.subquery) => true,
+        Expr::ScalarSubquery(inner)
+            if !inner.outer_ref_columns.is_empty() && may_have_rows(&inner.subquery) =>
+        {
+            true
+        }
         _ => subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, fails_readily)),
     };
     has_part(next, is_risky) && !has_subquery(first) && !first.is_volatile()
@@ -150,9 +193,11 @@ struct Applier {
     prefix: &'static str,
     /// Whether a subquery of a shape that DataFusion turns into a join is left to it.
     trusts: bool,
-    /// Where the expression that is being rewritten counts: inside of a branch of CASE, its condition.
+    /// Where the expression that is being rewritten counts: inside of a branch of CASE, its
+    /// condition.
     guard: Option<Expr>,
-    /// Inner plans by their address, each with what it became. A condition may be rewritten twice, which would double the work at each level of nesting.
+    /// Inner plans by their address, each with what it became. A condition may be rewritten twice,
+    /// which would double the work at each level of nesting.
     rewritten: HashMap<*const LogicalPlan, [Arc<LogicalPlan>; 2]>,
 }
 
@@ -192,27 +237,55 @@ impl Applier {
         distinguish(subquery, || self.name())
     }
 
-    /// Replaces the subqueries of an expression that have to be applied by columns of applies on `input`.
-    fn expression(&mut self, expr: Expr, input: &mut Arc<LogicalPlan>, in_filter: bool, in_projection: bool) -> Result<Expr> {
+    /// Replaces the subqueries of an expression that have to be applied by columns of applies on
+    /// `input`.
+    fn expression(
+        &mut self,
+        expr: Expr,
+        input: &mut Arc<LogicalPlan>,
+        in_filter: bool,
+        in_projection: bool,
+    ) -> Result<Expr> {
         let rewritten = expr.transform_down(|part| {
             let done = |expr| Ok(Transformed::new(expr, true, TreeNodeRecursion::Jump));
             match part {
-                Expr::Case(case) if case.expr.as_deref().is_none_or(|operand| *operand == lit(true)) && holds_subquery(&case) => {
+                Expr::Case(case)
+                    if case.expr.as_deref().is_none_or(|operand| *operand == lit(true))
+                        && holds_subquery(&case) =>
+                {
                     done(self.case(case, input, in_filter, in_projection)?)
                 }
-                Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) if is_guard(&left, &right) => {
-                    let is_open = if op == Operator::Or { left.clone().is_not_true() } else { left.clone().is_not_false() };
-                    let right = self.case(Case::new(None, vec![(Box::new(is_open), right)], None), input, false, false)?;
+                Expr::BinaryExpr(BinaryExpr {
+                    left,
+                    op: op @ (Operator::And | Operator::Or),
+                    right,
+                }) if is_guard(&left, &right) => {
+                    let is_open = if op == Operator::Or {
+                        left.clone().is_not_true()
+                    } else {
+                        left.clone().is_not_false()
+                    };
+                    let right = self.case(
+                        Case::new(None, vec![(Box::new(is_open), right)], None),
+                        input,
+                        false,
+                        false,
+                    )?;
                     done(Expr::BinaryExpr(BinaryExpr { left, op, right: Box::new(right) }))
                 }
                 Expr::ScalarSubquery(subquery) => {
                     let subquery = self.inside(subquery)?;
                     let is_correlated = !subquery.outer_ref_columns.is_empty();
-                    let trusted =
-                        is_correlated && (in_filter || in_projection) && self.trusts && Shape::Aggregate.fits(&subquery, input.schema())?;
-                    // One that stays is run before any row has asked for it. In a filter that is worth it: its value goes to the scans.
-                    let may_have_more = !is_correlated && !in_filter && may_have_rows(&subquery.subquery);
-                    let is_needless = may_have_more || self.guard.is_some() && may_fail(&subquery.subquery);
+                    let trusted = is_correlated
+                        && (in_filter || in_projection)
+                        && self.trusts
+                        && Shape::Aggregate.fits(&subquery, input.schema())?;
+                    // One that stays is run before any row has asked for it. In a filter that is
+                    // worth it: its value goes to the scans.
+                    let may_have_more =
+                        !is_correlated && !in_filter && may_have_rows(&subquery.subquery);
+                    let is_needless =
+                        may_have_more || self.guard.is_some() && may_fail(&subquery.subquery);
                     if !is_needless && trusted {
                         return done(Expr::ScalarSubquery(self.distinguished(subquery)?));
                     }
@@ -223,9 +296,13 @@ impl Applier {
                 }
                 Expr::Exists(Exists { subquery, negated }) => {
                     let subquery = self.inside(subquery)?;
-                    let trusted = in_filter && self.trusts && Shape::Rows.fits(&subquery, input.schema())?;
+                    let trusted =
+                        in_filter && self.trusts && Shape::Rows.fits(&subquery, input.schema())?;
                     if trusted {
-                        return done(Expr::Exists(Exists { subquery: self.distinguished(subquery)?, negated }));
+                        return done(Expr::Exists(Exists {
+                            subquery: self.distinguished(subquery)?,
+                            negated,
+                        }));
                     }
                     let found = self.apply(input, subquery.subquery, ApplyKind::Exists)?;
                     done(if negated { Expr::Not(Box::new(found)) } else { found })
@@ -234,17 +311,27 @@ impl Applier {
                     // A join's condition can hold no subquery.
                     let expr = Box::new(self.expression(*expr, input, false, false)?);
                     let subquery = self.inside(subquery)?;
-                    // A value of the query around would become a condition for the rows of both sides, and its NULL one that holds for none.
+                    // A value of the query around would become a condition for the rows of both
+                    // sides, and its NULL one that holds for none.
                     let is_own = !expr.contains_outer();
-                    let trusted = is_own && in_filter && self.trusts && Shape::Rows.fits(&subquery, input.schema())?;
+                    let trusted = is_own
+                        && in_filter
+                        && self.trusts
+                        && Shape::Rows.fits(&subquery, input.schema())?;
                     if trusted {
-                        return done(Expr::InSubquery(InSubquery { expr, subquery: self.distinguished(subquery)?, negated }));
+                        return done(Expr::InSubquery(InSubquery {
+                            expr,
+                            subquery: self.distinguished(subquery)?,
+                            negated,
+                        }));
                     }
                     // The binder leaves IN as it is only where NULL means the same as FALSE.
-                    let column = Expr::Column(Column::from(subquery.subquery.schema().qualified_field(0)));
+                    let column =
+                        Expr::Column(Column::from(subquery.subquery.schema().qualified_field(0)));
                     let equal = to_outer(*expr, input.schema())?.eq(column);
                     let condition = if negated { Expr::IsNotFalse(Box::new(equal)) } else { equal };
-                    let matching = LogicalPlan::Filter(Filter::try_new(condition, subquery.subquery)?);
+                    let matching =
+                        LogicalPlan::Filter(Filter::try_new(condition, subquery.subquery)?);
                     let found = self.apply(input, Arc::new(matching), ApplyKind::Exists)?;
                     done(if negated { Expr::Not(Box::new(found)) } else { found })
                 }
@@ -255,21 +342,39 @@ impl Applier {
     }
 
     /// The subqueries of a branch are asked for the rows that take it alone.
-    fn case(&mut self, case: Case, input: &mut Arc<LogicalPlan>, in_filter: bool, in_projection: bool) -> Result<Expr> {
+    fn case(
+        &mut self,
+        case: Case,
+        input: &mut Arc<LogicalPlan>,
+        in_filter: bool,
+        in_projection: bool,
+    ) -> Result<Expr> {
         let around = self.guard.take();
-        // Which of the conditions so far is the first to hold: as a CASE, so that none is computed where an earlier one holds.
+        // Which of the conditions so far is the first to hold: as a CASE, so that none is computed
+        // where an earlier one holds.
         let guard = |conditions: &[Expr], wanted: Option<usize>| -> Expr {
             let outside = around.iter().map(|around| (around.clone().is_not_true(), false));
-            let within = conditions.iter().enumerate().map(|(at, condition)| (condition.clone(), wanted == Some(at)));
-            let whens: Vec<_> = outside.chain(within).map(|(when, holds)| (Box::new(when), Box::new(lit(holds)))).collect();
-            if whens.is_empty() { lit(true) } else { Expr::Case(Case::new(None, whens, Some(Box::new(lit(wanted.is_none()))))) }
+            let within = conditions
+                .iter()
+                .enumerate()
+                .map(|(at, condition)| (condition.clone(), wanted == Some(at)));
+            let whens: Vec<_> = outside
+                .chain(within)
+                .map(|(when, holds)| (Box::new(when), Box::new(lit(holds))))
+                .collect();
+            if whens.is_empty() {
+                lit(true)
+            } else {
+                Expr::Case(Case::new(None, whens, Some(Box::new(lit(wanted.is_none())))))
+            }
         };
         let mut conditions = Vec::with_capacity(case.when_then_expr.len());
         let mut when_then_expr = Vec::with_capacity(case.when_then_expr.len());
         for (when, then) in case.when_then_expr {
             self.guard = Some(guard(&conditions, None));
             let when = self.expression(*when, input, in_filter, in_projection)?;
-            // A condition that still holds a subquery is known only later, and a volatile one may answer otherwise then.
+            // A condition that still holds a subquery is known only later, and a volatile one may
+            // answer otherwise then.
             if !has_subquery(&when) && !when.is_volatile() {
                 conditions.push(when.clone());
                 self.guard = Some(guard(&conditions, Some(conditions.len() - 1)));
@@ -279,19 +384,31 @@ impl Applier {
         }
         self.guard = Some(guard(&conditions, None));
         let else_expr = match case.else_expr {
-            Some(otherwise) => Some(Box::new(self.expression(*otherwise, input, in_filter, in_projection)?)),
+            Some(otherwise) => {
+                Some(Box::new(self.expression(*otherwise, input, in_filter, in_projection)?))
+            }
             None => None,
         };
         self.guard = around;
         Ok(Expr::Case(Case { expr: case.expr, when_then_expr, else_expr }))
     }
 
-    fn apply(&mut self, input: &mut Arc<LogicalPlan>, dependent: Arc<LogicalPlan>, kind: ApplyKind) -> Result<Expr> {
+    fn apply(
+        &mut self,
+        input: &mut Arc<LogicalPlan>,
+        dependent: Arc<LogicalPlan>,
+        kind: ApplyKind,
+    ) -> Result<Expr> {
         // Binding may say one subquery twice, as for COALESCE: it runs once.
         let guard = self.guard.clone().filter(|guard| *guard != lit(true));
-        let is_same =
-            |known: &&Apply| known.kind == kind && known.dependent == dependent && (known.guard.is_none() || known.guard == guard);
-        if let Some(known) = std::iter::successors(Apply::of(input), |apply| Apply::of(&apply.input)).find(is_same) {
+        let is_same = |known: &&Apply| {
+            known.kind == kind
+                && known.dependent == dependent
+                && (known.guard.is_none() || known.guard == guard)
+        };
+        if let Some(known) =
+            std::iter::successors(Apply::of(input), |apply| Apply::of(&apply.input)).find(is_same)
+        {
             return Ok(known.result());
         }
         let apply = Apply::new(Arc::clone(input), dependent, kind, self.name())?.guarded(guard);
@@ -357,15 +474,17 @@ impl Applier {
         Ok(rewritten)
     }
 
-    /// A node without an input, or with several: only the plans inside its subqueries are rewritten.
+    /// A node without an input, or with several: only the plans inside its subqueries are
+    /// rewritten.
     fn leaf(&mut self, node: LogicalPlan) -> Result<LogicalPlan> {
         Ok(node.map_subqueries(|inner| Ok(Transformed::yes(self.plan(inner)?)))?.data)
     }
 
     fn join(&mut self, join: Join) -> Result<LogicalPlan> {
         if let LogicalPlan::Subquery(subquery) = join.right.as_ref() {
-            let trusted =
-                self.trusts && (Shape::Rows.fits(subquery, join.left.schema())? || Shape::Aggregate.fits(subquery, join.left.schema())?);
+            let trusted = self.trusts
+                && (Shape::Rows.fits(subquery, join.left.schema())?
+                    || Shape::Aggregate.fits(subquery, join.left.schema())?);
             let plain = !join.filter.as_ref().is_some_and(has_subquery);
             if trusted && plain && join.join_type == JoinType::Inner {
                 let right = Arc::new(LogicalPlan::Subquery(self.distinguished(subquery.clone())?));
@@ -378,7 +497,10 @@ impl Applier {
         if !node_has_subquery(&node)? {
             return Ok(node);
         }
-        let needs_apply = join.filter.as_ref().is_some_and(|filter| filter.exists(|part| Ok(needs_more(part))).unwrap_or(true));
+        let needs_apply = join
+            .filter
+            .as_ref()
+            .is_some_and(|filter| filter.exists(|part| Ok(needs_more(part))).unwrap_or(true));
         if !needs_apply {
             return self.leaf(node);
         }
@@ -390,7 +512,8 @@ impl Applier {
             JoinType::Right => {
                 let columns = join.schema.columns();
                 let dependent = Arc::clone(&join.left);
-                let swapped = Join { left: Arc::clone(&join.right), join_type: JoinType::Left, ..join };
+                let swapped =
+                    Join { left: Arc::clone(&join.right), join_type: JoinType::Left, ..join };
                 let plan = self.lateral(swapped, dependent)?;
                 restore(Arc::new(plan), columns)
             }
@@ -401,21 +524,47 @@ impl Applier {
     /// The left join, and the right side's rows that have no partner.
     fn full_join(&mut self, join: Join) -> Result<LogicalPlan> {
         let columns = join.schema.columns();
-        let condition = to_outer(condition_of(&join).unwrap_or_else(|| lit(true)), join.right.schema())?;
+        let condition =
+            to_outer(condition_of(&join).unwrap_or_else(|| lit(true)), join.right.schema())?;
         let partners = Arc::new(self.filter(Filter::try_new(condition, Arc::clone(&join.left))?)?);
         let mut right = Arc::clone(&join.right);
         let has_partner = self.apply(&mut right, partners, ApplyKind::Exists)?;
-        let nulls = join.left.schema().fields().iter().map(|field| ScalarValue::try_from(field.data_type()).map(lit));
-        let padded: Vec<Expr> =
-            nulls.chain(join.right.schema().columns().into_iter().map(|c| Ok(Expr::Column(c)))).collect::<Result<_>>()?;
+        let nulls = join
+            .left
+            .schema()
+            .fields()
+            .iter()
+            .map(|field| ScalarValue::try_from(field.data_type()).map(lit));
+        let padded: Vec<Expr> = nulls
+            .chain(join.right.schema().columns().into_iter().map(|c| Ok(Expr::Column(c))))
+            .collect::<Result<_>>()?;
         // A union's columns have no qualifiers.
         let names: Vec<String> = columns.iter().map(|_| self.name()).collect();
-        let named = |values: Vec<Expr>| values.into_iter().zip(&names).map(|(value, name)| value.alias(name)).collect::<Vec<_>>();
-        let lonely = LogicalPlanBuilder::from(right).filter(!has_partner)?.project(named(padded))?.build()?;
+        let named = |values: Vec<Expr>| {
+            values
+                .into_iter()
+                .zip(&names)
+                .map(|(value, name)| value.alias(name))
+                .collect::<Vec<_>>()
+        };
+        let lonely = LogicalPlanBuilder::from(right)
+            .filter(!has_partner)?
+            .project(named(padded))?
+            .build()?;
         let dependent = Arc::clone(&join.right);
-        let left = LogicalPlanBuilder::from(self.lateral(Join { join_type: JoinType::Left, ..join }, dependent)?);
-        let both = left.project(named(columns.iter().cloned().map(Expr::Column).collect()))?.union(lonely)?;
-        both.project(names.iter().zip(columns).map(|(name, column)| ident(name).alias_qualified(column.relation, column.name)))?.build()
+        let left = LogicalPlanBuilder::from(
+            self.lateral(Join { join_type: JoinType::Left, ..join }, dependent)?,
+        );
+        let both = left
+            .project(named(columns.iter().cloned().map(Expr::Column).collect()))?
+            .union(lonely)?;
+        both.project(
+            names
+                .iter()
+                .zip(columns)
+                .map(|(name, column)| ident(name).alias_qualified(column.relation, column.name)),
+        )?
+        .build()
     }
 
     /// A join whose right side, or whose condition, is computed for each row of the left side.
@@ -432,7 +581,8 @@ impl Applier {
                 Ok(Apply::new(left, dependent, ApplyKind::Left, self.name())?.into_plan())
             }
             _ => {
-                let applied = Apply::new(left, dependent, ApplyKind::Inner, self.name())?.into_plan();
+                let applied =
+                    Apply::new(left, dependent, ApplyKind::Inner, self.name())?.into_plan();
                 match condition {
                     Some(condition) => self.filter(Filter::try_new(condition, Arc::new(applied))?),
                     None => Ok(applied),
@@ -456,15 +606,22 @@ fn restore(input: Arc<LogicalPlan>, columns: Vec<Column>) -> Result<LogicalPlan>
     if input.schema().columns() == columns {
         return Ok(Arc::unwrap_or_clone(input));
     }
-    Ok(LogicalPlan::Projection(Projection::try_new(columns.into_iter().map(Expr::Column).collect(), input)?))
+    Ok(LogicalPlan::Projection(Projection::try_new(
+        columns.into_iter().map(Expr::Column).collect(),
+        input,
+    )?))
 }
 
-/// An expression over a row as the row's dependent plan says it. Subqueries in it name these columns as outer ones already.
+/// An expression over a row as the row's dependent plan says it. Subqueries in it name these
+/// columns as outer ones already.
 fn to_outer(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     let outer = expr.transform_up(|part| match part {
         Expr::Column(column) if schema.has_column(&column) => {
             let field = schema.qualified_field_from_column(&column)?.1;
-            Ok::<_, DataFusionError>(Transformed::yes(Expr::OuterReferenceColumn(Arc::clone(field), column)))
+            Ok::<_, DataFusionError>(Transformed::yes(Expr::OuterReferenceColumn(
+                Arc::clone(field),
+                column,
+            )))
         }
         other => Ok(Transformed::no(other)),
     })?;
@@ -482,9 +639,14 @@ enum Shape {
 
 impl Shape {
     fn fits(self, subquery: &Subquery, around: &DFSchema) -> Result<bool> {
-        // Without correlation there is nothing to pull up, whatever the subqueries in its own expressions name.
-        let is_dependent = |node: &LogicalPlan| Ok(node.contains_outer_reference() || Apply::of(node).is_some());
-        if self == Self::Rows && subquery.outer_ref_columns.is_empty() && !subquery.subquery.exists(is_dependent)? {
+        // Without correlation there is nothing to pull up, whatever the subqueries in its own
+        // expressions name.
+        let is_dependent =
+            |node: &LogicalPlan| Ok(node.contains_outer_reference() || Apply::of(node).is_some());
+        if self == Self::Rows
+            && subquery.outer_ref_columns.is_empty()
+            && !subquery.subquery.exists(is_dependent)?
+        {
             return Ok(true);
         }
         // All outer references mean the query right around.
@@ -515,23 +677,32 @@ fn plan_names_outer(plan: &LogicalPlan, around: &DFSchema) -> bool {
 
 fn aggregate(plan: &LogicalPlan, around: &DFSchema) -> Result<bool> {
     match plan {
-        LogicalPlan::Projection(projection) if !projection.expr.iter().any(|e| names_outer(e, around)) => {
+        LogicalPlan::Projection(projection)
+            if !projection.expr.iter().any(|e| names_outer(e, around)) =>
+        {
             aggregate(&projection.input, around)
         }
         LogicalPlan::Aggregate(node) => {
-            let plain = node.group_expr.is_empty() && !node.aggr_expr.iter().any(|e| names_outer(e, around) || has_part(e, needs_own_rows));
+            let plain = node.group_expr.is_empty()
+                && !node
+                    .aggr_expr
+                    .iter()
+                    .any(|e| names_outer(e, around) || has_part(e, needs_own_rows));
             Ok(plain && path(&node.input, true, around)?)
         }
         _ => Ok(false),
     }
 }
 
-/// In a join, an aggregate is computed for groups that nobody asks for as well, and is NULL for no rows unless it is `count`.
+/// In a join, an aggregate is computed for groups that nobody asks for as well, and is NULL for no
+/// rows unless it is `count`.
 fn needs_own_rows(part: &Expr) -> bool {
-    fails_readily(part) || matches!(part, Expr::AggregateFunction(call) if call.func.name().starts_with("regr_count"))
+    fails_readily(part)
+        || matches!(part, Expr::AggregateFunction(call) if call.func.name().starts_with("regr_count"))
 }
 
-/// Whether all outer references stand in filters below nothing but filters, projections and inner joins.
+/// Whether all outer references stand in filters below nothing but filters, projections and inner
+/// joins.
 fn path(plan: &LogicalPlan, equalities_only: bool, around: &DFSchema) -> Result<bool> {
     match plan {
         LogicalPlan::Filter(filter) => {
@@ -548,14 +719,18 @@ fn path(plan: &LogicalPlan, equalities_only: bool, around: &DFSchema) -> Result<
         }
         LogicalPlan::Projection(projection) => {
             // In a join it is computed for rows that the correlated conditions leave out.
-            let is_guarded = projection.expr.iter().any(|e| has_part(e, fails_readily)) && plan_names_outer(&projection.input, around);
-            Ok(!is_guarded && !projection.expr.iter().any(|e| names_outer(e, around)) && path(&projection.input, equalities_only, around)?)
+            let is_guarded = projection.expr.iter().any(|e| has_part(e, fails_readily))
+                && plan_names_outer(&projection.input, around);
+            Ok(!is_guarded
+                && !projection.expr.iter().any(|e| names_outer(e, around))
+                && path(&projection.input, equalities_only, around)?)
         }
         LogicalPlan::Join(join) if join.join_type == JoinType::Inner => {
             let mut own = join.on.iter().flat_map(|(l, r)| [l, r]).chain(&join.filter);
-            // Having met a correlated condition, DataFusion takes each further limit for one above it, and drops it.
-            let loses_limit =
-                plan_names_outer(&join.left, around) && join.right.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_))))?;
+            // Having met a correlated condition, DataFusion takes each further limit for one above
+            // it, and drops it.
+            let loses_limit = plan_names_outer(&join.left, around)
+                && join.right.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_))))?;
             Ok(!own.any(|e| names_outer(e, around))
                 && !loses_limit
                 && path(&join.left, equalities_only, around)?
@@ -567,7 +742,10 @@ fn path(plan: &LogicalPlan, equalities_only: bool, around: &DFSchema) -> Result<
 
 /// `inner column = outer expression`.
 fn is_equality(condition: &Expr) -> bool {
-    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return false };
-    let is_pair = |inner: &Expr, outer: &Expr| matches!(inner, Expr::Column(_)) && !outer.any_column_refs();
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else {
+        return false;
+    };
+    let is_pair =
+        |inner: &Expr, outer: &Expr| matches!(inner, Expr::Column(_)) && !outer.any_column_refs();
     is_pair(left, right) || is_pair(right, left)
 }

@@ -1,13 +1,18 @@
-//! What DataFusion believes of an operator's columns (constant, equal, unique, in order), and must not.
+//! What DataFusion believes of an operator's columns (constant, equal, unique, in order), and must
+//! not.
 //!
-//! By these beliefs it leaves out sorts, and ends windows and groups early. A [`VaryingExec`] stands where one would be wrong, and tells nothing:
+//! By these beliefs it leaves out sorts, and ends windows and groups early. A [`VaryingExec`]
+//! stands where one would be wrong, and tells nothing:
 //!
-//! - a constant on the left side of a join is NULL where that side is missing; grouping sets keep neither constants, nor equalities, nor orders;
+//! - a constant on the left side of a join is NULL where that side is missing; grouping sets keep
+//!   neither constants, nor equalities, nor orders;
 //! - rows that are equal on the right side of a join are not in the order of its left side;
 //! - a sort that is moved from above OFFSET to below it leaves out other rows;
-//! - two copies of one key of groups are not all of two keys, and a key that a set repeats is not unique;
+//! - two copies of one key of groups are not all of two keys, and a key that a set repeats is not
+//!   unique;
 //! - a running `min` or `max` may begin with NULLs, and so may AND and OR of what is in order;
-//! - what is known of a join's columns when sorts are placed may be forgotten once projections have moved.
+//! - what is known of a join's columns when sorts are placed may be forgotten once projections have
+//!   moved.
 
 use std::fmt;
 use std::sync::Arc;
@@ -29,22 +34,31 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+};
 
 /// The rule; it stands before the one that places sorts.
 #[derive(Debug)]
 pub(crate) struct ForgetEquivalences;
 
 impl PhysicalOptimizerRule for ForgetEquivalences {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let changed = plan.transform_up(|node| {
             if node.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0) {
-                return Ok(Transformed::yes(Arc::new(VaryingExec::new(node)) as Arc<dyn ExecutionPlan>));
+                return Ok(Transformed::yes(
+                    Arc::new(VaryingExec::new(node)) as Arc<dyn ExecutionPlan>
+                ));
             }
             if !orders_by_belief(&node)? && !joins_ordered_rows(&node)? && !tells_too_much(&node) {
                 return Ok(Transformed::no(node));
             }
-            let mut children: Vec<Arc<dyn ExecutionPlan>> = node.children().into_iter().cloned().collect();
+            let mut children: Vec<Arc<dyn ExecutionPlan>> =
+                node.children().into_iter().cloned().collect();
             children[0] = Arc::new(VaryingExec::new(Arc::clone(&children[0])));
             Ok(Transformed::yes(replace_children_if_necessary(node, children)?))
         })?;
@@ -60,7 +74,8 @@ impl PhysicalOptimizerRule for ForgetEquivalences {
     }
 }
 
-/// Whether an operator needs an order that could be left out, or moved into a join, for what is believed of its input.
+/// Whether an operator needs an order that could be left out, or moved into a join, for what is
+/// believed of its input.
 fn orders_by_belief(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     if !orders(node) {
         return Ok(false);
@@ -71,9 +86,13 @@ fn orders_by_belief(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
         return Ok(true);
     }
     let sort = node.downcast_ref::<SortExec>();
-    let is_plain = sort.is_some_and(|sort| sort.expr().iter().all(|key| key.expr.is::<Column>())) && believed.constants().is_empty();
-    let is_of_truth =
-        sort.is_some_and(|sort| sort.expr().iter().any(|key| matches!(key.expr.data_type(&input.schema()), Ok(DataType::Boolean))));
+    let is_plain = sort.is_some_and(|sort| sort.expr().iter().all(|key| key.expr.is::<Column>()))
+        && believed.constants().is_empty();
+    let is_of_truth = sort.is_some_and(|sort| {
+        sort.expr()
+            .iter()
+            .any(|key| matches!(key.expr.data_type(&input.schema()), Ok(DataType::Boolean)))
+    });
     input.exists(|below| {
         Ok(is_of_truth && orders(below)
             || !is_plain && below.children().len() > 1
@@ -88,24 +107,37 @@ fn orders(node: &Arc<dyn ExecutionPlan>) -> bool {
 
 /// Whether an operator is a join whose left side may come in an order.
 fn joins_ordered_rows(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
-    Ok(join_type(node).is_some() && node.children()[0].exists(|below| Ok(orders(below) || below.output_ordering().is_some()))?)
+    Ok(join_type(node).is_some()
+        && node.children()[0]
+            .exists(|below| Ok(orders(below) || below.output_ordering().is_some()))?)
 }
 
 /// Whether an operator computes `min` or `max` over frames.
 fn has_running_extreme(node: &Arc<dyn ExecutionPlan>) -> bool {
-    let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
-    let calls = bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr));
+    let bounded =
+        node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
+    let calls =
+        bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr));
     calls.unwrap_or_default().iter().any(|call| {
-        let growing = call.as_any().downcast_ref().map(PlainAggregateWindowExpr::get_aggregate_expr);
-        let aggregate = growing.or_else(|| call.as_any().downcast_ref().map(SlidingAggregateWindowExpr::get_aggregate_expr));
+        let growing =
+            call.as_any().downcast_ref().map(PlainAggregateWindowExpr::get_aggregate_expr);
+        let aggregate = growing.or_else(|| {
+            call.as_any().downcast_ref().map(SlidingAggregateWindowExpr::get_aggregate_expr)
+        });
         aggregate.is_some_and(|aggregate| matches!(aggregate.fun().name(), "min" | "max"))
     })
 }
 
-/// Whether an operator takes constants below it for its own, and gives NULLs in their place: a join whose left side may be missing, or grouping sets.
+/// Whether an operator takes constants below it for its own, and gives NULLs in their place: a join
+/// whose left side may be missing, or grouping sets.
 pub(crate) fn tells_too_much(node: &Arc<dyn ExecutionPlan>) -> bool {
-    let has_constants = || node.children().first().is_some_and(|left| !left.equivalence_properties().constants().is_empty());
-    has_grouping_sets(node) || matches!(join_type(node), Some(JoinType::Right | JoinType::Full)) && has_constants()
+    let has_constants = || {
+        node.children()
+            .first()
+            .is_some_and(|left| !left.equivalence_properties().constants().is_empty())
+    };
+    has_grouping_sets(node)
+        || matches!(join_type(node), Some(JoinType::Right | JoinType::Full)) && has_constants()
 }
 
 fn join_type(node: &Arc<dyn ExecutionPlan>) -> Option<JoinType> {
@@ -117,7 +149,8 @@ fn join_type(node: &Arc<dyn ExecutionPlan>) -> Option<JoinType> {
 
 /// Whether an operator groups in more than one way.
 pub(crate) fn has_grouping_sets(node: &Arc<dyn ExecutionPlan>) -> bool {
-    node.downcast_ref::<AggregateExec>().is_some_and(|aggregate| !aggregate.group_expr().is_single())
+    node.downcast_ref::<AggregateExec>()
+        .is_some_and(|aggregate| !aggregate.group_expr().is_single())
 }
 
 /// Gives its input's rows, and says nothing of their columns.
@@ -131,7 +164,12 @@ impl VaryingExec {
     pub(crate) fn new(input: Arc<dyn ExecutionPlan>) -> Self {
         let equivalences = EquivalenceProperties::new(input.schema());
         let of = input.properties();
-        let properties = PlanProperties::new(equivalences, of.partitioning.clone(), of.emission_type, of.boundedness);
+        let properties = PlanProperties::new(
+            equivalences,
+            of.partitioning.clone(),
+            of.emission_type,
+            of.boundedness,
+        );
         Self { input, properties: Arc::new(properties) }
     }
 
@@ -160,7 +198,10 @@ impl ExecutionPlan for VaryingExec {
         vec![&self.input]
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
@@ -168,12 +209,21 @@ impl ExecutionPlan for VaryingExec {
         vec![false]
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let input = children.pop().ok_or_else(|| DataFusionError::Internal("a varying input has one input".into()))?;
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let input = children
+            .pop()
+            .ok_or_else(|| DataFusionError::Internal("a varying input has one input".into()))?;
         Ok(Arc::new(Self::new(input)))
     }
 
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         self.input.execute(partition, context)
     }
 }

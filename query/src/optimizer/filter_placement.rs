@@ -1,8 +1,10 @@
 //! How far down a condition goes: as far as DataFusion moves it, where that keeps its meaning.
 //!
-//! DataFusion moves a condition through any operator whose new columns it does not name. That is wrong for one that names no column at all, below an
-//! aggregate that makes a row of none, and for a volatile one, which is asked once for each row of the place where it was written. Conditions over the
-//! input of an [`Apply`] go below it, so that the dependent plan runs for the rows alone that are wanted.
+//! DataFusion moves a condition through any operator whose new columns it does not name. That is
+//! wrong for one that names no column at all, below an aggregate that makes a row of none, and for
+//! a volatile one, which is asked once for each row of the place where it was written. Conditions
+//! over the input of an [`Apply`] go below it, so that the dependent plan runs for the rows alone
+//! that are wanted.
 
 use std::sync::Arc;
 
@@ -31,7 +33,11 @@ impl OptimizerRule for PlaceFilters {
         Some(ApplyOrder::TopDown)
     }
 
-    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
         if !matches!(plan, LogicalPlan::Filter(_)) {
             return pushed(plan, config);
         }
@@ -40,17 +46,21 @@ impl OptimizerRule for PlaceFilters {
         if simplify_predicates(conditions.clone())?.contains(&lit(false)) {
             conditions = vec![lit(false)];
         }
-        let (moving, staying): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|condition| may_pass(condition, &input));
+        let (moving, staying): (Vec<Expr>, Vec<Expr>) =
+            conditions.into_iter().partition(|condition| may_pass(condition, &input));
         let below = match Apply::of(&input) {
             _ if moving.is_empty() => input,
-            Some(apply) => apply.over(Arc::new(filtered(LogicalPlan::clone(&apply.input), moving)?))?.into_plan(),
+            Some(apply) => apply
+                .over(Arc::new(filtered(LogicalPlan::clone(&apply.input), moving)?))?
+                .into_plan(),
             None => pushed(filtered(input, moving)?, config)?.data,
         };
         Ok(Transformed::yes(filtered(below, staying)?))
     }
 }
 
-/// One step of DataFusion's rule. It copies what is said of a join's key to the other side, where `key::int > 0` may meet other texts: such copies go again.
+/// One step of DataFusion's rule. It copies what is said of a join's key to the other side, where
+/// `key::int > 0` may meet other texts: such copies go again.
 fn pushed(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
     let (above, below) = match &plan {
         LogicalPlan::Filter(filter) => (Some(&filter.predicate), filter.input.as_ref()),
@@ -60,12 +70,23 @@ fn pushed(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed
         LogicalPlan::Join(join) if above.into_iter().chain(&join.filter).any(may_fail) => join,
         _ => return PushDownFilter::new().rewrite(plan, config),
     };
-    let mut written: Vec<Expr> = above.into_iter().chain(&join.filter).cloned().flat_map(split_conjunction_owned).collect();
-    written.extend([&join.left, &join.right].into_iter().flat_map(|side| stacked(LogicalPlan::clone(side)).0));
-    let is_key = |column: &&Column| join.on.iter().any(|(left, right)| [left, right].iter().any(|key| key.try_as_col() == Some(column)));
+    let mut written: Vec<Expr> =
+        above.into_iter().chain(&join.filter).cloned().flat_map(split_conjunction_owned).collect();
+    written.extend(
+        [&join.left, &join.right].into_iter().flat_map(|side| stacked(LogicalPlan::clone(side)).0),
+    );
+    let is_key = |column: &&Column| {
+        join.on
+            .iter()
+            .any(|(left, right)| [left, right].iter().any(|key| key.try_as_col() == Some(column)))
+    };
     let without_copies = |side| {
         let (mut conditions, input) = stacked(side);
-        conditions.retain(|condition| !may_fail(condition) || written.contains(condition) || !condition.column_refs().iter().all(is_key));
+        conditions.retain(|condition| {
+            !may_fail(condition)
+                || written.contains(condition)
+                || !condition.column_refs().iter().all(is_key)
+        });
         filtered(input, conditions).map(Transformed::yes)
     };
     let (staying, joined) = stacked(PushDownFilter::new().rewrite(plan.clone(), config)?.data);
@@ -74,7 +95,9 @@ fn pushed(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed
 
 /// Whether a condition may fail for some values of its columns.
 fn may_fail(condition: &Expr) -> bool {
-    has_part(condition, |part| matches!(part, Expr::ScalarFunction(_)) && part.any_column_refs() && needs_guard(part))
+    has_part(condition, |part| {
+        matches!(part, Expr::ScalarFunction(_)) && part.any_column_refs() && needs_guard(part)
+    })
 }
 
 /// The conditions of the filters that a plan ends with, the lowest first, and what is below them.
@@ -90,9 +113,13 @@ fn stacked(plan: LogicalPlan) -> (Vec<Expr>, LogicalPlan) {
 fn may_pass(condition: &Expr, operator: &LogicalPlan) -> bool {
     match operator {
         // PostgreSQL, too, asks a condition over one side of a join for that side's rows.
-        _ if condition.is_volatile() => matches!(operator, LogicalPlan::Join(_)) && condition.any_column_refs(),
+        _ if condition.is_volatile() => {
+            matches!(operator, LogicalPlan::Join(_)) && condition.any_column_refs()
+        }
         LogicalPlan::Aggregate(_) | LogicalPlan::Join(_) => condition.any_column_refs(),
-        _ => Apply::of(operator).is_none_or(|apply| condition.column_refs().iter().all(|column| apply.input.schema().has_column(column))),
+        _ => Apply::of(operator).is_none_or(|apply| {
+            condition.column_refs().iter().all(|column| apply.input.schema().has_column(column))
+        }),
     }
 }
 

@@ -1,8 +1,9 @@
 //! Functional dependencies, which no rule is to rely on.
 //!
-//! DataFusion notes that the keys of groups decide their other columns, and goes on saying so behind operators that repeat rows with other values: sets in
-//! a select list, lateral joins. Its rules would then leave out a DISTINCT, or keys of ORDER BY and GROUP BY. Each rebuilt operator notes them anew,
-//! so they are taken away before each rule that reads them.
+//! DataFusion notes that the keys of groups decide their other columns, and goes on saying so
+//! behind operators that repeat rows with other values: sets in a select list, lateral joins. Its
+//! rules would then leave out a DISTINCT, or keys of ORDER BY and GROUP BY. Each rebuilt operator
+//! notes them anew, so they are taken away before each rule that reads them.
 
 use std::sync::Arc;
 
@@ -25,7 +26,11 @@ impl OptimizerRule for ForgetDependencies {
         Some(ApplyOrder::BottomUp)
     }
 
-    fn rewrite(&self, mut plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    fn rewrite(
+        &self,
+        mut plan: LogicalPlan,
+        _: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
         if plan.schema().functional_dependencies().is_empty() {
             return Ok(Transformed::no(plan));
         }

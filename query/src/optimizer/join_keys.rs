@@ -1,7 +1,8 @@
 //! Which parts of a join's condition become its keys, and when.
 //!
-//! A join says for all of its keys at once whether NULL equals NULL, and when DataFusion orders joins anew it gives them all what the uppermost says. So
-//! IS NOT DISTINCT FROM stays a condition until the joins have their places.
+//! A join says for all of its keys at once whether NULL equals NULL, and when DataFusion orders
+//! joins anew it gives them all what the uppermost says. So IS NOT DISTINCT FROM stays a condition
+//! until the joins have their places.
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
@@ -22,7 +23,11 @@ impl OptimizerRule for KeysOfEqualities {
         Some(ApplyOrder::BottomUp)
     }
 
-    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
         let LogicalPlan::Join(before) = &plan else { return Ok(Transformed::no(plan)) };
         let keyed = ExtractEquijoinPredicate::new().rewrite(plan.clone(), config)?;
         let is_alike = matches!(&keyed.data, LogicalPlan::Join(after) if after.null_equality == before.null_equality);

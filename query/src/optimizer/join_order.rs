@@ -1,7 +1,8 @@
 //! The order of joins of large tables.
 //!
-//! Inner, semi and anti joins that stand on each other form a [`region`]. For each set of its inputs, the cheapest way to join them is found from those of
-//! its subsets. The cost is the rows that are held, probed, made and moved between streams.
+//! Inner, semi and anti joins that stand on each other form a [`region`]. For each set of its
+//! inputs, the cheapest way to join them is found from those of its subsets. The cost is the rows
+//! that are held, probed, made and moved between streams.
 
 mod region;
 
@@ -33,7 +34,11 @@ pub(crate) struct OrderJoins;
 impl PhysicalOptimizerRule for OrderJoins {
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
         let facts = Facts::of(config)?;
-        if facts.is_large && facts.joins.reorders { ordered(plan, &mut Estimator::new(facts)) } else { Ok(plan) }
+        if facts.is_large && facts.joins.reorders {
+            ordered(plan, &mut Estimator::new(facts))
+        } else {
+            Ok(plan)
+        }
     }
 
     fn name(&self) -> &'static str {
@@ -47,7 +52,8 @@ impl PhysicalOptimizerRule for OrderJoins {
 
 fn ordered(plan: Plan, estimator: &mut Estimator<'_>) -> Result<Plan> {
     if let Some(mut region) = Region::of(&plan)?
-        && let Some(estimates) = region.inputs.iter().map(|input| estimator.of(&input.plan)).collect::<Option<Vec<_>>>()
+        && let Some(estimates) =
+            region.inputs.iter().map(|input| estimator.of(&input.plan)).collect::<Option<Vec<_>>>()
         && let best = (Search { region: &region, estimates }).best()?
         && best.last().is_some_and(Option::is_some)
     {
@@ -80,25 +86,41 @@ impl Search<'_> {
     fn best(&self) -> Result<Vec<Option<Way>>> {
         let (shares, mut best) = (self.shares()?, vec![None::<Way>; 1 << self.estimates.len()]);
         for inputs in 1..best.len() {
-            let rows: f64 = shares.iter().filter(|(needed, _)| needed & !inputs == 0).map(|(_, share)| share).product();
+            let rows: f64 = shares
+                .iter()
+                .filter(|(needed, _)| needed & !inputs == 0)
+                .map(|(_, share)| share)
+                .product();
             if inputs.is_power_of_two() {
                 let at = inputs.ilog2() as usize;
-                best[inputs] = Some(Way { left: inputs, rows: self.estimates[at].rows, cost: 0.0, home: Some(at) });
+                best[inputs] = Some(Way {
+                    left: inputs,
+                    rows: self.estimates[at].rows,
+                    cost: 0.0,
+                    home: Some(at),
+                });
                 continue;
             }
-            let lefts = std::iter::successors(Some((inputs - 1) & inputs), |left| Some((left - 1) & inputs).filter(|left| *left > 0));
+            let lefts = std::iter::successors(Some((inputs - 1) & inputs), |left| {
+                Some((left - 1) & inputs).filter(|left| *left > 0)
+            });
             let way = |left: Inputs| {
-                let sides = best[left].zip(best[inputs ^ left]).filter(|_| self.region.may_join(left, inputs ^ left))?;
+                let sides = best[left]
+                    .zip(best[inputs ^ left])
+                    .filter(|_| self.region.may_join(left, inputs ^ left))?;
                 Some(self.joined((left, inputs ^ left), sides, rows))
             };
-            best[inputs] = lefts.filter_map(way).min_by(|one, other| one.cost.total_cmp(&other.cost));
+            best[inputs] =
+                lefts.filter_map(way).min_by(|one, other| one.cost.total_cmp(&other.cost));
         }
         Ok(best)
     }
 
-    /// The factors of the rows of a set of inputs, each with the inputs that the set must have for it.
+    /// The factors of the rows of a set of inputs, each with the inputs that the set must have for
+    /// it.
     fn shares(&self) -> Result<Vec<(Inputs, f64)>> {
-        let mut shares: Vec<_> = self.region.conditions.iter().map(|(inputs, _)| (*inputs, UNKNOWN_SHARE)).collect();
+        let mut shares: Vec<_> =
+            self.region.conditions.iter().map(|(inputs, _)| (*inputs, UNKNOWN_SHARE)).collect();
         for (at, (input, estimate)) in self.region.inputs.iter().zip(&self.estimates).enumerate() {
             shares.extend(input.semi.is_none().then_some((1 << at, estimate.rows.max(1.0))));
             for (before, other) in self.estimates[..at].iter().enumerate() {
@@ -116,19 +138,27 @@ impl Search<'_> {
 
     fn joined(&self, (left, right): (Inputs, Inputs), sides: (Way, Way), rows: f64) -> Way {
         let (held, probed) = if sides.0.rows <= sides.1.rows { sides } else { (sides.1, sides.0) };
-        let is_colocated = sides.0.home.zip(sides.1.home).is_some_and(|(one, other)| self.are_colocated(one, other));
+        let is_colocated = sides
+            .0
+            .home
+            .zip(sides.1.home)
+            .is_some_and(|(one, other)| self.are_colocated(one, other));
         let (moved, home) = match held.rows * COPIES <= probed.rows {
             _ if is_colocated => (0.0, sides.0.home),
             true => (held.rows * COPIES, probed.home),
             false => (held.rows + probed.rows, None),
         };
-        let cost = held.cost + probed.cost + HELD * held.rows + probed.rows + MADE * rows + MOVED * moved;
+        let cost =
+            held.cost + probed.cost + HELD * held.rows + probed.rows + MADE * rows + MOVED * moved;
         let is_turned = sides.0.rows > sides.1.rows && self.region.semi(right).is_none();
         Way { left: if is_turned { right } else { left }, rows, cost, home }
     }
 
     fn are_colocated(&self, one: usize, other: usize) -> bool {
-        let layouts = self.estimates[one].layout.as_ref().zip(self.estimates[other].layout.as_ref());
-        layouts.is_some_and(|(own, theirs)| self.region.keys_between(one, other).is_ok_and(|on| own.is_joined_with(theirs, &on)))
+        let layouts =
+            self.estimates[one].layout.as_ref().zip(self.estimates[other].layout.as_ref());
+        layouts.is_some_and(|(own, theirs)| {
+            self.region.keys_between(one, other).is_ok_and(|on| own.is_joined_with(theirs, &on))
+        })
     }
 }

@@ -1,6 +1,7 @@
 //! Moves projections down once more, when limits have their places.
 //!
-//! By then a filter may choose its own output columns. DataFusion's rule would move a projection below it as if it gave all of them, and take other ones.
+//! By then a filter may choose its own output columns. DataFusion's rule would move a projection
+//! below it as if it gave all of them, and take other ones.
 
 use std::sync::Arc;
 
@@ -17,8 +18,18 @@ use datafusion::physical_plan::projection::{ProjectionExec, remove_unnecessary_p
 pub(crate) struct PlaceProjections;
 
 impl PhysicalOptimizerRule for PlaceProjections {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        let moved = |node| if ends_at_choosing_filter(&node) { Ok(Transformed::no(node)) } else { remove_unnecessary_projections(node) };
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let moved = |node| {
+            if ends_at_choosing_filter(&node) {
+                Ok(Transformed::no(node))
+            } else {
+                remove_unnecessary_projections(node)
+            }
+        };
         Ok(plan.transform_down(moved)?.data)
     }
 
@@ -34,6 +45,8 @@ impl PhysicalOptimizerRule for PlaceProjections {
 fn ends_at_choosing_filter(node: &Arc<dyn ExecutionPlan>) -> bool {
     match node.downcast_ref::<ProjectionExec>() {
         Some(projection) => ends_at_choosing_filter(projection.input()),
-        None => node.downcast_ref::<FilterExec>().is_some_and(|filter| filter.projection().is_some()),
+        None => {
+            node.downcast_ref::<FilterExec>().is_some_and(|filter| filter.projection().is_some())
+        }
     }
 }

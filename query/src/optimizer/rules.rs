@@ -1,7 +1,9 @@
-//! The rule lists of the analyzer and the optimizers: DataFusion's defaults, with our replacements and additions.
+//! The rule lists of the analyzer and the optimizers: DataFusion's defaults, with our replacements
+//! and additions.
 //!
-//! Rules are replaced by name. If DataFusion renames, drops or repeats a replaced rule, no planner can be built. The tests in [`crate::planner`] hold the
-//! final lists, so a rule that DataFusion adds must be reviewed before it runs.
+//! Rules are replaced by name. If DataFusion renames, drops or repeats a replaced rule, no planner
+//! can be built. The tests in [`crate::planner`] hold the final lists, so a rule that DataFusion
+//! adds must be reviewed before it runs.
 
 use std::sync::Arc;
 
@@ -42,21 +44,36 @@ pub(crate) fn analyzer() -> Analyzer {
     Analyzer::with_rules(vec![Arc::new(ResolveGroupingFunction)])
 }
 
-/// The rules for an optimised plan whose parameters or outer references have just been given values.
+/// The rules for an optimised plan whose parameters or outer references have just been given
+/// values.
 pub(crate) fn simplifier() -> Optimizer {
-    Optimizer::with_rules(vec![Arc::new(Simplify), Arc::new(EliminateFilter::new()), Arc::new(EliminateLimit::new())])
+    Optimizer::with_rules(vec![
+        Arc::new(Simplify),
+        Arc::new(EliminateFilter::new()),
+        Arc::new(EliminateLimit::new()),
+    ])
 }
 
-/// The logical rules. Those that turn subqueries into joins are followed by the one that turns the remaining subqueries into applies.
+/// The logical rules. Those that turn subqueries into joins are followed by the one that turns the
+/// remaining subqueries into applies.
 pub(crate) fn logical() -> Result<Vec<LogicalRule>, Report> {
-    let mut list: RuleList<LogicalRule> = RuleList { rules: Optimizer::new().rules, name_of: |rule| rule.name() };
-    list.replace("decorrelate_predicate_subquery", |_| vec![Arc::new(Tolerant(DecorrelatePredicateSubquery::new()))])?;
-    list.replace("scalar_subquery_to_join", |_| vec![Arc::new(Tolerant(ScalarSubqueryToJoin::new()))])?;
-    list.replace("decorrelate_lateral_join", |_| vec![Arc::new(Tolerant(DecorrelateLateralJoin::new())), Arc::new(ApplyTheRest)])?;
-    // It treats the rows that a join repeats as equal, though a volatile function may distinguish them.
+    let mut list: RuleList<LogicalRule> =
+        RuleList { rules: Optimizer::new().rules, name_of: |rule| rule.name() };
+    list.replace("decorrelate_predicate_subquery", |_| {
+        vec![Arc::new(Tolerant(DecorrelatePredicateSubquery::new()))]
+    })?;
+    list.replace("scalar_subquery_to_join", |_| {
+        vec![Arc::new(Tolerant(ScalarSubqueryToJoin::new()))]
+    })?;
+    list.replace("decorrelate_lateral_join", |_| {
+        vec![Arc::new(Tolerant(DecorrelateLateralJoin::new())), Arc::new(ApplyTheRest)]
+    })?;
+    // It treats the rows that a join repeats as equal, though a volatile function may distinguish
+    // them.
     list.remove("eliminate_join")?;
     list.replace("extract_equijoin_predicate", |_| vec![Arc::new(KeysOfEqualities)])?;
-    for name in ["replace_distinct_aggregate", "eliminate_duplicated_expr", "optimize_projections"] {
+    for name in ["replace_distinct_aggregate", "eliminate_duplicated_expr", "optimize_projections"]
+    {
         list.replace(name, |rule| vec![Arc::new(ForgetDependencies), rule])?;
     }
     list.replace("simplify_expressions", |_| vec![Arc::new(Simplify)])?;
@@ -65,17 +82,28 @@ pub(crate) fn logical() -> Result<Vec<LogicalRule>, Report> {
     Ok(list.rules)
 }
 
-/// The physical rules. Co-located operators are combined before DataFusion's rules run; other operators move into fragments once the exchanges are placed.
+/// The physical rules. Co-located operators are combined before DataFusion's rules run; other
+/// operators move into fragments once the exchanges are placed.
 pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
-    let mut rules: Vec<PhysicalRule> =
-        vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(OrderJoins), Arc::new(BuildSmallerSides), Arc::new(Colocate)];
+    let mut rules: Vec<PhysicalRule> = vec![
+        Arc::new(OwnRecursion),
+        Arc::new(KeepCallOrder),
+        Arc::new(OrderJoins),
+        Arc::new(BuildSmallerSides),
+        Arc::new(Colocate),
+    ];
     rules.extend(PhysicalOptimizer::new().rules);
     let mut list: RuleList<PhysicalRule> = RuleList { rules, name_of: |rule| rule.name() };
     // Filters are placed already, and none of our scans absorbs one.
     list.remove("FilterPushdown")?;
     list.remove("FilterPushdown(Post)")?;
     list.replace("EnsureRequirements", |rule| {
-        vec![Arc::new(ForgetEquivalences), Arc::new(KeepWrittenSorts), rule, Arc::new(SortWhereOrderIsLost)]
+        vec![
+            Arc::new(ForgetEquivalences),
+            Arc::new(KeepWrittenSorts),
+            rule,
+            Arc::new(SortWhereOrderIsLost),
+        ]
     })?;
     let [_, second] = list.positions("ProjectionPushdown")?;
     list.rules[second] = Arc::new(PlaceProjections);
@@ -83,9 +111,11 @@ pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
     list.remove("SanityCheckPlan")?;
     list.replace("EnsureCooperative", |rule| {
         vec![
-            // Projections have moved since its first run, and report other properties of their columns.
+            // Projections have moved since its first run, and report other properties of their
+            // columns.
             Arc::new(SortWhereOrderIsLost),
-            // After this, operators only change position: orderings still hold, though less may be known about them.
+            // After this, operators only change position: orderings still hold, though less may be
+            // known about them.
             Arc::new(SanityCheckPlan::new()),
             Arc::new(PushIntoScatter),
             rule,
@@ -105,9 +135,14 @@ struct RuleList<R> {
 impl<R> RuleList<R> {
     /// The positions of the rules with this name; an error unless there are exactly `N`.
     fn positions<const N: usize>(&self, name: &str) -> Result<[usize; N], Report> {
-        let found: Vec<usize> = (0..self.rules.len()).filter(|at| (self.name_of)(&self.rules[*at]) == name).collect();
+        let found: Vec<usize> =
+            (0..self.rules.len()).filter(|at| (self.name_of)(&self.rules[*at]) == name).collect();
         let count = found.len();
-        found.try_into().map_err(|_| Report::internal(format!("DataFusion has {count} optimizer rules named \"{name}\", expected {N}")))
+        found.try_into().map_err(|_| {
+            Report::internal(format!(
+                "DataFusion has {count} optimizer rules named \"{name}\", expected {N}"
+            ))
+        })
     }
 
     /// Replaces the only rule with this name by the rules that `with` returns for it.
@@ -129,10 +164,17 @@ mod tests {
 
     #[test]
     fn replacing_needs_exactly_one_rule_of_the_name() {
-        let mut list: RuleList<&'static str> = RuleList { rules: vec!["a", "b", "a"], name_of: |rule| rule };
+        let mut list: RuleList<&'static str> =
+            RuleList { rules: vec!["a", "b", "a"], name_of: |rule| rule };
         list.replace("b", |rule| vec!["before", rule, "after"]).unwrap();
-        assert_eq!(list.remove("c").unwrap_err().message, "DataFusion has 0 optimizer rules named \"c\", expected 1");
-        assert_eq!(list.remove("a").unwrap_err().message, "DataFusion has 2 optimizer rules named \"a\", expected 1");
+        assert_eq!(
+            list.remove("c").unwrap_err().message,
+            "DataFusion has 0 optimizer rules named \"c\", expected 1"
+        );
+        assert_eq!(
+            list.remove("a").unwrap_err().message,
+            "DataFusion has 2 optimizer rules named \"a\", expected 1"
+        );
         assert_eq!(list.rules, ["a", "before", "b", "after", "a"]);
     }
 }

@@ -1,9 +1,11 @@
 //! Orders that DataFusion would lose.
 //!
-//! It leaves out a sort that no operator asks for, though OFFSET, UNION ALL or a window without an order show it.
+//! It leaves out a sort that no operator asks for, though OFFSET, UNION ALL or a window without an
+//! order show it.
 //!
-//! A constant column is in any order, and no sort is made for it. But a join does not tell of constants on its right side, so that the merge above it
-//! would find its input without order, and the plan be refused.
+//! A constant column is in any order, and no sort is made for it. But a join does not tell of
+//! constants on its right side, so that the merge above it would find its input without order, and
+//! the plan be refused.
 
 use std::sync::Arc;
 
@@ -17,23 +19,38 @@ use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
-/// Asks for the order of each ORDER BY, as PostgreSQL carries out each. It stands before the rule that places sorts.
+/// Asks for the order of each ORDER BY, as PostgreSQL carries out each. It stands before the rule
+/// that places sorts.
 #[derive(Debug)]
 pub(crate) struct KeepWrittenSorts;
 
 impl PhysicalOptimizerRule for KeepWrittenSorts {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let asked_for = |node: Arc<dyn ExecutionPlan>| {
-            let Some(sort) = node.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else {
+            let Some(sort) = node.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none())
+            else {
                 return Ok(Transformed::no(node));
             };
             let order = Some(sort.expr().clone().into());
-            Ok(Transformed::yes(
-                Arc::new(OutputRequirementExec::new(node, order, Distribution::SinglePartition, None)) as Arc<dyn ExecutionPlan>
-            ))
+            Ok(Transformed::yes(Arc::new(OutputRequirementExec::new(
+                node,
+                order,
+                Distribution::SinglePartition,
+                None,
+            )) as Arc<dyn ExecutionPlan>))
         };
         Ok(plan
-            .transform_up(|node| if node.is::<OutputRequirementExec>() { Ok(Transformed::no(node)) } else { node.map_children(asked_for) })?
+            .transform_up(|node| {
+                if node.is::<OutputRequirementExec>() {
+                    Ok(Transformed::no(node))
+                } else {
+                    node.map_children(asked_for)
+                }
+            })?
             .data)
     }
 
@@ -46,12 +63,17 @@ impl PhysicalOptimizerRule for KeepWrittenSorts {
     }
 }
 
-/// Sorts what an operator needs in order and is not known to get so. It stands behind the one that places sorts.
+/// Sorts what an operator needs in order and is not known to get so. It stands behind the one that
+/// places sorts.
 #[derive(Debug)]
 pub(crate) struct SortWhereOrderIsLost;
 
 impl PhysicalOptimizerRule for SortWhereOrderIsLost {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(plan.transform_up(sorted)?.data)
     }
 
@@ -71,10 +93,15 @@ fn sorted(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionP
         let Some(needed) = needed.map(|needed| needed.into_single()) else { continue };
         if !child.equivalence_properties().ordering_satisfy_requirement(needed.clone())? {
             let keeps_partitions = child.output_partitioning().partition_count() > 1;
-            let sort = SortExec::new(LexOrdering::from(needed), Arc::clone(child)).with_preserve_partitioning(keeps_partitions);
+            let sort = SortExec::new(LexOrdering::from(needed), Arc::clone(child))
+                .with_preserve_partitioning(keeps_partitions);
             *child = Arc::new(sort);
             is_changed = true;
         }
     }
-    if is_changed { Ok(Transformed::yes(replace_children_if_necessary(node, children)?)) } else { Ok(Transformed::no(node)) }
+    if is_changed {
+        Ok(Transformed::yes(replace_children_if_necessary(node, children)?))
+    } else {
+        Ok(Transformed::no(node))
+    }
 }

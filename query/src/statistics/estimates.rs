@@ -1,7 +1,8 @@
 //! How many rows an operator gives.
 //!
-//! A table's sample passes through its filters and projections. The distinct values of a column are those of the unfiltered table, and the keys of a join
-//! are taken to be independent of the filters on either side. What reads anything but tables has no estimate.
+//! A table's sample passes through its filters and projections. The distinct values of a column are
+//! those of the unfiltered table, and the keys of a join are taken to be independent of the filters
+//! on either side. What reads anything but tables has no estimate.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,8 +35,8 @@ type Expr = Arc<dyn PhysicalExpr>;
 
 /// The share of rows for which a condition holds that no sample tells of.
 pub(crate) const UNKNOWN_SHARE: f64 = 0.25;
-/// A sample seldom has two rows of one parent if children are stored together. So a join follows a foreign key unless the keys seem this many times
-/// more than the smaller table's rows.
+/// A sample seldom has two rows of one parent if children are stored together. So a join follows a
+/// foreign key unless the keys seem this many times more than the smaller table's rows.
 const CHILDREN_MAX: f64 = 10.0;
 /// An anti join keeps at least this share.
 const UNMATCHED_MIN: f64 = 0.1;
@@ -55,28 +56,40 @@ pub(crate) struct Estimate {
 impl Estimate {
     /// The distinct values of some expressions together.
     fn distinct<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
-        let of = |expr: &Expr| collect_columns(expr).iter().filter_map(|column| self.distinct.get(column.index())).product::<f64>();
+        let of = |expr: &Expr| {
+            collect_columns(expr)
+                .iter()
+                .filter_map(|column| self.distinct.get(column.index()))
+                .product::<f64>()
+        };
         exprs.into_iter().map(of).product::<f64>().min(self.unfiltered).max(1.0)
     }
 
     /// The share of all pairs of rows that have equal keys.
     pub(crate) fn share_of_pairs(&self, other: &Self, on: &[(Expr, Expr)]) -> f64 {
-        let keys = self.distinct(on.iter().map(|(own, _)| own)).max(other.distinct(on.iter().map(|(_, theirs)| theirs)));
+        let keys = self
+            .distinct(on.iter().map(|(own, _)| own))
+            .max(other.distinct(on.iter().map(|(_, theirs)| theirs)));
         let parents = self.unfiltered.min(other.unfiltered).max(1.0);
         1.0 / if (parents..=parents * CHILDREN_MAX).contains(&keys) { parents } else { keys }
     }
 
     /// The share of its rows that a semi or an anti join with another input keeps.
     pub(crate) fn share_kept(&self, other: &Self, on: &[(Expr, Expr)], is_anti: bool) -> f64 {
-        let matched = (other.rows.min(other.distinct(on.iter().map(|(_, theirs)| theirs))) * self.share_of_pairs(other, on)).min(1.0);
+        let matched = (other.rows.min(other.distinct(on.iter().map(|(_, theirs)| theirs)))
+            * self.share_of_pairs(other, on))
+        .min(1.0);
         if is_anti { (1.0 - matched).max(UNMATCHED_MIN) } else { matched }
     }
 
     fn filter(&mut self, condition: &Expr) {
-        let passed = self.sample.as_ref().filter(|sample| sample.num_rows() > 0).and_then(|sample| {
-            let passed = filter_record_batch(sample, computed(condition, sample)?.as_boolean_opt()?).ok()?;
-            Some(((passed.num_rows() as f64).max(0.5) / sample.num_rows() as f64, passed))
-        });
+        let passed =
+            self.sample.as_ref().filter(|sample| sample.num_rows() > 0).and_then(|sample| {
+                let passed =
+                    filter_record_batch(sample, computed(condition, sample)?.as_boolean_opt()?)
+                        .ok()?;
+                Some(((passed.num_rows() as f64).max(0.5) / sample.num_rows() as f64, passed))
+            });
         self.rows *= passed.as_ref().map_or(UNKNOWN_SHARE, |(share, _)| *share);
         self.sample = passed.map(|(_, sample)| sample).or(self.sample.take());
     }
@@ -88,15 +101,23 @@ impl Estimate {
 }
 
 fn computed(expr: &Expr, sample: &RecordBatch) -> Option<ArrayRef> {
-    is_repeatable(expr).then(|| expr.evaluate(sample).and_then(|values| values.into_array(sample.num_rows())).ok())?
+    is_repeatable(expr).then(|| {
+        expr.evaluate(sample).and_then(|values| values.into_array(sample.num_rows())).ok()
+    })?
 }
 
 /// Of a column of a table with so many rows, by the estimator of Haas and Stokes.
 fn distinct_values(sample: &ArrayRef, table_rows: f64) -> Option<f64> {
-    let encoded = RowConverter::new(vec![SortField::new(sample.data_type().clone())]).ok()?.convert_columns(&[Arc::clone(sample)]).ok()?;
-    let mut hashes: Vec<u64> = encoded.iter().map(|value| xxhash_rust::xxh3::xxh3_64(value.as_ref())).collect();
+    let encoded = RowConverter::new(vec![SortField::new(sample.data_type().clone())])
+        .ok()?
+        .convert_columns(&[Arc::clone(sample)])
+        .ok()?;
+    let mut hashes: Vec<u64> =
+        encoded.iter().map(|value| xxhash_rust::xxh3::xxh3_64(value.as_ref())).collect();
     hashes.sort_unstable();
-    let (seen, once) = hashes.chunk_by(u64::eq).fold((0.0, 0.0), |(seen, once), same| (seen + 1.0, once + f64::from(same.len() == 1)));
+    let (seen, once) = hashes
+        .chunk_by(u64::eq)
+        .fold((0.0, 0.0), |(seen, once), same| (seen + 1.0, once + f64::from(same.len() == 1)));
     let rows = hashes.len() as f64;
     (rows > 0.0).then(|| rows * seen / (rows - once + once * rows / table_rows.max(rows)))
 }
@@ -122,8 +143,10 @@ impl<'a> Estimator<'a> {
         if let Some((_, known)) = self.known.get(&address) {
             return known.clone();
         }
-        let limited =
-            |estimate: Estimate| Estimate { rows: plan.fetch().map_or(estimate.rows, |fetch| estimate.rows.min(fetch as f64)), ..estimate };
+        let limited = |estimate: Estimate| Estimate {
+            rows: plan.fetch().map_or(estimate.rows, |fetch| estimate.rows.min(fetch as f64)),
+            ..estimate
+        };
         let estimate = self.operator(LimitedExec::operator_of(plan)).map(limited);
         self.known.insert(address, (Arc::clone(plan), estimate.clone()));
         estimate
@@ -131,7 +154,10 @@ impl<'a> Estimator<'a> {
 
     fn operator(&mut self, plan: &Plan) -> Option<Estimate> {
         if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
-            return Some(Estimate { layout: scatter.layout().cloned(), ..self.of(scatter.fragment())? });
+            return Some(Estimate {
+                layout: scatter.layout().cloned(),
+                ..self.of(scatter.fragment())?
+            });
         }
         if let Some(exchange) = plan.downcast_ref::<ExchangeExec>() {
             return Some(Estimate { layout: None, ..self.of(exchange.source()?.fragment())? });
@@ -151,20 +177,35 @@ impl<'a> Estimator<'a> {
         let mut estimate = self.of(input)?;
         estimate.layout = estimate.layout.and_then(|layout| layout.above(plan));
         if let Some(filter) = plan.downcast_ref::<FilterExec>() {
-            split_conjunction(filter.predicate()).into_iter().for_each(|condition| estimate.filter(condition));
+            split_conjunction(filter.predicate())
+                .into_iter()
+                .for_each(|condition| estimate.filter(condition));
             filter.projection().iter().for_each(|places| estimate.project(places));
         } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let exprs = || projection.expr().iter().map(|output| &output.expr);
             estimate.distinct = exprs().map(|expr| estimate.distinct([expr])).collect();
             estimate.sample = estimate.sample.and_then(|sample| {
-                batch_of(&plan.schema(), exprs().map(|expr| computed(expr, &sample)).collect::<Option<_>>()?, sample.num_rows())
+                batch_of(
+                    &plan.schema(),
+                    exprs().map(|expr| computed(expr, &sample)).collect::<Option<_>>()?,
+                    sample.num_rows(),
+                )
             });
         } else if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
             let keys = || aggregate.group_expr().expr().iter().map(|(key, _)| key);
             let groups = estimate.distinct(keys());
-            let distinct =
-                keys().map(|key| estimate.distinct([key])).chain(std::iter::repeat(groups)).take(plan.schema().fields().len()).collect();
-            estimate = Estimate { rows: estimate.rows.min(groups), unfiltered: groups, distinct, sample: None, layout: None };
+            let distinct = keys()
+                .map(|key| estimate.distinct([key]))
+                .chain(std::iter::repeat(groups))
+                .take(plan.schema().fields().len())
+                .collect();
+            estimate = Estimate {
+                rows: estimate.rows.min(groups),
+                unfiltered: groups,
+                distinct,
+                sample: None,
+                layout: None,
+            };
         } else if plan.schema() != input.schema() {
             estimate.distinct.resize(plan.schema().fields().len(), estimate.unfiltered);
             estimate.sample = None;
@@ -174,39 +215,65 @@ impl<'a> Estimator<'a> {
 
     fn scan(&self, scan: &ScanExec) -> Option<Estimate> {
         let (spec, schema) = (scan.spec(), scan.schema());
-        let (rows, sampled) = self.facts.tables.get(&spec.storage).map(|(rows, sampled)| (*rows as f64, sampled))?;
+        let (rows, sampled) =
+            self.facts.tables.get(&spec.storage).map(|(rows, sampled)| (*rows as f64, sampled))?;
         let column = |(column, field): (&ScanColumn, &Arc<arrow::datatypes::Field>)| {
             let ScanColumn::Stored(place) = *column else { return None };
             let alone = Arc::new(Schema::new([Arc::clone(field)]));
-            let mut builder = BatchBuilder::new((&spec.row_types, &spec.missing), &[place], alone, sampled.len());
+            let mut builder =
+                BatchBuilder::new((&spec.row_types, &spec.missing), &[place], alone, sampled.len());
             sampled.iter().try_for_each(|row| builder.append(row)).ok()?;
             builder.finish().ok()?.columns().first().cloned()
         };
-        let columns: Vec<Option<ArrayRef>> = spec.columns.iter().zip(schema.fields()).map(column).collect();
-        let distinct =
-            columns.iter().map(|values| values.as_ref().and_then(|values| distinct_values(values, rows)).unwrap_or(rows)).collect();
-        let filled = columns
-            .into_iter()
-            .zip(schema.fields())
-            .map(|(values, field)| values.unwrap_or_else(|| new_null_array(field.data_type(), sampled.len())));
-        Some(Estimate { rows, unfiltered: rows, distinct, sample: batch_of(&schema, filled.collect(), sampled.len()), layout: None })
+        let columns: Vec<Option<ArrayRef>> =
+            spec.columns.iter().zip(schema.fields()).map(column).collect();
+        let distinct = columns
+            .iter()
+            .map(|values| {
+                values.as_ref().and_then(|values| distinct_values(values, rows)).unwrap_or(rows)
+            })
+            .collect();
+        let filled = columns.into_iter().zip(schema.fields()).map(|(values, field)| {
+            values.unwrap_or_else(|| new_null_array(field.data_type(), sampled.len()))
+        });
+        Some(Estimate {
+            rows,
+            unfiltered: rows,
+            distinct,
+            sample: batch_of(&schema, filled.collect(), sampled.len()),
+            layout: None,
+        })
     }
 
     fn join(&mut self, plan: &Plan, kind: JoinType, on: &[(Expr, Expr)]) -> Option<Estimate> {
         let [left, right] = *plan.children() else { return None };
         let (left, right, width) = (self.of(left)?, self.of(right)?, plan.schema().fields().len());
         let share = left.share_of_pairs(&right, on);
-        let (pairs, unfiltered) = (left.rows * right.rows * share, left.unfiltered * right.unfiltered * share);
-        let turned: Vec<_> = on.iter().map(|(left, right)| (Arc::clone(right), Arc::clone(left))).collect();
-        let kept = |side: &Estimate, share: f64| (side.rows * share, side.unfiltered, side.distinct.clone());
-        let both = |rows: f64, least: f64| (rows.max(least), unfiltered.max(least), [left.distinct.as_slice(), &right.distinct].concat());
+        let (pairs, unfiltered) =
+            (left.rows * right.rows * share, left.unfiltered * right.unfiltered * share);
+        let turned: Vec<_> =
+            on.iter().map(|(left, right)| (Arc::clone(right), Arc::clone(left))).collect();
+        let kept = |side: &Estimate, share: f64| {
+            (side.rows * share, side.unfiltered, side.distinct.clone())
+        };
+        let both = |rows: f64, least: f64| {
+            (
+                rows.max(least),
+                unfiltered.max(least),
+                [left.distinct.as_slice(), &right.distinct].concat(),
+            )
+        };
         let (rows, unfiltered, mut distinct) = match kind {
             JoinType::Inner => both(pairs, 0.0),
             JoinType::Left => both(pairs, left.rows),
             JoinType::Right => both(pairs, right.rows),
             JoinType::Full => both(pairs, left.rows.max(right.rows)),
-            JoinType::LeftSemi | JoinType::LeftAnti => kept(&left, left.share_kept(&right, on, kind == JoinType::LeftAnti)),
-            JoinType::RightSemi | JoinType::RightAnti => kept(&right, right.share_kept(&left, &turned, kind == JoinType::RightAnti)),
+            JoinType::LeftSemi | JoinType::LeftAnti => {
+                kept(&left, left.share_kept(&right, on, kind == JoinType::LeftAnti))
+            }
+            JoinType::RightSemi | JoinType::RightAnti => {
+                kept(&right, right.share_kept(&left, &turned, kind == JoinType::RightAnti))
+            }
             JoinType::LeftMark => kept(&left, 1.0),
             JoinType::RightMark => kept(&right, 1.0),
         };
@@ -218,8 +285,14 @@ impl<'a> Estimator<'a> {
 
 /// The hidden columns of a sample are NULL.
 fn batch_of(schema: &Schema, columns: Vec<ArrayRef>, rows: usize) -> Option<RecordBatch> {
-    let fields: Vec<_> = schema.fields().iter().map(|field| field.as_ref().clone().with_nullable(true)).collect();
-    RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &RecordBatchOptions::new().with_row_count(Some(rows))).ok()
+    let fields: Vec<_> =
+        schema.fields().iter().map(|field| field.as_ref().clone().with_nullable(true)).collect();
+    RecordBatch::try_new_with_options(
+        Arc::new(Schema::new(fields)),
+        columns,
+        &RecordBatchOptions::new().with_row_count(Some(rows)),
+    )
+    .ok()
 }
 
 #[cfg(test)]
@@ -230,8 +303,13 @@ mod tests {
 
     #[test]
     fn distinct_values_of_a_sample() {
-        let distinct =
-            |value: fn(i32) -> i32| distinct_values(&(Arc::new(Int32Array::from_iter_values((0..2_000).map(value))) as _), 1e6).unwrap();
+        let distinct = |value: fn(i32) -> i32| {
+            distinct_values(
+                &(Arc::new(Int32Array::from_iter_values((0..2_000).map(value))) as _),
+                1e6,
+            )
+            .unwrap()
+        };
         assert_eq!((distinct(|row| row % 7), distinct(|row| row)), (7.0, 1e6));
         // 20 values twice, as 100,000 would give.
         assert!((80_000.0..120_000.0).contains(&distinct(|row| row % 1_980)));

@@ -1,4 +1,5 @@
-//! Samples of tables' stored rows. One is taken when a plan needs it, and again when it is old or its table has grown or shrunk.
+//! Samples of tables' stored rows. One is taken when a plan needs it, and again when it is old or
+//! its table has grown or shrunk.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -45,7 +46,12 @@ impl Samples {
     }
 
     /// That of a table with so many rows; empty if a worker does not answer.
-    pub(super) async fn of(&self, reader: &Reader<'_>, storage: RelationId, table_rows: u64) -> Arc<[Bytes]> {
+    pub(super) async fn of(
+        &self,
+        reader: &Reader<'_>,
+        storage: RelationId,
+        table_rows: u64,
+    ) -> Arc<[Bytes]> {
         let serves = |sample: &&Sample| {
             sample.storage == storage
                 && sample.taken.elapsed() < AGE_MAX
@@ -54,8 +60,12 @@ impl Samples {
         if let Some(sample) = self.0.lock().iter().find(serves) {
             return Arc::clone(&sample.rows);
         }
-        let rows: Arc<[Bytes]> =
-            tokio::time::timeout(WAIT, take(reader, storage, table_rows)).await.ok().flatten().unwrap_or_default().into();
+        let rows: Arc<[Bytes]> = tokio::time::timeout(WAIT, take(reader, storage, table_rows))
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+            .into();
         self.forget(storage);
         let (mut kept, mut bytes) = (self.0.lock(), 0);
         kept.truncate(KEPT_MAX - 1);
@@ -75,11 +85,29 @@ impl Samples {
 }
 
 async fn take(reader: &Reader<'_>, relation: RelationId, table_rows: u64) -> Option<Vec<Bytes>> {
-    let groups: BTreeSet<_> = reader.catalog.partition_map(relation)?.partitions.iter().map(|partition| partition.group).collect();
-    let (share, bytes_max) = ((ROWS / table_rows.max(1) as f64).min(1.0), u32::try_from(BYTES_MAX / groups.len().max(1)).ok()?);
-    let calls = groups
-        .into_iter()
-        .map(|group| async move { reader.directory.leader(group)?.upkeep(UpkeepRequest::Sample { relation, share, bytes_max }).await });
+    let groups: BTreeSet<_> = reader
+        .catalog
+        .partition_map(relation)?
+        .partitions
+        .iter()
+        .map(|partition| partition.group)
+        .collect();
+    let (share, bytes_max) = (
+        (ROWS / table_rows.max(1) as f64).min(1.0),
+        u32::try_from(BYTES_MAX / groups.len().max(1)).ok()?,
+    );
+    let calls = groups.into_iter().map(|group| async move {
+        reader
+            .directory
+            .leader(group)?
+            .upkeep(UpkeepRequest::Sample { relation, share, bytes_max })
+            .await
+    });
     let replies = try_join_all(calls).await.ok()?;
-    Some(replies.into_iter().flat_map(|reply| if let UpkeepReply::Sample(rows) = reply { rows } else { Vec::new() }).collect())
+    Some(
+        replies
+            .into_iter()
+            .flat_map(|reply| if let UpkeepReply::Sample(rows) = reply { rows } else { Vec::new() })
+            .collect(),
+    )
 }

@@ -12,7 +12,10 @@ use crate::raft::Payload;
 use crate::store::{Store, Stored};
 
 const PAYLOAD_BYTES: usize = CACHE_BYTES / 16;
-const KEYS: [ReplicaKey; 2] = [ReplicaKey { group: GroupId(1), id: ReplicaId(1) }, ReplicaKey { group: GroupId(2), id: ReplicaId(1) }];
+const KEYS: [ReplicaKey; 2] = [
+    ReplicaKey { group: GroupId(1), id: ReplicaId(1) },
+    ReplicaKey { group: GroupId(2), id: ReplicaId(1) },
+];
 
 fn id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderIdOf::<Types> { term, node_id: 1 }, index)
@@ -31,7 +34,12 @@ fn ids(term: u64, indexes: Range<u64>) -> Vec<LogId> {
 
 async fn append(log: &mut LogStore, term: u64, indexes: Range<u64>) {
     for log_id in ids(term, indexes) {
-        log.blocking_append([Entry { log_id, payload: EntryPayload::Normal(payload(log.key, log_id)) }]).await.unwrap();
+        log.blocking_append([Entry {
+            log_id,
+            payload: EntryPayload::Normal(payload(log.key, log_id)),
+        }])
+        .await
+        .unwrap();
     }
 }
 
@@ -39,7 +47,11 @@ async fn append(log: &mut LogStore, term: u64, indexes: Range<u64>) {
 async fn read_all(log: &mut LogStore) -> Vec<LogId> {
     let entries = log.try_get_log_entries(..).await.unwrap();
     for entry in &entries {
-        assert!(matches!(&entry.payload, EntryPayload::Normal(found) if found.0 == payload(log.key, entry.log_id).0), "{}", entry.log_id);
+        assert!(
+            matches!(&entry.payload, EntryPayload::Normal(found) if found.0 == payload(log.key, entry.log_id).0),
+            "{}",
+            entry.log_id
+        );
     }
     entries.iter().map(|entry| entry.log_id).collect()
 }
@@ -47,7 +59,10 @@ async fn read_all(log: &mut LogStore) -> Vec<LogId> {
 /// Runs one life of a process, which ends without a shutdown.
 fn life(directory: &Path, work: impl AsyncFnOnce(&Store, [LogStore; 2])) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let store = Store::open(EngineOptions { segment_bytes: 4 << 20, ..EngineOptions::new(directory) }).await.unwrap();
+        let store =
+            Store::open(EngineOptions { segment_bytes: 4 << 20, ..EngineOptions::new(directory) })
+                .await
+                .unwrap();
         for key in KEYS {
             store.put(Stored { key, shards: 1, generation: None }).await.unwrap();
         }
@@ -68,7 +83,10 @@ fn truncated_entries_stay_void_and_trimming_keeps_what_any_replica_needs() {
         append(&mut large, 2, 14..36).await;
         large.truncate_after(Some(id(2, 33))).await.unwrap();
         large.save_vote(&Vote::new(3, 2)).await.unwrap();
-        assert!(large.state.lock().entries.cached(15).is_none(), "entries on both sides of the truncation are only on the disk");
+        assert!(
+            large.state.lock().entries.cached(15).is_none(),
+            "entries on both sides of the truncation are only on the disk"
+        );
         assert_eq!(read_all(&mut large).await, expected(0));
     });
     life(directory.path(), async |store, [mut large, _]| {
@@ -85,7 +103,10 @@ fn truncated_entries_stay_void_and_trimming_keeps_what_any_replica_needs() {
         small.purge(id(1, 2)).await.unwrap();
         store.journal().write(Frame::new()).await.unwrap();
         store.trim().await.unwrap();
-        assert!(store.journal().engine().log_start() > start, "the idle replica had held the journal");
+        assert!(
+            store.journal().engine().log_start() > start,
+            "the idle replica had held the journal"
+        );
         assert_eq!(read_all(&mut large).await, expected(12));
     });
     life(directory.path(), async |_, [mut large, small]| {
@@ -104,7 +125,11 @@ fn a_log_goes_on_from_an_engine_that_is_ahead_of_it() {
         log.continue_from(id(2, 3)).await.unwrap();
     });
     life(directory.path(), async |_, [_, mut log]| {
-        assert_eq!((read_all(&mut log).await, log.last_id()), (Vec::new(), Some(id(2, 3))), "its entries were an earlier leader's");
+        assert_eq!(
+            (read_all(&mut log).await, log.last_id()),
+            (Vec::new(), Some(id(2, 3))),
+            "its entries were an earlier leader's"
+        );
         assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(2, 1)));
     });
 }

@@ -1,4 +1,5 @@
-//! What a leader does with the membership of its group: it shows it, changes it, and hands the leadership over.
+//! What a leader does with the membership of its group: it shows it, changes it, and hands the
+//! leadership over.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,7 +24,8 @@ const HANDOVER_WAIT: Duration = Duration::from_millis(500);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const SAMPLES_MAX: usize = 512;
 
-/// When the commit index had passed some indexes, oldest first. A member's lag is the age of the first of them that it lacks.
+/// When the commit index had passed some indexes, oldest first. A member's lag is the age of the
+/// first of them that it lacks.
 #[derive(Debug, Default)]
 pub(super) struct Commits(VecDeque<(u64, Instant)>);
 
@@ -54,14 +56,24 @@ fn replica(id: u64, peer: &Peer) -> host_api::Replica {
 
 pub(crate) fn members_of(membership: &Membership) -> Members {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
-    let (voters, learners) = membership.nodes().map(|(id, peer)| replica(*id, peer)).partition(|replica| voters.contains(&replica.id.0));
-    Members { version: membership.log_id().map_or((0, 0), |id| (id.leader_id.term, id.index)), voters, learners }
+    let (voters, learners) = membership
+        .nodes()
+        .map(|(id, peer)| replica(*id, peer))
+        .partition(|replica| voters.contains(&replica.id.0));
+    Members {
+        version: membership.log_id().map_or((0, 0), |id| (id.leader_id.term, id.index)),
+        voters,
+        learners,
+    }
 }
 
 impl Replica {
     /// The membership, unless a change of it is not committed yet.
     pub fn members(&self) -> Option<Members> {
-        self.metrics(|now| (now.membership_config == now.committed_membership_config).then(|| members_of(&now.membership_config)))
+        self.metrics(|now| {
+            (now.membership_config == now.committed_membership_config)
+                .then(|| members_of(&now.membership_config))
+        })
     }
 
     /// The addresses that its membership has.
@@ -72,80 +84,149 @@ impl Replica {
     /// All members as their leader sees them; none at another replica.
     pub fn member_statuses(&self) -> Vec<MemberStatus> {
         let now = self.metrics(Metrics::clone);
-        let Some((matched, heard)) = now.replication.as_ref().zip(now.heartbeat.as_ref()) else { return Vec::new() };
+        let Some((matched, heard)) = now.replication.as_ref().zip(now.heartbeat.as_ref()) else {
+            return Vec::new();
+        };
         let voters: BTreeSet<u64> = now.membership_config.voter_ids().collect();
         let mut commits = self.commits.lock();
         commits.note(now.local_committed.index().unwrap_or(0));
         let status = |(id, peer): (&u64, &Peer)| {
             let is_own = *id == self.key.id.0;
-            let heard = heard.get(id).copied().flatten().is_some_and(|at| at.into_inner().elapsed() < REACHABLE);
-            let lag_ms = matched.get(id).and_then(LogIdOptionExt::index).map(|matched| commits.lag_ms(matched));
+            let heard = heard
+                .get(id)
+                .copied()
+                .flatten()
+                .is_some_and(|at| at.into_inner().elapsed() < REACHABLE);
+            let lag_ms = matched
+                .get(id)
+                .and_then(LogIdOptionExt::index)
+                .map(|matched| commits.lag_ms(matched));
             let lag_ms = if is_own { Some(0) } else { lag_ms };
-            MemberStatus { replica: replica(*id, peer), is_voter: voters.contains(id), is_reachable: is_own || heard, lag_ms }
+            MemberStatus {
+                replica: replica(*id, peer),
+                is_voter: voters.contains(id),
+                is_reachable: is_own || heard,
+                lag_ms,
+            }
         };
         now.membership_config.nodes().map(status).collect()
     }
 
-    /// Takes one step towards these voters: adds the missing ones as learners, makes them the voters once they have caught up, and removes all
-    /// others but the `readers`, which stay learners. It never removes itself, but must hand over first. Returns whether it has changed anything.
-    pub async fn step_towards(&self, wanted: &BTreeMap<ReplicaId, Peer>, readers: &BTreeMap<ReplicaId, Peer>) -> Result<bool, Report> {
+    /// Takes one step towards these voters: adds the missing ones as learners, makes them the
+    /// voters once they have caught up, and removes all others but the `readers`, which stay
+    /// learners. It never removes itself, but must hand over first. Returns whether it has changed
+    /// anything.
+    pub async fn step_towards(
+        &self,
+        wanted: &BTreeMap<ReplicaId, Peer>,
+        readers: &BTreeMap<ReplicaId, Peer>,
+    ) -> Result<bool, Report> {
         let Some(change) = self.next_change(wanted, readers) else { return Ok(false) };
         tracing::info!(replica = %self.key, %change, "the membership changes");
         Box::pin(self.raft.change_membership(change, false)).await.map(|_| true).map_err(failure)
     }
 
-    fn next_change(&self, wanted: &BTreeMap<ReplicaId, Peer>, readers: &BTreeMap<ReplicaId, Peer>) -> Option<ChangeMembers<u64, Peer>> {
-        let (membership, statuses) = (self.metrics(|now| now.membership_config.membership().clone()), self.member_statuses());
+    fn next_change(
+        &self,
+        wanted: &BTreeMap<ReplicaId, Peer>,
+        readers: &BTreeMap<ReplicaId, Peer>,
+    ) -> Option<ChangeMembers<u64, Peer>> {
+        let (membership, statuses) = (
+            self.metrics(|now| now.membership_config.membership().clone()),
+            self.member_statuses(),
+        );
         let status = |id: u64| statuses.iter().find(|status| status.replica.id.0 == id);
-        let peers = || wanted.iter().chain(readers).filter(|(_, peer)| !peer.address.is_empty()).map(|(id, peer)| (id.0, peer.clone()));
-        let missing: BTreeMap<u64, Peer> = peers().filter(|(id, _)| membership.get_node(id).is_none()).collect();
+        let peers = || {
+            wanted
+                .iter()
+                .chain(readers)
+                .filter(|(_, peer)| !peer.address.is_empty())
+                .map(|(id, peer)| (id.0, peer.clone()))
+        };
+        let missing: BTreeMap<u64, Peer> =
+            peers().filter(|(id, _)| membership.get_node(id).is_none()).collect();
         if !missing.is_empty() {
             return Some(ChangeMembers::AddNodes(missing));
         }
-        let moved: BTreeMap<u64, Peer> = peers().filter(|(id, peer)| membership.get_node(id) != Some(peer)).collect();
+        let moved: BTreeMap<u64, Peer> =
+            peers().filter(|(id, peer)| membership.get_node(id) != Some(peer)).collect();
         if !moved.is_empty() {
             return Some(ChangeMembers::SetNodes(moved));
         }
         let voters: BTreeSet<u64> = wanted.keys().map(|id| id.0).chain([self.key.id.0]).collect();
         let is_ready = |id: &&u64| status(**id).is_some_and(MemberStatus::is_caught_up);
-        let is_settled = |id: &u64| is_ready(&id) || status(*id).is_some_and(|status| status.is_voter);
+        let is_settled =
+            |id: &u64| is_ready(&id) || status(*id).is_some_and(|status| status.is_voter);
         if *membership.get_joint_config() != [voters.clone()]
             && voters.iter().all(is_settled)
             && 2 * voters.iter().filter(is_ready).count() > voters.len()
         {
             return Some(ChangeMembers::ReplaceAllVoters(voters));
         }
-        let unwanted: BTreeSet<u64> =
-            membership.learner_ids().filter(|id| !voters.contains(id) && !readers.contains_key(&ReplicaId(*id))).collect();
+        let unwanted: BTreeSet<u64> = membership
+            .learner_ids()
+            .filter(|id| !voters.contains(id) && !readers.contains_key(&ReplicaId(*id)))
+            .collect();
         (!unwanted.is_empty()).then_some(ChangeMembers::RemoveNodes(unwanted))
     }
 
     /// Sends its address to the others while the membership has another one.
     pub(super) async fn announce_address(&self) {
-        let (membership, own) = (self.metrics(|now| Arc::clone(&now.membership_config)), self.key.id.0);
+        let (membership, own) =
+            (self.metrics(|now| Arc::clone(&now.membership_config)), self.key.id.0);
         if membership.membership().get_node(&own).is_some_and(|known| *known != self.peer) {
             let message = &Message::Moved(own, self.peer.clone());
             let others = membership.nodes().filter(|(id, _)| **id != own);
-            futures::future::join_all(others.map(|(id, peer)| self.links.send::<bool>(*id, peer, message, 2 * HANDOVER_WAIT))).await;
+            futures::future::join_all(
+                others.map(|(id, peer)| {
+                    self.links.send::<bool>(*id, peer, message, 2 * HANDOVER_WAIT)
+                }),
+            )
+            .await;
         }
     }
 
-    /// Takes a member's new address, and answers so, if it does not answer at the known one. A copy of its directory must not take its place.
+    /// Takes a member's new address, and answers so, if it does not answer at the known one. A copy
+    /// of its directory must not take its place.
     pub(super) async fn note_moved(&self, id: u64, peer: Peer) -> bool {
         let known = self.metrics(|now| now.membership_config.membership().get_node(&id).cloned());
-        let Some(known) = known.filter(|known| known.worker == peer.worker && !peer.address.is_empty()) else { return false };
-        let is_gone = self.links.send::<bool>(id, &known, &Message::MayLead, HANDOVER_WAIT).await.is_err();
+        let Some(known) =
+            known.filter(|known| known.worker == peer.worker && !peer.address.is_empty())
+        else {
+            return false;
+        };
+        let is_gone =
+            self.links.send::<bool>(id, &known, &Message::MayLead, HANDOVER_WAIT).await.is_err();
         self.links.moved.lock().extend(is_gone.then_some((peer.worker, peer.address)));
         is_gone
     }
 
     /// The first of these replicas that is a voter, has caught up, and says that it would lead.
-    pub async fn successor(&self, candidates: impl IntoIterator<Item = ReplicaId>) -> Option<ReplicaId> {
-        let (statuses, membership) = (self.member_statuses(), self.metrics(|now| now.membership_config.membership().clone()));
-        let is_fit = |id: &ReplicaId| statuses.iter().any(|status| status.replica.id == *id && status.is_voter && status.is_caught_up());
-        for id in candidates.into_iter().filter(|id| *id != self.key.id).filter(is_fit).collect::<Vec<_>>() {
+    pub async fn successor(
+        &self,
+        candidates: impl IntoIterator<Item = ReplicaId>,
+    ) -> Option<ReplicaId> {
+        let (statuses, membership) = (
+            self.member_statuses(),
+            self.metrics(|now| now.membership_config.membership().clone()),
+        );
+        let is_fit = |id: &ReplicaId| {
+            statuses
+                .iter()
+                .any(|status| status.replica.id == *id && status.is_voter && status.is_caught_up())
+        };
+        for id in candidates
+            .into_iter()
+            .filter(|id| *id != self.key.id)
+            .filter(is_fit)
+            .collect::<Vec<_>>()
+        {
             if let Some(peer) = membership.get_node(&id.0)
-                && self.links.send(id.0, peer, &Message::MayLead, HANDOVER_WAIT).await.unwrap_or(false)
+                && self
+                    .links
+                    .send(id.0, peer, &Message::MayLead, HANDOVER_WAIT)
+                    .await
+                    .unwrap_or(false)
             {
                 return Some(id);
             }
@@ -153,14 +234,19 @@ impl Replica {
         None
     }
 
-    /// Makes another replica the leader. This one's [`crate::Leadership`] has ended: the others vote at once, whatever they have promised.
+    /// Makes another replica the leader. This one's [`crate::Leadership`] has ended: the others
+    /// vote at once, whatever they have promised.
     pub async fn hand_over(&self, to: ReplicaId) {
         let mut changes = self.raft.server_metrics();
         if self.raft.trigger().transfer_leader(to.0).await.is_err() {
             return;
         }
         let elected = async {
-            while changes.borrow_watched().current_leader.is_none_or(|leader| leader == self.key.id.0) {
+            while changes
+                .borrow_watched()
+                .current_leader
+                .is_none_or(|leader| leader == self.key.id.0)
+            {
                 changes.changed().await.ok()?;
             }
             Some(())

@@ -1,7 +1,8 @@
 //! Batches as an Arrow IPC stream, cut into messages.
 //!
-//! A stream is: one empty message once the fragment runs (so that a fragment that does not start is an error of the call, as inside one
-//! process), then the IPC stream's bytes (schema with the first batch, end mark last), or the report of an error, which is the last message.
+//! A stream is: one empty message once the fragment runs (so that a fragment that does not start is
+//! an error of the call, as inside one process), then the IPC stream's bytes (schema with the first
+//! batch, end mark last), or the report of an error, which is the last message.
 
 use std::collections::VecDeque;
 
@@ -81,14 +82,17 @@ fn encode_failed(error: ArrowError) -> Report {
 /// The messages for the batches. It runs ahead of its reader by one batch at most.
 pub(crate) fn encode(batches: BatchStream) -> impl Stream<Item = Envelope> + Send {
     let start = VecDeque::from([Envelope::default()]);
-    futures::stream::unfold(Encoding { batches: Some(batches), encoder: None, ready: start }, |mut encoding| async move {
-        loop {
-            if let Some(envelope) = encoding.ready.pop_front() {
-                return Some((envelope, encoding));
+    futures::stream::unfold(
+        Encoding { batches: Some(batches), encoder: None, ready: start },
+        |mut encoding| async move {
+            loop {
+                if let Some(envelope) = encoding.ready.pop_front() {
+                    return Some((envelope, encoding));
+                }
+                encoding.step().await?;
             }
-            encoding.step().await?;
-        }
-    })
+        },
+    )
 }
 
 struct Decoding<S> {
@@ -128,7 +132,11 @@ pub(crate) fn decode<S>(envelopes: S) -> BatchStream
 where
     S: Stream<Item = Answer<Envelope>> + Send + Unpin + 'static,
 {
-    let decoding = Decoding { envelopes: Some(envelopes), decoder: StreamDecoder::new(), rest: Buffer::default() };
+    let decoding = Decoding {
+        envelopes: Some(envelopes),
+        decoder: StreamDecoder::new(),
+        rest: Buffer::default(),
+    };
     futures::stream::unfold(Some(decoding), |decoding| async move {
         let mut decoding = decoding?;
         match decoding.next().await {

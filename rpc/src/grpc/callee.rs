@@ -1,9 +1,11 @@
 //! The called end of a stream of calls.
 //!
-//! The stream of answers reads the requests itself, so that a short read is answered without a change of task. Every other call, and a short read that
-//! has to wait, gets a task of its own. A short read can turn out slow, when its pages are on disk: then the next ones get tasks too.
+//! The stream of answers reads the requests itself, so that a short read is answered without a
+//! change of task. Every other call, and a short read that has to wait, gets a task of its own. A
+//! short read can turn out slow, when its pages are on disk: then the next ones get tasks too.
 //!
-//! Requests are not read while the caller takes no answers. A caller has at most [`CALLS_MAX`] calls, which bounds the tasks and the outbox.
+//! Requests are not read while the caller takes no answers. A caller has at most [`CALLS_MAX`]
+//! calls, which bounds the tasks and the outbox.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -85,7 +87,9 @@ impl Answers {
     }
 
     fn greet(&mut self, greeting: &Packet) -> Packet {
-        let refusal = Node::require_protocol(greeting.protocol).err().map(|report| Envelope::error(&report).error);
+        let refusal = Node::require_protocol(greeting.protocol)
+            .err()
+            .map(|report| Envelope::error(&report).error);
         self.phase = if refusal.is_some() { Phase::Ended } else { Phase::Open };
         Packet::greeting(PROTOCOL, refusal.unwrap_or_default())
     }
@@ -95,15 +99,20 @@ impl Answers {
         for frame in packet.frames {
             let Some(message) = self.inbox.receive(frame)? else { continue };
             // Calls that were cancelled may still be here beside their successors.
-            let is_allowed = self.running.len() + self.outbox.len() < 2 * CALLS_MAX as usize && !self.running.contains_key(&message.id);
+            let is_allowed = self.running.len() + self.outbox.len() < 2 * CALLS_MAX as usize
+                && !self.running.contains_key(&message.id);
             match message.kind {
                 Kind::Cancel => match self.running.remove(&message.id) {
                     Some(task) => task.abort(),
                     None => _ = self.outbox.withdraw(message.id),
                 },
-                Kind::Body if is_allowed && self.phase == Phase::Stopping => self.outbox.push(message.id, Kind::Declined, Bytes::new()),
+                Kind::Body if is_allowed && self.phase == Phase::Stopping => {
+                    self.outbox.push(message.id, Kind::Declined, Bytes::new())
+                }
                 Kind::Body if is_allowed => self.begin(message),
-                kind => return Err(RpcError::Decode(format!("an unexpected frame of kind {kind:?}"))),
+                kind => {
+                    return Err(RpcError::Decode(format!("an unexpected frame of kind {kind:?}")));
+                }
             }
         }
         Ok(())
@@ -113,7 +122,12 @@ impl Answers {
         let (id, node, cluster) = (request.id, Arc::clone(&self.node), self.cluster);
         let began = Instant::now();
         let Some(call) = request.small().map(decode::<Call>) else {
-            return self.spawn(id, caught(async move { node.call(cluster, request.into_envelope().open_value()).await }));
+            return self.spawn(
+                id,
+                caught(
+                    async move { node.call(cluster, request.into_envelope().open_value()).await },
+                ),
+            );
         };
         let is_inline = began >= self.inline_from && call.as_ref().is_ok_and(Call::is_short);
         let mut answer = Box::pin(caught(async move { node.call(cluster, call).await }));
@@ -135,7 +149,9 @@ impl Answers {
         let (node, finish) = (Arc::clone(&self.node), self.finish.clone());
         let task = common::tasks::spawn("call", async move {
             let answer = node.closed.run_until_cancelled(answer).await;
-            _ = finish.send((id, answer.unwrap_or_else(|| Envelope::error(&RpcError::Stopping.into())))).await;
+            _ = finish
+                .send((id, answer.unwrap_or_else(|| Envelope::error(&RpcError::Stopping.into()))))
+                .await;
         });
         self.running.insert(id, task.abort_handle());
     }
@@ -160,7 +176,9 @@ impl Stream for Answers {
                 this.phase = Phase::Stopping;
             }
             let has_read = match this.requests.poll_next_unpin(context) {
-                Poll::Ready(Some(Ok(packet))) if this.phase == Phase::Greeting => return Poll::Ready(Some(Ok(this.greet(&packet)))),
+                Poll::Ready(Some(Ok(packet))) if this.phase == Phase::Greeting => {
+                    return Poll::Ready(Some(Ok(this.greet(&packet))));
+                }
                 Poll::Ready(Some(Ok(packet))) => match this.receive(packet) {
                     Ok(()) => true,
                     Err(error) => {
@@ -174,8 +192,12 @@ impl Stream for Answers {
             };
             let had_answers = !this.outbox.is_empty();
             this.collect(context);
-            // Calls often end together, as those of one commit batch do, and the first wakes this task ahead of the others.
-            this.has_yielded = !(this.has_yielded || had_answers || this.outbox.is_empty() || this.running.is_empty());
+            // Calls often end together, as those of one commit batch do, and the first wakes this
+            // task ahead of the others.
+            this.has_yielded = !(this.has_yielded
+                || had_answers
+                || this.outbox.is_empty()
+                || this.running.is_empty());
             if this.has_yielded {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
@@ -202,8 +224,14 @@ impl Drop for Answers {
     }
 }
 
-/// The answer of a call, even if it panics or is interrupted. Such a call may have taken effect, so its answer counts as lost.
+/// The answer of a call, even if it panics or is interrupted. Such a call may have taken effect, so
+/// its answer counts as lost.
 fn caught(answer: impl Future<Output = Envelope>) -> impl Future<Output = Envelope> {
-    let failed = |_| Envelope::error(&Report::new(SqlState::CONNECTION_FAILURE, "a call ended unexpectedly at the called node"));
+    let failed = |_| {
+        Envelope::error(&Report::new(
+            SqlState::CONNECTION_FAILURE,
+            "a call ended unexpectedly at the called node",
+        ))
+    };
     AssertUnwindSafe(answer).catch_unwind().map(move |answer| answer.unwrap_or_else(failed))
 }

@@ -1,10 +1,12 @@
 //! The calling end of a stream of calls.
 //!
-//! A call puts its request into the outbox, from which the connection takes whatever is ready. One task for each stream opens it and hands out the
-//! answers. A stream that has ended is replaced by the next call.
+//! A call puts its request into the outbox, from which the connection takes whatever is ready. One
+//! task for each stream opens it and hands out the answers. A stream that has ended is replaced by
+//! the next call.
 //!
-//! No request is taken before the called node has answered the greeting, and requests are taken under the lock that ends the stream. So when it
-//! ends, a request that is still in the outbox has not been carried out and never will be. Any other may have been, unless the node says otherwise.
+//! No request is taken before the called node has answered the greeting, and requests are taken
+//! under the lock that ends the stream. So when it ends, a request that is still in the outbox has
+//! not been carried out and never will be. Any other may have been, unless the node says otherwise.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +24,9 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::error::RpcError;
 use crate::grpc::envelope::Envelope;
 use crate::grpc::frames::{Inbox, Kind, Message, Outbox, PACKET_MAX, Packet, PacketCodec};
-use crate::grpc::{CALLS_MAX, CALLS_PATH, Membership, PROTOCOL, incompatibility, root_cause, status_cause};
+use crate::grpc::{
+    CALLS_MAX, CALLS_PATH, Membership, PROTOCOL, incompatibility, root_cause, status_cause,
+};
 use crate::identity::ClusterId;
 
 /// Why a call has no answer.
@@ -31,7 +35,8 @@ pub(super) enum Unanswered {
     NotCarriedOut(String),
     /// It may have been carried out.
     Lost(String),
-    /// Nothing was sent, because the node speaks another protocol. The text continues "the node at that address".
+    /// Nothing was sent, because the node speaks another protocol. The text continues "the node at
+    /// that address".
     Refused(String),
 }
 
@@ -148,7 +153,9 @@ impl Link {
                 return Err(Unanswered::NotCarriedOut(CLOSED.to_owned()));
             }
             if state.calls.len() >= CALLS_MAX as usize {
-                return Err(Unanswered::NotCarriedOut(format!("{CALLS_MAX} calls are running already")));
+                return Err(Unanswered::NotCarriedOut(format!(
+                    "{CALLS_MAX} calls are running already"
+                )));
             }
             state.last_id += 1;
             state.calls.insert(state.last_id, answer);
@@ -180,7 +187,9 @@ impl Link {
         });
         for (id, call) in calls {
             _ = call.send(Err(match reason {
-                Unanswered::Lost(cause) if outbox.withdraw(id) => Unanswered::NotCarriedOut(cause.clone()),
+                Unanswered::Lost(cause) if outbox.withdraw(id) => {
+                    Unanswered::NotCarriedOut(cause.clone())
+                }
                 reason => reason.clone(),
             }));
         }
@@ -195,7 +204,8 @@ impl Link {
             state.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        // The runtime runs a task that was just woken first. With several callers at work, those that are ready may add to this write.
+        // The runtime runs a task that was just woken first. With several callers at work, those
+        // that are ready may add to this write.
         state.has_yielded = !state.has_yielded && state.calls.len() > state.outbox.len();
         if state.has_yielded {
             drop(state);
@@ -218,20 +228,42 @@ impl Driver {
         self.0.end(&reason);
     }
 
-    async fn open(&self, channel: Channel, membership: Membership) -> Result<Streaming<Packet>, Unanswered> {
+    async fn open(
+        &self,
+        channel: Channel,
+        membership: Membership,
+    ) -> Result<Streaming<Packet>, Unanswered> {
         let failed = |status: Status| match status.code() {
-            Code::Unimplemented => Unanswered::Refused(format!("speaks protocol version 2 or older, this one version {PROTOCOL}")),
+            Code::Unimplemented => Unanswered::Refused(format!(
+                "speaks protocol version 2 or older, this one version {PROTOCOL}"
+            )),
             _ => Unanswered::NotCarriedOut(status_cause(&status)),
         };
         let mut grpc = Grpc::new(channel).max_decoding_message_size(PACKET_MAX);
         grpc.ready().await.map_err(|error| Unanswered::NotCarriedOut(root_cause(&error)))?;
         let link = Arc::clone(&self.0);
-        let requests = futures::stream::poll_fn(move |context| link.poll_packet(context, &membership));
-        let requests = futures::stream::iter([Packet::greeting(PROTOCOL, Bytes::new())]).chain(requests);
-        let opened = grpc.streaming(Request::new(requests), PathAndQuery::from_static(CALLS_PATH), PacketCodec::default()).await;
+        let requests =
+            futures::stream::poll_fn(move |context| link.poll_packet(context, &membership));
+        let requests =
+            futures::stream::iter([Packet::greeting(PROTOCOL, Bytes::new())]).chain(requests);
+        let opened = grpc
+            .streaming(
+                Request::new(requests),
+                PathAndQuery::from_static(CALLS_PATH),
+                PacketCodec::default(),
+            )
+            .await;
         let mut packets = opened.map_err(failed)?.into_inner();
-        let greeting = packets.message().await.map_err(failed)?.ok_or_else(|| Unanswered::NotCarriedOut(CLOSED.to_owned()))?;
-        let refusal = || Envelope::raw_error(greeting.refusal).report().map(|report| format!("refuses this one: {}", report.message));
+        let greeting = packets
+            .message()
+            .await
+            .map_err(failed)?
+            .ok_or_else(|| Unanswered::NotCarriedOut(CLOSED.to_owned()))?;
+        let refusal = || {
+            Envelope::raw_error(greeting.refusal)
+                .report()
+                .map(|report| format!("refuses this one: {}", report.message))
+        };
         if let Some(cause) = incompatibility(greeting.protocol).or_else(refusal) {
             return Err(Unanswered::Refused(cause));
         }
@@ -256,7 +288,9 @@ impl Driver {
             for frame in packet.frames {
                 match inbox.receive(frame) {
                     Ok(Some(message)) => match message.kind {
-                        Kind::Body | Kind::Failure => self.0.answer(message.id, Ok((message, cluster))),
+                        Kind::Body | Kind::Failure => {
+                            self.0.answer(message.id, Ok((message, cluster)))
+                        }
                         Kind::Declined => self.0.answer(message.id, Err(stopping())),
                         Kind::End => return stopping(),
                         Kind::Part | Kind::Cancel => {}

@@ -23,12 +23,15 @@ pub(crate) enum Call {
 }
 
 impl Call {
-    /// Whether it is a read that usually takes microseconds, and never waits without yielding its thread.
+    /// Whether it is a read that usually takes microseconds, and never waits without yielding its
+    /// thread.
     pub(crate) fn is_short(&self) -> bool {
         matches!(
             self,
-            Self::Worker { call: WorkerCall::Get { .. } | WorkerCall::Range { .. } | WorkerCall::Read { .. }, .. }
-                | Self::Catalog { call: CatalogCall::Timestamps { .. }, .. }
+            Self::Worker {
+                call: WorkerCall::Get { .. } | WorkerCall::Range { .. } | WorkerCall::Read { .. },
+                ..
+            } | Self::Catalog { call: CatalogCall::Timestamps { .. }, .. }
         )
     }
 }

@@ -13,13 +13,18 @@ use tokio::net::TcpStream;
 
 use crate::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use crate::catalog_api::UpdateStream;
-use crate::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo};
+use crate::coordinator_api::{
+    CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo,
+};
 use crate::error::RpcError;
 use crate::grpc::calls::{Call, CoordinatorCall, EncodedFragment, StreamCall};
 use crate::grpc::connection::{Connection, Lane, Peer};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{BULK_BYTES, CONNECT_TIMEOUT, Membership, batches};
-use crate::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour, Transport};
+use crate::host_api::{
+    Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
+    Rumour, Transport,
+};
 use crate::statistics::{Statistics, StatisticsCall};
 use crate::worker_api::{Answer, BatchStream, FragmentRequest};
 
@@ -35,7 +40,8 @@ pub struct GrpcTransport {
 }
 
 impl GrpcTransport {
-    /// A transport without connections. A node that belongs to no cluster yet joins that of the first node that answers.
+    /// A transport without connections. A node that belongs to no cluster yet joins that of the
+    /// first node that answers.
     pub fn new(membership: Membership) -> Self {
         Self { membership, clients: Mutex::default(), local: OnceLock::new() }
     }
@@ -80,11 +86,17 @@ impl HostApi for HostClient {
 
     async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
         let (peer, connection) = (Peer::Worker(to.worker), self.0.clone());
-        let envelopes = connection.stream(peer, &StreamCall::Fragment { to, fragment: EncodedFragment::new(request)? }).await?;
+        let envelopes = connection
+            .stream(peer, &StreamCall::Fragment { to, fragment: EncodedFragment::new(request)? })
+            .await?;
         Ok(batches::decode(envelopes.map_err(move |status| connection.failed(peer, &status))))
     }
 
-    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+    async fn call_catalog(
+        &self,
+        context: CatalogContext,
+        call: CatalogCall,
+    ) -> Answer<CatalogReply> {
         self.0.call(Peer::Catalog, Lane::Calls, &Call::Catalog { context, call }).await
     }
 
@@ -92,7 +104,10 @@ impl HostApi for HostClient {
         let connection = self.0.clone();
         let envelopes = connection.stream(Peer::Catalog, &StreamCall::Watch(context)).await?;
         Ok(envelopes
-            .map(move |item| item.map_err(|status| connection.failed(Peer::Catalog, &status)).and_then(Envelope::open_value))
+            .map(move |item| {
+                item.map_err(|status| connection.failed(Peer::Catalog, &status))
+                    .and_then(Envelope::open_value)
+            })
             .boxed())
     }
 
@@ -122,7 +137,8 @@ pub struct CoordinatorClient {
 }
 
 impl CoordinatorClient {
-    /// A client for the coordinator that listens at `address` (`host:port`). It connects when it is first called.
+    /// A client for the coordinator that listens at `address` (`host:port`). It connects when it is
+    /// first called.
     pub fn new(name: &str, address: &str, membership: &Membership) -> Result<Self, RpcError> {
         Ok(Self { name: name.to_owned(), connection: Connection::new(address, membership)? })
     }
@@ -137,17 +153,25 @@ impl CoordinatorClient {
         &self.connection.address
     }
 
-    /// Whether nobody listens there any more, or a call has found another node. For one that only stands still its machine goes on to take connections.
+    /// Whether nobody listens there any more, or a call has found another node. For one that only
+    /// stands still its machine goes on to take connections.
     pub async fn is_gone(&self) -> bool {
         if self.connection.met_stranger() {
             return true;
         }
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address())).await;
+        let connected =
+            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address())).await;
         matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)
     }
 
     async fn call<T: DeserializeOwned>(&self, call: CoordinatorCall) -> Answer<T> {
-        self.connection.call(Peer::Coordinator(&self.name), Lane::Calls, &Call::Coordinator { to: self.name.clone(), call }).await
+        self.connection
+            .call(
+                Peer::Coordinator(&self.name),
+                Lane::Calls,
+                &Call::Coordinator { to: self.name.clone(), call },
+            )
+            .await
     }
 }
 

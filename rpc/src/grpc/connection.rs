@@ -1,4 +1,5 @@
-//! The connections to one node: one for each [`Lane`], so that batches stand before no small answer, and nothing before a heartbeat.
+//! The connections to one node: one for each [`Lane`], so that batches stand before no small
+//! answer, and nothing before a heartbeat.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +17,9 @@ use crate::grpc::caller::{Multiplexer, Unanswered};
 use crate::grpc::calls::{Call, StreamCall};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{
-    CALLS_MAX, CALLS_WINDOW, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT,
-    STREAM_PATH, STREAM_WINDOW, causes, incompatibility, root_cause, status_cause,
+    CALLS_MAX, CALLS_WINDOW, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX,
+    Membership, PING_INTERVAL, PING_TIMEOUT, STREAM_PATH, STREAM_WINDOW, causes, incompatibility,
+    root_cause, status_cause,
 };
 use crate::identity::ClusterId;
 use crate::worker_api::Answer;
@@ -63,11 +65,15 @@ impl Connection {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
-            // An answer to a request that was dropped counts as such an error, and hedges drop many.
+            // An answer to a request that was dropped counts as such an error, and hedges drop
+            // many.
             .http2_max_local_error_reset_streams(None)
             .initial_connection_window_size(CONNECTION_WINDOW);
         let lane = |window: u32| {
-            Arc::new(Multiplexer::new(endpoint.clone().initial_stream_window_size(window).connect_lazy(), membership.clone()))
+            Arc::new(Multiplexer::new(
+                endpoint.clone().initial_stream_window_size(window).connect_lazy(),
+                membership.clone(),
+            ))
         };
         Ok(Self {
             address: address.to_owned(),
@@ -88,8 +94,8 @@ impl Connection {
         }
     }
 
-    /// Carries a call out, and again when it has not left this node: a channel keeps the error of an attempt to connect whose caller has gone
-    /// meanwhile, and gives it to the next one.
+    /// Carries a call out, and again when it has not left this node: a channel keeps the error of
+    /// an attempt to connect whose caller has gone meanwhile, and gives it to the next one.
     async fn connected<T, F: Future<Output = Answer<T>>>(attempt: impl Fn() -> F) -> Answer<T> {
         let began = tokio::time::Instant::now();
         match attempt().await {
@@ -98,32 +104,48 @@ impl Connection {
         }
     }
 
-    pub(super) async fn call<T: DeserializeOwned>(&self, peer: Peer<'_>, lane: Lane, call: &Call) -> Answer<T> {
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        peer: Peer<'_>,
+        lane: Lane,
+        call: &Call,
+    ) -> Answer<T> {
         let request = Envelope::value(call)?.body;
         let lane = match lane {
             Lane::Calls => &self.calls,
             Lane::Bulk => &self.bulk,
             Lane::Raft => &self.raft,
         };
-        let answer = Self::connected(|| async { lane.call(request.clone()).await.map_err(|why| self.unanswered(peer, why)) });
+        let answer = Self::connected(|| async {
+            lane.call(request.clone()).await.map_err(|why| self.unanswered(peer, why))
+        });
         let (answer, cluster) = answer.await?;
         self.accept(peer, cluster, answer.into_envelope())?.open_value()
     }
 
-    pub(super) async fn stream(&self, peer: Peer<'_>, call: &StreamCall) -> Answer<Streaming<Envelope>> {
+    pub(super) async fn stream(
+        &self,
+        peer: Peer<'_>,
+        call: &StreamCall,
+    ) -> Answer<Streaming<Envelope>> {
         let request = Envelope::value(call)?.signed(self.membership.cluster());
         let answer = Self::connected(|| async {
-            let mut grpc =
-                Grpc::new(self.bulk.channel().clone()).max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(MESSAGE_MAX);
-            grpc.ready().await.map_err(|error| self.unanswered(peer, Unanswered::NotCarriedOut(root_cause(&error))))?;
+            let mut grpc = Grpc::new(self.bulk.channel().clone())
+                .max_decoding_message_size(MESSAGE_MAX)
+                .max_encoding_message_size(MESSAGE_MAX);
+            grpc.ready().await.map_err(|error| {
+                self.unanswered(peer, Unanswered::NotCarriedOut(root_cause(&error)))
+            })?;
             let path = PathAndQuery::from_static(STREAM_PATH);
             let codec = ProstCodec::<Envelope, Envelope>::default();
-            let answer = Box::pin(grpc.server_streaming(Request::new(request.clone()), path, codec)).await;
+            let answer =
+                Box::pin(grpc.server_streaming(Request::new(request.clone()), path, codec)).await;
             answer.map_err(|status| self.failed(peer, &status))
         });
         let mut envelopes = answer.await?.into_inner();
         let first = envelopes.message().await.map_err(|status| self.failed(peer, &status))?;
-        let first = first.ok_or_else(|| RpcError::Decode("a stream without a beginning".to_owned()))?;
+        let first =
+            first.ok_or_else(|| RpcError::Decode("a stream without a beginning".to_owned()))?;
         if let Some(cause) = incompatibility(first.protocol()) {
             return Err(self.unanswered(peer, Unanswered::Refused(cause)));
         }
@@ -136,10 +158,20 @@ impl Connection {
     }
 
     /// The answer of a node of that cluster, if it is the node that was meant.
-    fn accept(&self, peer: Peer<'_>, cluster: Option<ClusterId>, answer: Envelope) -> Answer<Envelope> {
+    fn accept(
+        &self,
+        peer: Peer<'_>,
+        cluster: Option<ClusterId>,
+        answer: Envelope,
+    ) -> Answer<Envelope> {
         let refusal = match cluster.map(|theirs| (theirs, self.membership.join(theirs))) {
-            Some((theirs, ours)) if theirs != ours => Some(format!("belongs to cluster {theirs}, this one to cluster {ours}")),
-            _ => answer.report().filter(|report| report.sqlstate == REFUSED).map(|report| report.message),
+            Some((theirs, ours)) if theirs != ours => {
+                Some(format!("belongs to cluster {theirs}, this one to cluster {ours}"))
+            }
+            _ => answer
+                .report()
+                .filter(|report| report.sqlstate == REFUSED)
+                .map(|report| report.message),
         };
         if let Some(cause) = refusal {
             return Err(self.unanswered(peer, Unanswered::Refused(cause)));
@@ -155,7 +187,8 @@ impl Connection {
             Unanswered::Lost(cause) => RpcError::ConnectionLost { peer, cause }.into(),
             Unanswered::Refused(cause) => {
                 self.met_stranger.store(true, Ordering::Relaxed);
-                RpcError::Refused { peer, cause: format!("the node at {} {cause}", self.address) }.into()
+                RpcError::Refused { peer, cause: format!("the node at {} {cause}", self.address) }
+                    .into()
             }
         }
     }
@@ -163,17 +196,23 @@ impl Connection {
     pub(super) fn failed(&self, peer: Peer<'_>, status: &Status) -> Report {
         let (peer, cause) = (self.name(peer), status_cause(status));
         match status.code() {
-            Code::OutOfRange | Code::ResourceExhausted => {
-                Report::new(common::sqlstate::SqlState::PROGRAM_LIMIT_EXCEEDED, format!("message between nodes is too large: {cause}"))
+            Code::OutOfRange | Code::ResourceExhausted => Report::new(
+                common::sqlstate::SqlState::PROGRAM_LIMIT_EXCEEDED,
+                format!("message between nodes is too large: {cause}"),
+            ),
+            Code::Unavailable if causes(status).any(|e| e.is::<ConnectError>()) => {
+                RpcError::NotConnected { peer, cause }.into()
             }
-            Code::Unavailable if causes(status).any(|e| e.is::<ConnectError>()) => RpcError::NotConnected { peer, cause }.into(),
             _ if was_not_processed(status) => RpcError::NotConnected { peer, cause }.into(),
             _ => RpcError::ConnectionLost { peer, cause }.into(),
         }
     }
 }
 
-/// A node that closes a connection names the last request that it has processed. Only later requests fail with its GOAWAY.
+/// A node that closes a connection names the last request that it has processed. Only later
+/// requests fail with its GOAWAY.
 fn was_not_processed(status: &Status) -> bool {
-    causes(status).filter_map(|cause| cause.downcast_ref::<h2::Error>()).any(|error| error.is_go_away() && error.is_remote())
+    causes(status)
+        .filter_map(|cause| cause.downcast_ref::<h2::Error>())
+        .any(|error| error.is_go_away() && error.is_remote())
 }

@@ -1,5 +1,5 @@
-//! A serialised value, or the report of an error. It is the protobuf message of the method `Stream`; in a stream of calls its body or its error
-//! crosses in frames.
+//! A serialised value, or the report of an error. It is the protobuf message of the method
+//! `Stream`; in a stream of calls its body or its error crosses in frames.
 //!
 //! | protobuf field | content |
 //! | --- | --- |
@@ -66,7 +66,8 @@ impl Envelope {
     /// A serialised value.
     pub(crate) fn value<T: Serialize>(value: &T) -> Answer<Self> {
         let mut body = Vec::with_capacity(BODY_CAPACITY);
-        rmp_serde::encode::write_named(&mut body, value).map_err(|e| RpcError::Encode(e.to_string()))?;
+        rmp_serde::encode::write_named(&mut body, value)
+            .map_err(|e| RpcError::Encode(e.to_string()))?;
         // The envelope itself takes a few bytes more.
         if body.len() > MESSAGE_MAX - 64 {
             return Err(RpcError::TooLarge { bytes: body.len(), max: MESSAGE_MAX }.into());
@@ -76,8 +77,10 @@ impl Envelope {
 
     /// An error.
     pub(crate) fn error(report: &Report) -> Self {
-        // A report is a few strings: it always serialises. Were it otherwise, the client would see the plain text of it.
-        let error = rmp_serde::to_vec_named(report).unwrap_or_else(|_| report.message.clone().into_bytes());
+        // A report is a few strings: it always serialises. Were it otherwise, the client would see
+        // the plain text of it.
+        let error =
+            rmp_serde::to_vec_named(report).unwrap_or_else(|_| report.message.clone().into_bytes());
         Self::raw_error(error.into())
     }
 
@@ -89,7 +92,8 @@ impl Envelope {
     /// The error, if it is one.
     pub(crate) fn report(&self) -> Option<Report> {
         let unreadable = |_| Report::internal(String::from_utf8_lossy(&self.error));
-        (!self.error.is_empty()).then(|| rmp_serde::from_slice(&self.error).unwrap_or_else(unreadable))
+        (!self.error.is_empty())
+            .then(|| rmp_serde::from_slice(&self.error).unwrap_or_else(unreadable))
     }
 
     /// The bytes, or the error that came instead.

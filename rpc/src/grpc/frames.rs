@@ -1,6 +1,7 @@
 //! Many calls on one stream: the packets that cross it, and the queues at both ends.
 //!
-//! The caller's first packet is a greeting, and the called node answers it with its own. Later packets carry frames.
+//! The caller's first packet is a greeting, and the called node answers it with its own. Later
+//! packets carry frames.
 //!
 //! | protobuf field of a packet | content |
 //! | --- | --- |
@@ -9,10 +10,12 @@
 //! | 5 | the sender's cluster, 16 bytes; once, in the first packet after the sender has joined it |
 //! | 6 | the frames, each with the id of its call (1), its [`Kind`] (2) and its data (3) |
 //!
-//! Fields 2, 4 and 5 are those of an envelope, so a node of an older version can read why it is refused.
+//! Fields 2, 4 and 5 are those of an envelope, so a node of an older version can read why it is
+//! refused.
 //!
-//! A request or an answer is a *message*. One of more than [`PART_MAX`] bytes is cut into parts. A packet has the small messages that are ready and
-//! one part of a large one, so a small message waits for no more than what the connection has buffered.
+//! A request or an answer is a *message*. One of more than [`PART_MAX`] bytes is cut into parts. A
+//! packet has the small messages that are ready and one part of a large one, so a small message
+//! waits for no more than what the connection has buffered.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -85,7 +88,8 @@ pub(super) enum Kind {
     Cancel = 3,
     /// The called node is stopping, and has not begun the call.
     Declined = 4,
-    /// The last frame of a node that stops: it has begun none of the calls that it has not answered.
+    /// The last frame of a node that stops: it has begun none of the calls that it has not
+    /// answered.
     End = 5,
 }
 
@@ -109,7 +113,11 @@ impl Outbox {
     }
 
     pub(super) fn push_answer(&mut self, id: u64, answer: Envelope) {
-        if answer.error.is_empty() { self.push(id, Kind::Body, answer.body) } else { self.push(id, Kind::Failure, answer.error) }
+        if answer.error.is_empty() {
+            self.push(id, Kind::Body, answer.body)
+        } else {
+            self.push(id, Kind::Failure, answer.error)
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -120,15 +128,19 @@ impl Outbox {
         self.len() == 0
     }
 
-    /// Takes a call's message back; answers whether some of it was still here, so that the receiver will never have it.
+    /// Takes a call's message back; answers whether some of it was still here, so that the receiver
+    /// will never have it.
     pub(super) fn withdraw(&mut self, id: u64) -> bool {
         if self.small.remove(&id).is_some() {
             return true;
         }
         match self.large.iter().position(|frame| frame.id == id) {
             None => return false,
-            // It keeps its turn, so that the receiver drops its parts before those of another message begin.
-            Some(at) if at < LARGE_AT_ONCE => self.large[at] = Frame { id, kind: Kind::Cancel as i32, data: Bytes::new() },
+            // It keeps its turn, so that the receiver drops its parts before those of another
+            // message begin.
+            Some(at) if at < LARGE_AT_ONCE => {
+                self.large[at] = Frame { id, kind: Kind::Cancel as i32, data: Bytes::new() }
+            }
             Some(at) => _ = self.large.remove(at),
         }
         true
@@ -148,7 +160,11 @@ impl Outbox {
         }
         match self.large.pop_front() {
             Some(mut rest) if rest.data.len() > PART_MAX => {
-                packet.frames.push(Frame { id: rest.id, kind: Kind::Part as i32, data: rest.data.split_to(PART_MAX) });
+                packet.frames.push(Frame {
+                    id: rest.id,
+                    kind: Kind::Part as i32,
+                    data: rest.data.split_to(PART_MAX),
+                });
                 self.large.insert(self.large.len().min(LARGE_AT_ONCE - 1), rest);
             }
             last => packet.frames.extend(last),
@@ -189,8 +205,12 @@ pub(super) struct Inbox(HashMap<u64, Vec<Bytes>>);
 
 impl Inbox {
     /// The message that a frame completes. After an error the stream cannot be used.
-    pub(super) fn receive(&mut self, Frame { id, kind, data }: Frame) -> Result<Option<Message>, RpcError> {
-        let kind = Kind::try_from(kind).map_err(|_| RpcError::Decode(format!("a frame of kind {kind}")))?;
+    pub(super) fn receive(
+        &mut self,
+        Frame { id, kind, data }: Frame,
+    ) -> Result<Option<Message>, RpcError> {
+        let kind = Kind::try_from(kind)
+            .map_err(|_| RpcError::Decode(format!("a frame of kind {kind}")))?;
         if kind != Kind::Part {
             let parts = if self.0.is_empty() { None } else { self.0.remove(&id) };
             return Ok(Some(Message { id, kind, parts: parts.unwrap_or_default(), last: data }));
@@ -243,16 +263,23 @@ mod tests {
 
     #[test]
     fn a_withdrawn_message_never_arrives_and_leaves_no_parts() {
-        for (withdrawn, after_packets) in (0..7).flat_map(|id| (0..9).map(move |packets| (id, packets))) {
+        for (withdrawn, after_packets) in
+            (0..7).flat_map(|id| (0..9).map(move |packets| (id, packets)))
+        {
             let (mut outbox, mut inbox) = (Outbox::default(), Inbox::default());
             (0..7).for_each(|id| outbox.push(id, Kind::Body, Bytes::from(vec![0; 4 * PART_MAX])));
-            let mut arrived: Vec<_> = (0..after_packets).flat_map(|_| pass(&mut outbox, &mut inbox)).collect();
+            let mut arrived: Vec<_> =
+                (0..after_packets).flat_map(|_| pass(&mut outbox, &mut inbox)).collect();
             assert!(outbox.withdraw(withdrawn));
             while !outbox.is_empty() {
                 arrived.extend(pass(&mut outbox, &mut inbox));
             }
             arrived.retain(|message| message.kind == Kind::Body);
-            assert!(arrived.len() == 6 && arrived.iter().all(|message| message.id != withdrawn) && inbox.0.is_empty());
+            assert!(
+                arrived.len() == 6
+                    && arrived.iter().all(|message| message.id != withdrawn)
+                    && inbox.0.is_empty()
+            );
             assert!(!outbox.withdraw(arrived[0].id));
         }
     }
@@ -262,7 +289,10 @@ mod tests {
         let whole = Bytes::from(vec![0; PART_MAX]);
         let part = |id| Frame { id, kind: Kind::Part as i32, data: whole.clone() };
         let (mut one, mut many) = (Inbox::default(), Inbox::default());
-        assert_eq!((0..).position(|_: u64| one.receive(part(1)).is_err()), Some(MESSAGE_MAX / PART_MAX - 1));
+        assert_eq!(
+            (0..).position(|_: u64| one.receive(part(1)).is_err()),
+            Some(MESSAGE_MAX / PART_MAX - 1)
+        );
         assert_eq!((0..).position(|id| many.receive(part(id)).is_err()), Some(LARGE_AT_ONCE));
         assert!(Inbox::default().receive(Frame { data: Bytes::new(), ..part(1) }).is_err());
         assert!(Inbox::default().receive(Frame { kind: 6, ..part(1) }).is_err());

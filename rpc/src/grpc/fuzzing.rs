@@ -9,12 +9,14 @@ use crate::grpc::calls::{Call, StreamCall};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::frames::{self, Inbox, Packet};
 
-/// Decodes the bytes as an envelope and as a packet of frames, and each of their bodies as every kind of request and as some answers.
+/// Decodes the bytes as an envelope and as a packet of frames, and each of their bodies as every
+/// kind of request and as some answers.
 pub fn envelope(bytes: &[u8]) {
     let (packet, mut inbox) = (Packet::decode(bytes).unwrap_or_default(), Inbox::default());
     _ = (packet.cluster(), Envelope::raw_error(packet.refusal).report());
     let messages = packet.frames.into_iter().map_while(|frame| inbox.receive(frame).ok()).flatten();
-    let bodies = Envelope::decode(bytes).into_iter().chain([Envelope::raw(Bytes::copy_from_slice(bytes))]);
+    let bodies =
+        Envelope::decode(bytes).into_iter().chain([Envelope::raw(Bytes::copy_from_slice(bytes))]);
     for envelope in bodies.chain(messages.map(frames::Message::into_envelope)) {
         _ = (envelope.protocol(), envelope.cluster());
         _ = envelope.clone().open_value::<Call>();

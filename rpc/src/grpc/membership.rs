@@ -31,9 +31,8 @@ impl std::fmt::Debug for ClusterTls {
 impl Membership {
     /// For a node that uses mutual TLS, with `ca.crt`, `node.crt` and `node.key` of a directory.
     pub fn with_tls(directory: &Path) -> Result<Self, RpcError> {
-        let failed = |path: &Path, error: &(dyn std::error::Error + 'static)| RpcError::Certificates {
-            path: path.display().to_string(),
-            cause: root_cause(error),
+        let failed = |path: &Path, error: &(dyn std::error::Error + 'static)| {
+            RpcError::Certificates { path: path.display().to_string(), cause: root_cause(error) }
         };
         let read = |name: &str| {
             let path = directory.join(name);
@@ -53,7 +52,8 @@ impl Membership {
         self.cluster.get().copied()
     }
 
-    /// Joins a cluster for good, unless the node belongs to one; returns the one that it belongs to.
+    /// Joins a cluster for good, unless the node belongs to one; returns the one that it belongs
+    /// to.
     pub fn join(&self, cluster: ClusterId) -> ClusterId {
         *self.cluster.get_or_init(|| cluster)
     }
@@ -61,7 +61,10 @@ impl Membership {
     /// A server that admits only holders of the cluster's certificates, if it has any.
     pub(super) fn server(&self) -> Result<Server, tonic::transport::Error> {
         let Some(tls) = &self.tls else { return Ok(Server::builder()) };
-        let config = ServerTlsConfig::new().identity(tls.node.clone()).client_ca_root(tls.authority.clone()).timeout(CONNECT_TIMEOUT);
+        let config = ServerTlsConfig::new()
+            .identity(tls.node.clone())
+            .client_ca_root(tls.authority.clone())
+            .timeout(CONNECT_TIMEOUT);
         Server::builder().tls_config(config)
     }
 
@@ -74,7 +77,10 @@ impl Membership {
             .ok_or("not of the form host:port")?;
         let Some(tls) = &self.tls else { return Ok(endpoint) };
         let host = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let config = ClientTlsConfig::new().ca_certificate(tls.authority.clone()).identity(tls.node.clone());
-        endpoint.tls_config(config.domain_name(host).timeout(CONNECT_TIMEOUT)).map_err(|error| root_cause(&error))
+        let config =
+            ClientTlsConfig::new().ca_certificate(tls.authority.clone()).identity(tls.node.clone());
+        endpoint
+            .tls_config(config.domain_name(host).timeout(CONNECT_TIMEOUT))
+            .map_err(|error| root_cause(&error))
     }
 }

@@ -44,12 +44,23 @@ impl Node {
         if COMPATIBLE.contains(&theirs) {
             return Ok(());
         }
-        Err(RpcError::Misaddressed(format!("the called node speaks protocol version {PROTOCOL}, not version {}", theirs.max(1))).into())
+        Err(RpcError::Misaddressed(format!(
+            "the called node speaks protocol version {PROTOCOL}, not version {}",
+            theirs.max(1)
+        ))
+        .into())
     }
 
-    /// The request, if it comes from a node of this cluster. One that has no cluster yet may look for the catalog.
-    fn admit<T>(&self, cluster: Option<ClusterId>, request: Answer<T>, is_for_catalog: impl FnOnce(&T) -> bool) -> Answer<T> {
-        let stranger = || RpcError::Misaddressed("is not a node of the caller's cluster".to_owned()).into();
+    /// The request, if it comes from a node of this cluster. One that has no cluster yet may look
+    /// for the catalog.
+    fn admit<T>(
+        &self,
+        cluster: Option<ClusterId>,
+        request: Answer<T>,
+        is_for_catalog: impl FnOnce(&T) -> bool,
+    ) -> Answer<T> {
+        let stranger =
+            || RpcError::Misaddressed("is not a node of the caller's cluster".to_owned()).into();
         match cluster {
             cluster if cluster == self.membership.cluster() => request,
             Some(_) => Err(stranger()),
@@ -68,24 +79,40 @@ impl Node {
 
     fn coordinator(&self, to: &str) -> Answer<&dyn CoordinatorApi> {
         let coordinator = self.served.coordinator.get().filter(|(name, _)| name == to);
-        coordinator.map(|(_, coordinator)| coordinator.as_ref()).ok_or_else(|| self.misaddressed(to))
+        coordinator
+            .map(|(_, coordinator)| coordinator.as_ref())
+            .ok_or_else(|| self.misaddressed(to))
     }
 
     /// Carries out the request of a node of that cluster.
     pub(super) async fn call(&self, cluster: Option<ClusterId>, request: Answer<Call>) -> Envelope {
         let carried_out = async {
-            Ok(match self.admit(cluster, request, |call| matches!(call, Call::Catalog { .. } | Call::AwaitLeader(GroupId::CATALOG)))? {
-                Call::Worker { to, call } => {
-                    let host = self.host(format_args!("worker {}", to.worker))?;
-                    answered(host.call(to, call).await)
-                }
-                Call::Catalog { context, call } => answered(self.host("the catalog")?.call_catalog(context, call).await),
-                Call::AwaitLeader(group) => answered(self.host("a worker")?.await_leader(group).await),
-                Call::Replicas(worker) => answered(self.host("a worker")?.replicas(worker).await),
-                Call::Deliver(message) => answered(self.host("a worker")?.deliver(message).await),
-                Call::Peer(call) => answered(self.host("a worker")?.peer(call).await),
-                Call::Coordinator { to, call } => call_coordinator(self.coordinator(&to)?, call).await,
-            })
+            Ok(
+                match self.admit(cluster, request, |call| {
+                    matches!(call, Call::Catalog { .. } | Call::AwaitLeader(GroupId::CATALOG))
+                })? {
+                    Call::Worker { to, call } => {
+                        let host = self.host(format_args!("worker {}", to.worker))?;
+                        answered(host.call(to, call).await)
+                    }
+                    Call::Catalog { context, call } => {
+                        answered(self.host("the catalog")?.call_catalog(context, call).await)
+                    }
+                    Call::AwaitLeader(group) => {
+                        answered(self.host("a worker")?.await_leader(group).await)
+                    }
+                    Call::Replicas(worker) => {
+                        answered(self.host("a worker")?.replicas(worker).await)
+                    }
+                    Call::Deliver(message) => {
+                        answered(self.host("a worker")?.deliver(message).await)
+                    }
+                    Call::Peer(call) => answered(self.host("a worker")?.peer(call).await),
+                    Call::Coordinator { to, call } => {
+                        call_coordinator(self.coordinator(&to)?, call).await
+                    }
+                },
+            )
         };
         carried_out.await.unwrap_or_else(|report: Report| Envelope::error(&report))
     }
@@ -93,14 +120,24 @@ impl Node {
     pub(super) async fn stream(&self, request: Envelope) -> EnvelopeStream {
         let opened = self.closed.run_until_cancelled(Box::pin(self.open_stream(request))).await;
         let stream = opened.unwrap_or_else(|| Err(RpcError::Stopping.into()));
-        let stream = stream.unwrap_or_else(|report| futures::stream::iter([Ok(Envelope::error(&report))]).boxed());
+        let stream = stream
+            .unwrap_or_else(|report| futures::stream::iter([Ok(Envelope::error(&report))]).boxed());
         let cluster = self.membership.cluster();
-        stream.enumerate().map(move |(index, item)| if index == 0 { item.map(|first| first.signed(cluster)) } else { item }).boxed()
+        stream
+            .enumerate()
+            .map(
+                move |(index, item)| {
+                    if index == 0 { item.map(|first| first.signed(cluster)) } else { item }
+                },
+            )
+            .boxed()
     }
 
     async fn open_stream(&self, request: Envelope) -> Answer<EnvelopeStream> {
         Self::require_protocol(request.protocol())?;
-        match self.admit(request.cluster(), request.open_value(), |call| matches!(call, StreamCall::Watch(_)))? {
+        match self.admit(request.cluster(), request.open_value(), |call| {
+            matches!(call, StreamCall::Watch(_))
+        })? {
             StreamCall::Fragment { to, fragment } => {
                 let host = self.host(format_args!("worker {}", to.worker))?;
                 let batches = host.fragment(to, fragment.into_request()).await?;
@@ -108,17 +145,29 @@ impl Node {
             }
             StreamCall::Watch(context) => {
                 let updates = self.host("the catalog")?.watch_catalog(context).await?.map(answered);
-                Ok(until(futures::stream::iter([Envelope::default()]).chain(updates), self.stop.clone()))
+                Ok(until(
+                    futures::stream::iter([Envelope::default()]).chain(updates),
+                    self.stop.clone(),
+                ))
             }
         }
     }
 }
 
 /// The stream, cut off by an error when the token is cancelled.
-fn until(stream: impl Stream<Item = Envelope> + Send + 'static, token: CancellationToken) -> EnvelopeStream {
+fn until(
+    stream: impl Stream<Item = Envelope> + Send + 'static,
+    token: CancellationToken,
+) -> EnvelopeStream {
     let cut = token.clone();
-    let told = futures::stream::once(async move { cut.is_cancelled().then(|| Envelope::error(&RpcError::Stopping.into())) });
-    stream.take_until(token.cancelled_owned()).chain(told.filter_map(std::future::ready)).map(Ok).boxed()
+    let told = futures::stream::once(async move {
+        cut.is_cancelled().then(|| Envelope::error(&RpcError::Stopping.into()))
+    });
+    stream
+        .take_until(token.cancelled_owned())
+        .chain(told.filter_map(std::future::ready))
+        .map(Ok)
+        .boxed()
 }
 
 fn answered<T: Serialize>(answer: Answer<T>) -> Envelope {
@@ -129,7 +178,9 @@ async fn call_coordinator(coordinator: &dyn CoordinatorApi, call: CoordinatorCal
     match call {
         CoordinatorCall::Sessions => answered(coordinator.sessions().await),
         CoordinatorCall::SessionsAt(version) => answered(coordinator.sessions_at(version).await),
-        CoordinatorCall::Notify(from, notified) => answered(coordinator.notify(from, notified).await),
+        CoordinatorCall::Notify(from, notified) => {
+            answered(coordinator.notify(from, notified).await)
+        }
         CoordinatorCall::EndSession(pid, end) => answered(coordinator.end_session(pid, end).await),
         CoordinatorCall::AdvisoryLocks => answered(coordinator.advisory_locks().await),
         CoordinatorCall::Statements => answered(coordinator.statements().await),

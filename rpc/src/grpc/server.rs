@@ -23,12 +23,13 @@ use crate::grpc::envelope::Envelope;
 use crate::grpc::frames::{PACKET_MAX, Packet, PacketCodec};
 use crate::grpc::node::{EnvelopeStream, Node, Served};
 use crate::grpc::{
-    CALLS_MAX, CALLS_PATH, CALLS_WINDOW, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX, Membership, OLD_CALL_PATH, PING_INTERVAL,
-    PING_TIMEOUT, SERVICE, STOP_CLOSE, STOP_GRACE, STREAM_PATH,
+    CALLS_MAX, CALLS_PATH, CALLS_WINDOW, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX, Membership,
+    OLD_CALL_PATH, PING_INTERVAL, PING_TIMEOUT, SERVICE, STOP_CLOSE, STOP_GRACE, STREAM_PATH,
 };
 
-/// Serves calls of other nodes until `stop`; then no new ones are taken, watches end, and running calls have a short time to end.
-/// A call to a part that this node does not have is an error of class 08.
+/// Serves calls of other nodes until `stop`; then no new ones are taken, watches end, and running
+/// calls have a short time to end. A call to a part that this node does not have is an error of
+/// class 08.
 ///
 /// The future is boxed so that this crate compiles it, and not each caller.
 #[inline(never)]
@@ -41,10 +42,20 @@ pub fn serve(
     Box::pin(accept_calls(listener, served, membership, stop))
 }
 
-async fn accept_calls(listener: TcpListener, served: Served, membership: Membership, stop: CancellationToken) -> Result<(), Report> {
+async fn accept_calls(
+    listener: TcpListener,
+    served: Served,
+    membership: Membership,
+    stop: CancellationToken,
+) -> Result<(), Report> {
     let closed = CancellationToken::new();
     let server = membership.server().map_err(|e| RpcError::Serve(e.to_string()))?;
-    let node = NodeService(Arc::new(Node { served, membership, stop: stop.clone(), closed: closed.clone() }));
+    let node = NodeService(Arc::new(Node {
+        served,
+        membership,
+        stop: stop.clone(),
+        closed: closed.clone(),
+    }));
     let server = server
         .max_concurrent_streams(CALLS_MAX)
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
@@ -52,7 +63,11 @@ async fn accept_calls(listener: TcpListener, served: Served, membership: Members
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .initial_stream_window_size(CALLS_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .serve_with_incoming_shutdown(node, TcpIncoming::from(listener).with_nodelay(Some(true)), stop.clone().cancelled_owned());
+        .serve_with_incoming_shutdown(
+            node,
+            TcpIncoming::from(listener).with_nodelay(Some(true)),
+            stop.clone().cancelled_owned(),
+        );
     let deadline = async {
         stop.cancelled().await;
         tokio::time::sleep(STOP_GRACE).await;
@@ -91,14 +106,17 @@ impl Service<http::Request<Body>> for NodeService {
         let node = Arc::clone(&self.0);
         match request.uri().path() {
             CALLS_PATH | OLD_CALL_PATH => {
-                let mut grpc = Grpc::new(PacketCodec::default()).max_decoding_message_size(PACKET_MAX);
+                let mut grpc =
+                    Grpc::new(PacketCodec::default()).max_decoding_message_size(PACKET_MAX);
                 Box::pin(async move { Ok(grpc.streaming(CallsHandler(node), request).await) })
             }
             STREAM_PATH => {
                 let mut grpc = Grpc::new(ProstCodec::<Envelope, Envelope>::default())
                     .max_decoding_message_size(MESSAGE_MAX)
                     .max_encoding_message_size(MESSAGE_MAX);
-                Box::pin(async move { Ok(grpc.server_streaming(StreamHandler(node), request).await) })
+                Box::pin(
+                    async move { Ok(grpc.server_streaming(StreamHandler(node), request).await) },
+                )
             }
             path => {
                 let status = Status::unimplemented(format!("{SERVICE} has no method {path}"));
@@ -116,7 +134,10 @@ impl StreamingService<Packet> for CallsHandler {
     type Future = Ready<Result<Response<Answers>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Packet>>) -> Self::Future {
-        std::future::ready(Ok(Response::new(Answers::new(Arc::clone(&self.0), request.into_inner()))))
+        std::future::ready(Ok(Response::new(Answers::new(
+            Arc::clone(&self.0),
+            request.into_inner(),
+        ))))
     }
 }
 

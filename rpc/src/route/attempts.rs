@@ -1,6 +1,7 @@
 //! Runs a call against a group's leader, and decides whether to send it again.
 //!
-//! Invariant: the error of a call that has an effect says "not carried out" only if that is true of every attempt.
+//! Invariant: the error of a call that has an effect says "not carried out" only if that is true of
+//! every attempt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +23,8 @@ const GRACE: Duration = Duration::from_millis(30);
 const ATTEMPTS_MAX: u32 = 32;
 /// Before a replica that has just failed a call gets it again; this much longer with each attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
-/// A call that fails within this time may have met a connection that the other end had closed before, as it does after a pause of this
-/// process. A node that has fallen silent takes longer.
+/// A call that fails within this time may have met a connection that the other end had closed
+/// before, as it does after a pause of this process. A node that has fallen silent takes longer.
 const CLOSED_WITHIN: Duration = Duration::from_secs(2);
 /// How often such a call is sent again to a group that is not replicated.
 const RECONNECTS_MAX: u32 = 2;
@@ -33,7 +34,8 @@ const RECONNECTS_MAX: u32 = 2;
 pub(super) enum Effect {
     /// Nothing that its caller needs to know of.
     None,
-    /// The same, however often it is carried out. A replica that loses the leadership may refuse such a call after it has carried it out.
+    /// The same, however often it is carried out. A replica that loses the leadership may refuse
+    /// such a call after it has carried it out.
     Idempotent,
     /// It may be sent again to another leader only.
     OncePerLeader,
@@ -76,7 +78,8 @@ impl History {
 }
 
 impl Leaders {
-    /// Runs `attempt` against the leader, until one has carried it out or [`LEADER_WAIT`] has passed without any.
+    /// Runs `attempt` against the leader, until one has carried it out or [`LEADER_WAIT`] has
+    /// passed without any.
     pub(super) async fn run<T, F: Future<Output = Answer<T>>>(
         &self,
         effect: Effect,
@@ -90,12 +93,18 @@ impl Leaders {
         loop {
             target = match self.watched(&target, attempt(Arc::clone(&target))).await {
                 Ok(answer) => return Ok(answer),
-                Err(Failure::NoLeader(error)) if effect != Effect::None => return Err(Failure::NoLeader(in_doubt(error))),
-                Err(Failure::Attempt(error)) if effect == Effect::None && self.may_reconnect(began, &history, &error) => {
+                Err(Failure::NoLeader(error)) if effect != Effect::None => {
+                    return Err(Failure::NoLeader(in_doubt(error)));
+                }
+                Err(Failure::Attempt(error))
+                    if effect == Effect::None && self.may_reconnect(began, &history, &error) =>
+                {
                     history.count += 1;
                     target
                 }
-                Err(Failure::Attempt(error)) => Box::pin(self.next_target(effect, &mut history, target, error)).await?,
+                Err(Failure::Attempt(error)) => {
+                    Box::pin(self.next_target(effect, &mut history, target, error)).await?
+                }
                 Err(failure) => return Err(failure),
             };
         }
@@ -103,18 +112,28 @@ impl Leaders {
 
     /// Whether a call without effect is sent again to the only replica, over a new connection.
     fn may_reconnect(&self, began: Instant, history: &History, error: &Report) -> bool {
-        let is_closed = is_lost_answer(error) && error.sqlstate == SqlState::CONNECTION_FAILURE && began.elapsed() < CLOSED_WITHIN;
+        let is_closed = is_lost_answer(error)
+            && error.sqlstate == SqlState::CONNECTION_FAILURE
+            && began.elapsed() < CLOSED_WITHIN;
         is_closed && !self.is_replicated() && history.count < RECONNECTS_MAX
     }
 
     /// The replica that gets a call which another one has failed.
-    async fn next_target(&self, effect: Effect, history: &mut History, failed: Arc<Target>, error: Report) -> Result<Arc<Target>, Failure> {
+    async fn next_target(
+        &self,
+        effect: Effect,
+        history: &mut History,
+        failed: Arc<Target>,
+        error: Report,
+    ) -> Result<Arc<Target>, Failure> {
         let (is_lost, is_refused) = (is_lost_answer(&error), error.sqlstate == NOT_LEADER);
-        if !(is_lost || is_refused || is_unreachable(&error)) || (is_lost && effect == Effect::Once) {
+        if !(is_lost || is_refused || is_unreachable(&error)) || (is_lost && effect == Effect::Once)
+        {
             return Err(Failure::Attempt(error));
         }
         history.count += 1;
-        history.is_in_doubt |= (is_lost && effect != Effect::None) || (is_refused && effect == Effect::Idempotent);
+        history.is_in_doubt |=
+            (is_lost && effect != Effect::None) || (is_refused && effect == Effect::Idempotent);
         if self.group == GroupId::CATALOG && error.sqlstate == REFUSED && !self.is_replicated() {
             // A seed that is no replica may know the replicas.
             self.find(Instant::now()).await;
@@ -125,7 +144,10 @@ impl Leaders {
         if is_lost && effect == Effect::OncePerLeader {
             history.lost.push((Arc::clone(&failed), error.clone()));
         }
-        let found = self.find_leader(Instant::now()).await.map_err(|error| Failure::NoLeader(history.conclude(error)))?;
+        let found = self
+            .find_leader(Instant::now())
+            .await
+            .map_err(|error| Failure::NoLeader(history.conclude(error)))?;
         if let Some((_, error)) = history.lost.iter().find(|(target, _)| target.is(&found)) {
             return Err(Failure::Attempt(error.clone()));
         }
@@ -140,7 +162,11 @@ impl Leaders {
     }
 
     /// The answer of a replica, unless it loses the leadership first.
-    pub(super) async fn watched<T>(&self, target: &Target, answer: impl Future<Output = Answer<T>>) -> Result<T, Failure> {
+    pub(super) async fn watched<T>(
+        &self,
+        target: &Target,
+        answer: impl Future<Output = Answer<T>>,
+    ) -> Result<T, Failure> {
         if !self.is_replicated() {
             return answer.await.map_err(Failure::Attempt);
         }
@@ -174,7 +200,11 @@ impl Leaders {
 
 /// The same cause, as the error of a call that may have been carried out.
 fn in_doubt(error: Report) -> Report {
-    if is_lost_answer(&error) { error } else { Report { sqlstate: SqlState::CONNECTION_FAILURE, retryable: false, ..error } }
+    if is_lost_answer(&error) {
+        error
+    } else {
+        Report { sqlstate: SqlState::CONNECTION_FAILURE, retryable: false, ..error }
+    }
 }
 
 /// Whether a call has not reached the node that it was meant for.

@@ -18,11 +18,13 @@ use crate::host_api::{CatalogContext, Transport};
 use crate::identity::{CatalogPosition, RunId};
 use crate::worker_api::Answer;
 
-/// The route to the catalog. A watch ends when its connection breaks or the leader changes; whoever watches begins again.
+/// The route to the catalog. A watch ends when its connection breaks or the leader changes; whoever
+/// watches begins again.
 #[derive(Debug)]
 pub struct CatalogRoute {
     path: Arc<Path>,
-    /// The addresses that the node was started with. They are asked when no replica leads, since all may have moved.
+    /// The addresses that the node was started with. They are asked when no replica leads, since
+    /// all may have moved.
     seeds: Vec<String>,
     oracle: Arc<SharedOracle>,
 }
@@ -36,12 +38,16 @@ struct Path {
 }
 
 impl CatalogRoute {
-    /// A route that begins at these addresses: of replicas of the catalog, or of any nodes that know them.
+    /// A route that begins at these addresses: of replicas of the catalog, or of any nodes that
+    /// know them.
     pub fn new(transport: Arc<dyn Transport>, seeds: Vec<String>) -> Result<Self, Report> {
         for seed in &seeds {
             transport.host(seed)?;
         }
-        let path = Arc::new(Path { leaders: Leaders::new(GroupId::CATALOG, transport), seen: Mutex::default() });
+        let path = Arc::new(Path {
+            leaders: Leaders::new(GroupId::CATALOG, transport),
+            seen: Mutex::default(),
+        });
         let route = Self { path, seeds, oracle: Arc::default() };
         route.set_replicas(Vec::new());
         Ok(route)
@@ -49,8 +55,13 @@ impl CatalogRoute {
 
     /// These are the addresses of the catalog's replicas now.
     pub fn set_replicas(&self, addresses: Vec<String>) {
-        let is_replicated = !addresses.is_empty() || self.seeds.iter().any(|seed| *seed != self.seeds[0]);
-        self.path.leaders.set_members(addresses.into_iter().map(Member::at).collect(), &self.seeds, is_replicated);
+        let is_replicated =
+            !addresses.is_empty() || self.seeds.iter().any(|seed| *seed != self.seeds[0]);
+        self.path.leaders.set_members(
+            addresses.into_iter().map(Member::at).collect(),
+            &self.seeds,
+            is_replicated,
+        );
     }
 
     /// Where the catalog is looked for.
@@ -61,7 +72,11 @@ impl CatalogRoute {
 
 impl Path {
     async fn call(&self, call: CatalogCall) -> Answer<CatalogReply> {
-        let proposal = if matches!(call, CatalogCall::Propose { .. }) { RunId::random().0 as u64 | 1 } else { 0 };
+        let proposal = if matches!(call, CatalogCall::Propose { .. }) {
+            RunId::random().0 as u64 | 1
+        } else {
+            0
+        };
         let context = CatalogContext { seen: *self.seen.lock(), proposal };
         let attempt = |target: Arc<Target>| {
             let call = call.clone();
@@ -80,8 +95,12 @@ impl Path {
 
 fn effect_of(call: &CatalogCall) -> Effect {
     match call {
-        // Somebody else may have taken the values that follow meanwhile, and they would be handed out again.
-        CatalogCall::Sequence { call: SequenceCall::GiveBack { .. } | SequenceCall::Set { .. }, .. } => Effect::Once,
+        // Somebody else may have taken the values that follow meanwhile, and they would be handed
+        // out again.
+        CatalogCall::Sequence {
+            call: SequenceCall::GiveBack { .. } | SequenceCall::Set { .. },
+            ..
+        } => Effect::Once,
         // Numbers that nobody has received are a gap, and nothing more.
         CatalogCall::Timestamps { .. }
         | CatalogCall::AllocateIds { .. }
@@ -95,9 +114,14 @@ fn effect_of(call: &CatalogCall) -> Effect {
 impl Caller<CatalogCall, CatalogReply> for CatalogRoute {
     async fn call(&self, call: CatalogCall) -> Answer<CatalogReply> {
         match call {
-            CatalogCall::Timestamps { count } if !self.path.leaders.leader().is_some_and(|leader| leader.is_local) => {
+            CatalogCall::Timestamps { count }
+                if !self.path.leaders.leader().is_some_and(|leader| leader.is_local) =>
+            {
                 let path = Arc::clone(&self.path);
-                self.oracle.timestamps(count, move |count| Arc::clone(&path).timestamps(count)).await.map(CatalogReply::Timestamps)
+                self.oracle
+                    .timestamps(count, move |count| Arc::clone(&path).timestamps(count))
+                    .await
+                    .map(CatalogReply::Timestamps)
             }
             call => self.path.call(call).await,
         }
@@ -108,7 +132,9 @@ impl Caller<CatalogCall, CatalogReply> for CatalogRoute {
 impl Watches for CatalogRoute {
     async fn watch(&self) -> Answer<UpdateStream> {
         let context = CatalogContext { seen: *self.path.seen.lock(), proposal: 0 };
-        let attempt = |target: Arc<Target>| async move { target.host.watch_catalog(context).await.map(|updates| (target, updates)) };
+        let attempt = |target: Arc<Target>| async move {
+            target.host.watch_catalog(context).await.map(|updates| (target, updates))
+        };
         let (target, updates) = self.path.leaders.run(Effect::None, attempt).await?;
         let (watched, path) = (Arc::clone(&self.path), Arc::clone(&self.path));
         // A leader that stands still does not end its streams.

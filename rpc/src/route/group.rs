@@ -31,7 +31,8 @@ pub struct GroupRoute {
     leaders: Arc<Leaders>,
     /// This node's zone.
     zone: String,
-    /// Counts the reads that any replica may answer, so that those which are equally near take turns.
+    /// Counts the reads that any replica may answer, so that those which are equally near take
+    /// turns.
     turn: AtomicUsize,
 }
 
@@ -52,7 +53,10 @@ impl GroupRoute {
     }
 
     /// The first answer of a replica: this process is asked first, then this zone, then the rest.
-    async fn nearest<T, F: Future<Output = Answer<T>>>(&self, attempt: impl Fn(Arc<Target>) -> F) -> Option<T> {
+    async fn nearest<T, F: Future<Output = Answer<T>>>(
+        &self,
+        attempt: impl Fn(Arc<Target>) -> F,
+    ) -> Option<T> {
         if !self.leaders.is_replicated() {
             return None;
         }
@@ -60,8 +64,10 @@ impl GroupRoute {
             if !may_try(&target) {
                 continue;
             }
-            let answer = tokio::time::timeout(FOLLOWER_PATIENCE, attempt(Arc::clone(&target))).await;
-            *target.avoided_until.lock() = answer.is_err().then(|| Instant::now() + FOLLOWER_AVOIDED);
+            let answer =
+                tokio::time::timeout(FOLLOWER_PATIENCE, attempt(Arc::clone(&target))).await;
+            *target.avoided_until.lock() =
+                answer.is_err().then(|| Instant::now() + FOLLOWER_AVOIDED);
             if let Ok(Ok(answer)) = answer {
                 return Some(answer);
             }
@@ -71,7 +77,8 @@ impl GroupRoute {
 
     fn by_distance(&self) -> Vec<Arc<Target>> {
         let mut targets = self.leaders.targets();
-        let first = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(targets.len()).unwrap_or(0);
+        let first =
+            self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(targets.len()).unwrap_or(0);
         targets.rotate_left(first);
         targets.sort_by_key(|target| (!target.is_local, target.member.zone != self.zone));
         targets
@@ -86,7 +93,12 @@ impl GroupRoute {
     pub(crate) fn follower(&self) -> Option<Follower> {
         let leader = self.leaders.leader()?;
         let target = self.by_distance().into_iter().find(|target| !target.is(&leader))?;
-        Some(Follower { leaders: Arc::clone(&self.leaders), addressee: self.addressee(&target), leader, target })
+        Some(Follower {
+            leaders: Arc::clone(&self.leaders),
+            addressee: self.addressee(&target),
+            leader,
+            target,
+        })
     }
 
     fn addressee(&self, target: &Target) -> Addressee {
@@ -120,23 +132,41 @@ impl Fragments for GroupRoute {
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
         let attempt = |target: Arc<Target>| {
             let request = request.clone();
-            async move { target.host.fragment(self.addressee(&target), request).await.map(|batches| (target, batches)) }
+            async move {
+                target
+                    .host
+                    .fragment(self.addressee(&target), request)
+                    .await
+                    .map(|batches| (target, batches))
+            }
         };
         let leaders = Arc::clone(&self.leaders);
         if request.context.follower_snapshot().is_some()
             && let Some((_, batches)) = self.nearest(attempt).await
         {
-            return Ok(batches.map(move |batch| batch.map_err(|error| failover(&leaders, Failure::Attempt(error)))).boxed());
+            return Ok(batches
+                .map(move |batch| {
+                    batch.map_err(|error| failover(&leaders, Failure::Attempt(error)))
+                })
+                .boxed());
         }
-        let (target, batches) = self.leaders.run(Effect::None, attempt).await.map_err(|failure| failover(&leaders, failure))?;
+        let (target, batches) = self
+            .leaders
+            .run(Effect::None, attempt)
+            .await
+            .map_err(|failure| failover(&leaders, failure))?;
         if !leaders.is_replicated() {
             return Ok(batches);
         }
-        let watched = futures::stream::try_unfold((leaders, target, batches), |(leaders, target, mut batches)| async move {
-            let next = leaders.watched(&target, async { batches.next().await.transpose() }).await;
-            let next = next.map_err(|failure| failover(&leaders, failure))?;
-            Ok(next.map(|batch| (batch, (leaders, target, batches))))
-        });
+        let watched = futures::stream::try_unfold(
+            (leaders, target, batches),
+            |(leaders, target, mut batches)| async move {
+                let next =
+                    leaders.watched(&target, async { batches.next().await.transpose() }).await;
+                let next = next.map_err(|failure| failover(&leaders, failure))?;
+                Ok(next.map(|batch| (batch, (leaders, target, batches))))
+            },
+        );
         Ok(watched.boxed())
     }
 }
@@ -150,15 +180,26 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Asks the leader to close the snapshot, and tries until the follower has it. Without the leader's help it comes with the next announcement.
-    async fn once_closed<T, F: Future<Output = Answer<T>>>(&self, at: Option<Timestamp>, attempt: impl Fn() -> F) -> Answer<T> {
+    /// Asks the leader to close the snapshot, and tries until the follower has it. Without the
+    /// leader's help it comes with the next announcement.
+    async fn once_closed<T, F: Future<Output = Answer<T>>>(
+        &self,
+        at: Option<Timestamp>,
+        attempt: impl Fn() -> F,
+    ) -> Answer<T> {
         let at = at.ok_or(RpcError::NotServed("leader"))?;
-        let closing = self.leader.host.peer(PeerCall::Close { group: self.addressee.group, at }).then(|_| std::future::pending());
+        let closing = self
+            .leader
+            .host
+            .peer(PeerCall::Close { group: self.addressee.group, at })
+            .then(|_| std::future::pending());
         let attempts = async {
             let mut pauses = CLOSE_PAUSES_MS.into_iter();
             loop {
                 match (attempt().await, pauses.next()) {
-                    (Err(error), Some(pause)) if error.sqlstate == NOT_LEADER => tokio::time::sleep(Duration::from_millis(pause)).await,
+                    (Err(error), Some(pause)) if error.sqlstate == NOT_LEADER => {
+                        tokio::time::sleep(Duration::from_millis(pause)).await
+                    }
                     (answer, _) => return answer,
                 }
             }
@@ -170,7 +211,10 @@ impl Follower {
 #[async_trait]
 impl Caller<WorkerCall, WorkerReply> for Follower {
     async fn call(&self, call: WorkerCall) -> Answer<WorkerReply> {
-        self.once_closed(call.follower_snapshot(), || self.target.host.call(self.addressee, call.clone())).await
+        self.once_closed(call.follower_snapshot(), || {
+            self.target.host.call(self.addressee, call.clone())
+        })
+        .await
     }
 }
 
@@ -178,8 +222,12 @@ impl Caller<WorkerCall, WorkerReply> for Follower {
 impl Fragments for Follower {
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
         let (at, leaders) = (request.context.follower_snapshot(), Arc::clone(&self.leaders));
-        let batches = self.once_closed(at, || self.target.host.fragment(self.addressee, request.clone())).await?;
-        Ok(batches.map(move |batch| batch.map_err(|error| failover(&leaders, Failure::Attempt(error)))).boxed())
+        let batches = self
+            .once_closed(at, || self.target.host.fragment(self.addressee, request.clone()))
+            .await?;
+        Ok(batches
+            .map(move |batch| batch.map_err(|error| failover(&leaders, Failure::Attempt(error))))
+            .boxed())
     }
 }
 
@@ -198,7 +246,8 @@ fn may_try(target: &Target) -> bool {
 fn effect_of(call: &WorkerCall) -> Effect {
     match call {
         WorkerCall::Commit { .. } | WorkerCall::Prepare { .. } => Effect::Once,
-        // A new leader aborts a transaction whose write it finds in the log, so no write is made twice.
+        // A new leader aborts a transaction whose write it finds in the log, so no write is made
+        // twice.
         WorkerCall::Write { .. } | WorkerCall::Undo { .. } => Effect::OncePerLeader,
         WorkerCall::Get { .. }
         | WorkerCall::Range { .. }
@@ -219,6 +268,12 @@ fn failover(leaders: &Leaders, failure: Failure) -> Report {
         Failure::Attempt(error) => error,
         Failure::NoLeader(error) => return error,
     };
-    let is_failover = is_lost_answer(&error) || error.sqlstate == NOT_LEADER || error.sqlstate == SqlState::TRANSACTION_ROLLBACK;
-    if is_failover && leaders.is_replicated() { RpcError::Failover { group: leaders.group, cause: error.message }.into() } else { error }
+    let is_failover = is_lost_answer(&error)
+        || error.sqlstate == NOT_LEADER
+        || error.sqlstate == SqlState::TRANSACTION_ROLLBACK;
+    if is_failover && leaders.is_replicated() {
+        RpcError::Failover { group: leaders.group, cause: error.message }.into()
+    } else {
+        error
+    }
 }

@@ -19,7 +19,8 @@ use crate::worker_api::Answer;
 
 /// How long a call waits for its group to have a leader.
 pub const LEADER_WAIT: Duration = Duration::from_secs(5);
-/// A search gives up on replicas that are silent for this long, and the next one asks all of them again.
+/// A search gives up on replicas that are silent for this long, and the next one asks all of them
+/// again.
 const SEARCH_LIMIT: Duration = Duration::from_millis(LEADER_POLL.as_millis() as u64 + 100);
 /// A search that finds nobody takes at least this long.
 const SEARCH_PAUSE: Duration = Duration::from_millis(25);
@@ -88,12 +89,14 @@ pub(super) struct Leaders {
     pub(super) group: GroupId,
     transport: Arc<dyn Transport>,
     candidates: ArcSwap<Candidates>,
-    /// Held while the candidates or the leader are changed, so that the leader is always a candidate.
+    /// Held while the candidates or the leader are changed, so that the leader is always a
+    /// candidate.
     changing: Mutex<()>,
     leader: watch::Sender<Option<Arc<Target>>>,
     /// Whether the last search has found nobody.
     is_vacant: AtomicBool,
-    /// When the last search ended, and its result. Held during a search, so that all who wait share one.
+    /// When the last search ended, and its result. Held during a search, so that all who wait share
+    /// one.
     search: tokio::sync::Mutex<Option<(Instant, Found)>>,
 }
 
@@ -113,7 +116,8 @@ impl Leaders {
     /// These are the replicas and the seeds now. One whose address cannot be used is left out.
     pub(super) fn set_members(&self, replicas: Vec<Member>, seeds: &[String], is_replicated: bool) {
         let _changing = self.changing.lock();
-        let mut targets: Vec<_> = replicas.into_iter().filter_map(|member| self.target(member)).collect();
+        let mut targets: Vec<_> =
+            replicas.into_iter().filter_map(|member| self.target(member)).collect();
         let replicas = targets.len();
         self.add_seeds(&mut targets, seeds);
         self.publish(Candidates { targets, replicas, is_replicated });
@@ -142,16 +146,28 @@ impl Leaders {
         if member.address.is_empty() {
             return None;
         }
-        if let Some(known) = self.candidates.load().targets.iter().find(|target| target.member == member) {
+        if let Some(known) =
+            self.candidates.load().targets.iter().find(|target| target.member == member)
+        {
             return Some(Arc::clone(known));
         }
-        let host = self.transport.host(&member.address).inspect_err(|error| tracing::warn!(%error, "a replica cannot be called")).ok()?;
-        Some(Arc::new(Target { is_local: self.transport.is_local(&member.address), member, host, avoided_until: Mutex::default() }))
+        let host = self
+            .transport
+            .host(&member.address)
+            .inspect_err(|error| tracing::warn!(%error, "a replica cannot be called"))
+            .ok()?;
+        Some(Arc::new(Target {
+            is_local: self.transport.is_local(&member.address),
+            member,
+            host,
+            avoided_until: Mutex::default(),
+        }))
     }
 
     fn publish(&self, candidates: Candidates) {
         let targets = &candidates.targets;
-        let same = self.leader().and_then(|leader| targets.iter().find(|target| target.is(&leader)));
+        let same =
+            self.leader().and_then(|leader| targets.iter().find(|target| target.is(&leader)));
         let leader = same.or(targets.first().filter(|_| targets.len() == 1)).cloned();
         self.candidates.store(Arc::new(candidates));
         self.set_leader(leader);
@@ -179,20 +195,22 @@ impl Leaders {
         self.leader.borrow().clone()
     }
 
-    /// The same, unless a search has found since that nobody leads: a call that waits here is known not to be carried out, but one that is sent to a
-    /// silent replica is not.
+    /// The same, unless a search has found since that nobody leads: a call that waits here is known
+    /// not to be carried out, but one that is sent to a silent replica is not.
     pub(super) fn trusted_leader(&self) -> Option<Arc<Target>> {
         self.leader().filter(|_| !(self.is_vacant.load(Ordering::Relaxed) && self.is_replicated()))
     }
 
     /// Waits until another replica than that one is known to lead.
     pub(super) async fn moved_from(&self, target: &Target) {
-        let is_other = |leader: &Option<Arc<Target>>| leader.as_ref().is_none_or(|leader| !leader.is(target));
+        let is_other =
+            |leader: &Option<Arc<Target>>| leader.as_ref().is_none_or(|leader| !leader.is(target));
         // The sender is `self`: it cannot be gone.
         _ = self.leader.subscribe().wait_for(is_other).await;
     }
 
-    /// The leader according to a search that has ended after `since`; an error once there has been none for [`LEADER_WAIT`].
+    /// The leader according to a search that has ended after `since`; an error once there has been
+    /// none for [`LEADER_WAIT`].
     pub(super) async fn find_leader(&self, mut since: Instant) -> Answer<Arc<Target>> {
         let deadline = Instant::now() + LEADER_WAIT;
         loop {
@@ -204,8 +222,12 @@ impl Leaders {
             if since >= deadline {
                 let replicas = self.candidates.load().replicas().len();
                 errors.sort();
-                let detail = (!errors.is_empty()).then(|| format!("The last errors were: {}.", errors.join("; ")));
-                return Err(Report { detail, ..Report::from(RpcError::NoLeader { group: self.group, reached, replicas }) });
+                let detail = (!errors.is_empty())
+                    .then(|| format!("The last errors were: {}.", errors.join("; ")));
+                return Err(Report {
+                    detail,
+                    ..Report::from(RpcError::NoLeader { group: self.group, reached, replicas })
+                });
             }
         }
     }
@@ -230,22 +252,30 @@ impl Leaders {
     /// Makes a replica the leader, if it is still a candidate.
     fn adopt(&self, leader: &Target) -> Option<Arc<Target>> {
         let _changing = self.changing.lock();
-        let leader = self.candidates.load().targets.iter().find(|target| target.is(leader)).cloned()?;
+        let leader =
+            self.candidates.load().targets.iter().find(|target| target.is(leader)).cloned()?;
         self.set_leader(Some(Arc::clone(&leader)));
         Some(leader)
     }
 
     async fn search(&self) -> Found {
         let candidates = self.candidates.load_full();
-        // A seed may be a replica under another name, which would pass for another leader. So seeds are asked only when the replicas have failed.
-        let asked = if self.is_vacant.load(Ordering::Relaxed) { &candidates.targets[..] } else { candidates.replicas() };
+        // A seed may be a replica under another name, which would pass for another leader. So seeds
+        // are asked only when the replicas have failed.
+        let asked = if self.is_vacant.load(Ordering::Relaxed) {
+            &candidates.targets[..]
+        } else {
+            candidates.replicas()
+        };
         let ask = |at: usize| async move { (asked[at].host.await_leader(self.group).await, at) };
         let replies: FuturesUnordered<_> = (0..asked.len()).map(ask).collect();
         let mut replies = std::pin::pin!(replies.take_until(tokio::time::sleep(SEARCH_LIMIT)));
         let mut found = Found::default();
         while let Some((reply, at)) = replies.next().await {
             match reply {
-                Ok(reply) if reply.is_leader => return Found { leader: Some(Arc::clone(&asked[at])), ..found },
+                Ok(reply) if reply.is_leader => {
+                    return Found { leader: Some(Arc::clone(&asked[at])), ..found };
+                }
                 Ok(reply) => {
                     found.reached += usize::from(at < candidates.replicas().len());
                     self.add_addresses(&reply.catalog_addresses);

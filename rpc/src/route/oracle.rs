@@ -1,7 +1,8 @@
 //! Concurrent requests for timestamps share one call to a remote catalog.
 //!
-//! A caller that is alone makes its own call. Any other joins a queue, which a task serves with one call for everybody in it, again and again until
-//! it is empty. So a request is always sent after all its callers have asked, and their timestamps are above all that were issued before that. No
+//! A caller that is alone makes its own call. Any other joins a queue, which a task serves with one
+//! call for everybody in it, again and again until it is empty. So a request is always sent after
+//! all its callers have asked, and their timestamps are above all that were issued before that. No
 //! caller works for another one, so any may be dropped.
 
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use tokio::sync::oneshot;
 use crate::error::RpcError;
 use crate::worker_api::Answer;
 
-/// A caller that finds this many in the queue, or asks for more timestamps than [`COUNT_MAX`], makes its own call. The product fits into a `u32`.
+/// A caller that finds this many in the queue, or asks for more timestamps than [`COUNT_MAX`],
+/// makes its own call. The product fits into a `u32`.
 const WAITING_MAX: usize = 1 << 14;
 const COUNT_MAX: u32 = 1 << 16;
 
@@ -42,7 +44,11 @@ enum Turn {
 
 impl SharedOracle {
     /// The first of `count` consecutive timestamps; `ask` makes one call.
-    pub(super) async fn timestamps<F>(self: &Arc<Self>, count: u32, ask: impl Fn(u32) -> F + Send + Sync + 'static) -> Answer<Timestamp>
+    pub(super) async fn timestamps<F>(
+        self: &Arc<Self>,
+        count: u32,
+        ask: impl Fn(u32) -> F + Send + Sync + 'static,
+    ) -> Answer<Timestamp>
     where
         F: Future<Output = Answer<Timestamp>> + Send + 'static,
     {
@@ -62,7 +68,10 @@ impl SharedOracle {
 
     fn turn(&self, count: u32) -> Turn {
         let mut state = self.0.lock();
-        if (state.direct == 0 && !state.has_task) || count > COUNT_MAX || state.waiting.len() >= WAITING_MAX {
+        if (state.direct == 0 && !state.has_task)
+            || count > COUNT_MAX
+            || state.waiting.len() >= WAITING_MAX
+        {
             state.direct += 1;
             return Turn::Direct;
         }
@@ -80,7 +89,8 @@ impl Drop for InFlight<'_> {
     }
 }
 
-/// Serves the queue, and has the oracle until it is empty. If its task is ended before that, the callers fail.
+/// Serves the queue, and has the oracle until it is empty. If its task is ended before that, the
+/// callers fail.
 struct Server(Option<Arc<SharedOracle>>);
 
 impl Server {

@@ -1,4 +1,5 @@
-//! A node closes the connection of a caller that was paused, and the caller notices only after it has sent its next request.
+//! A node closes the connection of a caller that was paused, and the caller notices only after it
+//! has sent its next request.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, copy_bidirectional, sink};
 use tokio::net::TcpStream;
@@ -9,7 +10,8 @@ const PREFACE_LENGTH: usize = 24;
 const HEADERS: u8 = 1;
 const EMPTY_SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
-/// Waits for the first request, and answers with a GOAWAY frame that names the last stream that was processed.
+/// Waits for the first request, and answers with a GOAWAY frame that names the last stream that was
+/// processed.
 async fn go_away(mut caller: TcpStream, last_processed: u8) {
     caller.read_exact(&mut [0; PREFACE_LENGTH]).await.unwrap();
     caller.write_all(&EMPTY_SETTINGS).await.unwrap();
@@ -19,7 +21,10 @@ async fn go_away(mut caller: TcpStream, last_processed: u8) {
         let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
         caller.read_exact(&mut vec![0; length as usize]).await.unwrap();
     }
-    caller.write_all(&[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_processed, 0, 0, 0, 0]).await.unwrap();
+    caller
+        .write_all(&[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_processed, 0, 0, 0, 0])
+        .await
+        .unwrap();
     caller.shutdown().await.unwrap();
     _ = copy(&mut caller, &mut sink()).await;
 }
@@ -37,7 +42,11 @@ async fn scan_across_closes(closes: usize, last_processed: u8) -> Answer<usize> 
         let mut caller = listener.accept().await.unwrap().0;
         _ = copy_bidirectional(&mut caller, &mut TcpStream::connect(address).await.unwrap()).await;
     });
-    let batches = timeout(SOON, async { Ok(worker.fragment(scan("three")).await?.map(Result::unwrap).count().await) }).await.unwrap();
+    let batches = timeout(SOON, async {
+        Ok(worker.fragment(scan("three")).await?.map(Result::unwrap).count().await)
+    })
+    .await
+    .unwrap();
     relay.abort();
     node.stop().await;
     batches

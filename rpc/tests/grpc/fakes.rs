@@ -12,28 +12,40 @@ use arrow::datatypes::{DataType, Field, Schema};
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{
+    CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId,
+};
 use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
-use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
-use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo};
+use rpc::catalog_api::{
+    CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer,
+    SequenceCall, UpdateStream,
+};
+use rpc::coordinator_api::{
+    ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo,
+};
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::host_api::Members;
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
-use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter, WaitTicket};
+use rpc::locks::{
+    AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter,
+    WaitTicket,
+};
 use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag,
-    LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
-    StorageTask, UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest,
+    GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
+    PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
+    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// [`WorkerApi::vote_of`] this transaction never answers.
 pub(crate) const WAITS_FOREVER: u64 = 999;
-/// It panics for this one, is interrupted for the next, and waits for [`FakeWorker::release`] for the last two: without and with its thread.
+/// It panics for this one, is interrupted for the next, and waits for [`FakeWorker::release`] for
+/// the last two: without and with its thread.
 pub(crate) const PANICS: u64 = 998;
 pub(crate) const IS_INTERRUPTED: u64 = 997;
 pub(crate) const WAITS: u64 = 996;
@@ -64,7 +76,10 @@ pub(crate) fn failure() -> Report {
 
 /// A batch of two columns, with nulls.
 pub(crate) fn batch(number: i64, rows: i64) -> RecordBatch {
-    let schema = Schema::new(vec![Field::new("id", DataType::Int64, false), Field::new("name", DataType::Utf8, true)]);
+    let schema = Schema::new(vec![
+        Field::new("id", DataType::Int64, false),
+        Field::new("name", DataType::Utf8, true),
+    ]);
     let ids: Int64Array = (0..rows).map(|i| number * 1_000_000 + i).collect();
     let names: StringArray = (0..rows).map(|i| (i % 3 != 0).then(|| format!("name {i}"))).collect();
     RecordBatch::try_new(Arc::new(schema), vec![Arc::new(ids), Arc::new(names)]).unwrap()
@@ -84,7 +99,13 @@ fn rows_only(rows: usize) -> RecordBatch {
 }
 
 pub(crate) fn index_lag() -> IndexLag {
-    IndexLag { index: Oid(20000), source: PartitionId(2), watermark: Timestamp(5), lag_ms: 6, changes: 7 }
+    IndexLag {
+        index: Oid(20000),
+        source: PartitionId(2),
+        watermark: Timestamp(5),
+        lag_ms: 6,
+        changes: 7,
+    }
 }
 
 /// Counts itself when it is dropped.
@@ -155,7 +176,11 @@ impl WorkerApi for FakeWorker {
             self.vote_of(TransactionId(request.relation.0.into())).await?;
         }
         let row = |key: &Bytes| Bytes::from([b"row of ", key.as_ref()].concat());
-        Ok(request.keys.iter().map(|k| (k != "none").then(|| FoundRow { version: Timestamp(11), row: row(k) })).collect())
+        Ok(request
+            .keys
+            .iter()
+            .map(|k| (k != "none").then(|| FoundRow { version: Timestamp(11), row: row(k) }))
+            .collect())
     }
 
     async fn range(&self, request: RangeRequest) -> Answer<RangeResponse> {
@@ -171,7 +196,9 @@ impl WorkerApi for FakeWorker {
 
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
         *self.last.lock().unwrap() = format!("{request:?}");
-        let FragmentPlan::Encoded(plan) = request.plan else { panic!("a local plan has crossed the network") };
+        let FragmentPlan::Encoded(plan) = request.plan else {
+            panic!("a local plan has crossed the network")
+        };
         let batches = match plan.as_ref() {
             b"refuse" => return Err(failure()),
             b"fail in the middle" => vec![Ok(batch(0, 10)), Err(failure()), Ok(batch(1, 10))],
@@ -180,7 +207,12 @@ impl WorkerApi for FakeWorker {
             b"large" => vec![Ok(large_batch())],
             b"endless" => {
                 let counted = Counted(Arc::clone(&self.dropped));
-                return Ok(Endless { produced: Arc::clone(&self.produced), batch: batch(0, 8192), _counted: counted }.boxed());
+                return Ok(Endless {
+                    produced: Arc::clone(&self.produced),
+                    batch: batch(0, 8192),
+                    _counted: counted,
+                }
+                .boxed());
             }
             _ => Vec::new(),
         };
@@ -201,12 +233,22 @@ impl WorkerApi for FakeWorker {
         Ok(())
     }
 
-    async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait) -> Answer<bool> {
+    async fn advisory_lock(
+        &self,
+        key: AdvisoryKey,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Answer<bool> {
         self.note(&(key, mode, wait));
         Ok(true)
     }
 
-    async fn advisory_unlock(&self, session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> Answer<()> {
+    async fn advisory_unlock(
+        &self,
+        session: i32,
+        key: AdvisoryKey,
+        keep: Option<LockMode>,
+    ) -> Answer<()> {
         self.note(&(session, key, keep));
         Ok(())
     }
@@ -242,7 +284,11 @@ impl WorkerApi for FakeWorker {
 
     async fn write(&self, request: WriteRequest) -> Answer<WriteResponse> {
         self.note(&request);
-        let duplicate = WriteOutcome::Duplicate { at: (0, 1), constraint: Some(Oid(17000)), existing: Bytes::from_static(b"there") };
+        let duplicate = WriteOutcome::Duplicate {
+            at: (0, 1),
+            constraint: Some(Oid(17000)),
+            existing: Bytes::from_static(b"there"),
+        };
         Ok(WriteResponse::Refused(duplicate))
     }
 
@@ -279,7 +325,9 @@ impl WorkerApi for FakeWorker {
             WAITS | BLOCKS => {
                 self.waiting.fetch_add(1, Ordering::SeqCst);
                 if transaction.0 == BLOCKS {
-                    common::tasks::block_here(|| futures::executor::block_on(self.release.cancelled()));
+                    common::tasks::block_here(|| {
+                        futures::executor::block_on(self.release.cancelled())
+                    });
                 }
                 self.release.cancelled().await;
                 Ok(Vote::Forbidden)
@@ -322,12 +370,23 @@ impl WorkerApi for FakeWorker {
         Ok(HandoverReply::Done)
     }
 
-    async fn build_index(&self, _: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>> {
-        let duplicate = WriteOutcome::Duplicate { at: (0, 1), constraint: Some(Oid(17000)), existing: Bytes::from_static(b"there") };
+    async fn build_index(
+        &self,
+        _: CatalogVersion,
+        index: Oid,
+    ) -> Answer<Result<u64, WriteOutcome>> {
+        let duplicate = WriteOutcome::Duplicate {
+            at: (0, 1),
+            constraint: Some(Oid(17000)),
+            existing: Bytes::from_static(b"there"),
+        };
         Ok(if index == Oid(1) { Ok(12) } else { Err(duplicate) })
     }
 
-    async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
+    async fn sizes(
+        &self,
+        partitions: Vec<(RelationId, PartitionId)>,
+    ) -> Answer<Vec<PartitionSize>> {
         Ok(partitions.iter().map(|(r, p)| PartitionSize { rows: r.0.into(), bytes: p.0 }).collect())
     }
 
@@ -373,13 +432,17 @@ impl CatalogApi for FakeCatalog {
     }
 
     async fn watch(&self) -> Answer<UpdateStream> {
-        let states = stream::unfold((self.states.subscribe(), true), |(mut states, first)| async move {
-            if !first {
-                states.changed().await.ok()?;
-            }
-            let state = states.borrow_and_update().clone();
-            Some((Ok(CatalogUpdate { cluster: CLUSTER, position: POSITION, delta: state }), (states, false)))
-        });
+        let states =
+            stream::unfold((self.states.subscribe(), true), |(mut states, first)| async move {
+                if !first {
+                    states.changed().await.ok()?;
+                }
+                let state = states.borrow_and_update().clone();
+                Some((
+                    Ok(CatalogUpdate { cluster: CLUSTER, position: POSITION, delta: state }),
+                    (states, false),
+                ))
+            });
         Ok(states.boxed())
     }
 
@@ -408,12 +471,24 @@ impl CatalogApi for FakeCatalog {
 
     async fn sequence(&self, _: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
         let SequenceCall::Take(count) = call else { return Err(failure()) };
-        Ok(SequenceAnswer { version: CatalogVersion(7), generation: 3, value: 10, is_called: true, count, increment: 2 })
+        Ok(SequenceAnswer {
+            version: CatalogVersion(7),
+            generation: 3,
+            value: 10,
+            is_called: true,
+            count,
+            increment: 2,
+        })
     }
 
     async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
         self.note(format!("register {}", request.address));
-        Ok(Registration { id: WorkerId(4 + request.shards), cluster: CLUSTER, run: RunId(2), position: POSITION })
+        Ok(Registration {
+            id: WorkerId(4 + request.shards),
+            cluster: CLUSTER,
+            run: RunId(2),
+            position: POSITION,
+        })
     }
 
     async fn heartbeat(&self, Heartbeat { worker, .. }: Heartbeat) -> Answer<()> {
@@ -429,7 +504,11 @@ impl CatalogApi for FakeCatalog {
         Ok(())
     }
 
-    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>> {
+    async fn votes_decided(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+    ) -> Answer<Vec<(GroupId, Timestamp)>> {
         Ok(vec![(group, up_to), (GroupId(1), Timestamp(2))])
     }
 
@@ -448,7 +527,10 @@ pub(crate) struct FakeCoordinator;
 
 #[async_trait]
 impl CoordinatorApi for FakeCoordinator {
-    async fn statistics(&self, _: rpc::statistics::StatisticsCall) -> Answer<rpc::statistics::Statistics> {
+    async fn statistics(
+        &self,
+        _: rpc::statistics::StatisticsCall,
+    ) -> Answer<rpc::statistics::Statistics> {
         Ok(rpc::statistics::Statistics::default())
     }
 
@@ -461,7 +543,11 @@ impl CoordinatorApi for FakeCoordinator {
     }
 
     async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()> {
-        if (from.as_str(), notified) == ("me", vec![one_message()]) { Ok(()) } else { Err(failure()) }
+        if (from.as_str(), notified) == ("me", vec![one_message()]) {
+            Ok(())
+        } else {
+            Err(failure())
+        }
     }
 
     async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
@@ -473,7 +559,11 @@ impl CoordinatorApi for FakeCoordinator {
     }
 
     async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
-        Ok(vec![SessionLock { session: 7, key: AdvisoryKey::One(Oid(5), 1), mode: LockMode::Share }])
+        Ok(vec![SessionLock {
+            session: 7,
+            key: AdvisoryKey::One(Oid(5), 1),
+            mode: LockMode::Share,
+        }])
     }
 
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
@@ -482,7 +572,12 @@ impl CoordinatorApi for FakeCoordinator {
 }
 
 pub(crate) fn one_message() -> Notified {
-    Notified { number: 3, database: Oid(5), pid: 7, messages: vec![("ä".to_owned(), String::new())] }
+    Notified {
+        number: 3,
+        database: Oid(5),
+        pid: 7,
+        messages: vec![("ä".to_owned(), String::new())],
+    }
 }
 
 pub(crate) fn session() -> SessionInfo {

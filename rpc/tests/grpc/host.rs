@@ -10,22 +10,39 @@ use rpc::calls::{ByValue, CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::{CatalogApi, UpdateStream};
 use rpc::error::RpcError;
 use rpc::grpc::{GrpcTransport, Membership};
-use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour};
+use rpc::host_api::{
+    Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
+    Rumour,
+};
 use rpc::route::{CatalogRoute, GroupRoute, Member};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest, WorkerApi};
 
 use crate::fakes::{FakeCatalog, FakeWorker};
 
 /// The route to a group whose only copy is at that address.
-pub(crate) fn worker_client(worker: WorkerId, address: &str, membership: &Membership) -> Arc<ByValue<GroupRoute>> {
-    let route = GroupRoute::new(GroupId::founded_by(worker), Arc::new(GrpcTransport::new(membership.clone())), String::new());
+pub(crate) fn worker_client(
+    worker: WorkerId,
+    address: &str,
+    membership: &Membership,
+) -> Arc<ByValue<GroupRoute>> {
+    let route = GroupRoute::new(
+        GroupId::founded_by(worker),
+        Arc::new(GrpcTransport::new(membership.clone())),
+        String::new(),
+    );
     route.set_members(vec![Member { worker, ..Member::at(address.to_owned()) }], false);
     Arc::new(ByValue(route))
 }
 
 /// Likewise for the catalog.
 pub(crate) fn catalog_client(address: &str, membership: &Membership) -> ByValue<CatalogRoute> {
-    ByValue(CatalogRoute::new(Arc::new(GrpcTransport::new(membership.clone())), vec![address.to_owned()]).unwrap())
+    ByValue(
+        CatalogRoute::new(
+            Arc::new(GrpcTransport::new(membership.clone())),
+            vec![address.to_owned()],
+        )
+        .unwrap(),
+    )
 }
 
 pub(crate) struct FakeHost {
@@ -46,7 +63,10 @@ impl FakeHost {
     }
 
     fn worker(&self, to: Addressee) -> Answer<&FakeWorker> {
-        self.worker.as_deref().filter(|_| to.worker == self.id).ok_or_else(|| self.misaddressed(&format!("worker {}", to.worker)))
+        self.worker
+            .as_deref()
+            .filter(|_| to.worker == self.id)
+            .ok_or_else(|| self.misaddressed(&format!("worker {}", to.worker)))
     }
 
     fn catalog(&self, context: CatalogContext) -> Answer<&FakeCatalog> {
@@ -68,7 +88,11 @@ impl HostApi for FakeHost {
         self.worker(to)?.fragment(request).await
     }
 
-    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+    async fn call_catalog(
+        &self,
+        context: CatalogContext,
+        call: CatalogCall,
+    ) -> Answer<CatalogReply> {
         call.run(self.catalog(context)?).await
     }
 
@@ -77,13 +101,22 @@ impl HostApi for FakeHost {
     }
 
     async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
-        let is_leader = if group == GroupId::CATALOG { self.catalog.is_some() } else { self.worker.is_some() };
+        let is_leader =
+            if group == GroupId::CATALOG { self.catalog.is_some() } else { self.worker.is_some() };
         Ok(LeaderReply { is_leader, ..LeaderReply::default() })
     }
 
     async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
         let (group, replica) = (GroupId::founded_by(worker), ReplicaId(worker.0.into()));
-        Ok(vec![ReplicaStatus { group, replica, is_leader: true, has_data: true, closed: None, members: Vec::new(), problem: None }])
+        Ok(vec![ReplicaStatus {
+            group,
+            replica,
+            is_leader: true,
+            has_data: true,
+            closed: None,
+            members: Vec::new(),
+            problem: None,
+        }])
     }
 
     async fn peer(&self, _: PeerCall) -> Answer<Vec<Rumour>> {

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{
-    CatalogVersion, Epoch, GroupId, LogPosition, Oid, OwnWrites, PartitionId, RelationId, ReplicaId, ShardId, Timestamp, TransactionId,
-    WorkerId,
+    CatalogVersion, Epoch, GroupId, LogPosition, Oid, OwnWrites, PartitionId, RelationId,
+    ReplicaId, ShardId, Timestamp, TransactionId, WorkerId,
 };
 use common::sqlstate::SqlState;
 use fakes::{FakeCatalog, FakeCoordinator, FakeWorker, batch, failure, lock_waiter};
@@ -35,10 +35,11 @@ use rpc::identity::{NodeId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait};
 use rpc::route::{GroupRoute, Member};
 use rpc::worker_api::{
-    Answer, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedChange, IndexFeedRequest,
-    LocalPlan, LockMode, LockRequest, LockTableRequest, LockWait, LockedRow, Outcome, PartitionRef, PartitionWrites, Precondition,
-    PrepareRequest, PrepareResponse, RangeRequest, ReadAt, ReadContext, RowWrite, UndoRequest, Vote, WaitLimit, WorkerApi, WriteOutcome,
-    WriteRequest, WriteResponse,
+    Answer, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest,
+    IndexFeedChange, IndexFeedRequest, LocalPlan, LockMode, LockRequest, LockTableRequest,
+    LockWait, LockedRow, Outcome, PartitionRef, PartitionWrites, Precondition, PrepareRequest,
+    PrepareResponse, RangeRequest, ReadAt, ReadContext, RowWrite, UndoRequest, Vote, WaitLimit,
+    WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -63,13 +64,20 @@ impl Node {
         Self::start_as(WorkerId(3), member(), worker, catalog).await
     }
 
-    async fn start_as(id: WorkerId, membership: Membership, worker: Option<Arc<FakeWorker>>, catalog: Option<Arc<FakeCatalog>>) -> Self {
+    async fn start_as(
+        id: WorkerId,
+        membership: Membership,
+        worker: Option<Arc<FakeWorker>>,
+        catalog: Option<Arc<FakeCatalog>>,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let stop = CancellationToken::new();
-        let served = Served { host: Some(Arc::new(FakeHost { id, worker, catalog })), ..Served::default() };
+        let served =
+            Served { host: Some(Arc::new(FakeHost { id, worker, catalog })), ..Served::default() };
         _ = served.coordinator.set(("a coordinator".to_owned(), Arc::new(FakeCoordinator)));
-        let served = common::tasks::spawn("node", serve(listener, served, membership, stop.clone()));
+        let served =
+            common::tasks::spawn("node", serve(listener, served, membership, stop.clone()));
         Self { address, stop, served }
     }
 
@@ -83,7 +91,8 @@ impl Node {
     }
 }
 
-const PARTITION: PartitionRef = PartitionRef { id: PartitionId(7), epoch: Epoch(2), shard: ShardId(1) };
+const PARTITION: PartitionRef =
+    PartitionRef { id: PartitionId(7), epoch: Epoch(2), shard: ShardId(1) };
 const CONTEXT: ReadContext = ReadContext {
     catalog_version: CatalogVersion(5),
     at: ReadAt::Snapshot(Timestamp(99)),
@@ -94,7 +103,13 @@ const CONTEXT: ReadContext = ReadContext {
 };
 
 fn fragment(plan: FragmentPlan) -> FragmentRequest {
-    FragmentRequest { context: CONTEXT, plan, output: 1, settings: Bytes::from_static(b"settings"), share: None }
+    FragmentRequest {
+        context: CONTEXT,
+        plan,
+        output: 1,
+        settings: Bytes::from_static(b"settings"),
+        share: None,
+    }
 }
 
 fn scan(text: &'static str) -> FragmentRequest {
@@ -102,7 +117,11 @@ fn scan(text: &'static str) -> FragmentRequest {
 }
 
 fn writes() -> Vec<PartitionWrites> {
-    let write = |key: &'static [u8], row, precondition| RowWrite { key: Bytes::from_static(key), row, precondition };
+    let write = |key: &'static [u8], row, precondition| RowWrite {
+        key: Bytes::from_static(key),
+        row,
+        precondition,
+    };
     vec![PartitionWrites {
         relation: RelationId(8),
         partition: PARTITION,
@@ -121,9 +140,20 @@ async fn reads_cross_the_network() {
     let node = Node::start(Some(Arc::clone(&worker)), None).await;
     let client = node.worker();
     let keys = vec![Bytes::from_static(b"k1"), Bytes::from_static(b"none")];
-    let get = GetRequest { context: CONTEXT, relation: RelationId(8), partition: PARTITION, keys: keys.clone() };
+    let get = GetRequest {
+        context: CONTEXT,
+        relation: RelationId(8),
+        partition: PARTITION,
+        keys: keys.clone(),
+    };
     let found = client.get(get.clone()).await.unwrap();
-    assert_eq!(found, vec![Some(FoundRow { version: Timestamp(11), row: Bytes::from_static(b"row of k1") }), None]);
+    assert_eq!(
+        found,
+        vec![
+            Some(FoundRow { version: Timestamp(11), row: Bytes::from_static(b"row of k1") }),
+            None
+        ]
+    );
     worker.assert_last(&get);
 
     let range = RangeRequest {
@@ -140,11 +170,24 @@ async fn reads_cross_the_network() {
     assert_eq!(response.rows[0].0, Bytes::from_static(b"k"));
     worker.assert_last(&range);
 
-    let sizes = client.sizes(vec![(RelationId(8), PartitionId(7)), (RelationId(9), PartitionId(1))]).await.unwrap();
+    let sizes = client
+        .sizes(vec![(RelationId(8), PartitionId(7)), (RelationId(9), PartitionId(1))])
+        .await
+        .unwrap();
     assert_eq!(sizes.iter().map(|s| (s.rows, s.bytes)).collect::<Vec<_>>(), [(8, 7), (9, 1)]);
     assert_eq!(client.index_lag().await.unwrap(), vec![fakes::index_lag()]);
-    assert!(client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500, None).await.unwrap());
-    assert!(!client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0, None).await.unwrap());
+    assert!(
+        client
+            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500, None)
+            .await
+            .unwrap()
+    );
+    assert!(
+        !client
+            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0, None)
+            .await
+            .unwrap()
+    );
     node.stop().await;
 }
 
@@ -169,7 +212,10 @@ async fn locks_cross_the_network() {
         is_known: false,
         stage: 1,
     };
-    assert_eq!(client.lock(lock.clone()).await.unwrap(), vec![LockedRow::Missing, LockedRow::Skipped]);
+    assert_eq!(
+        client.lock(lock.clone()).await.unwrap(),
+        vec![LockedRow::Missing, LockedRow::Skipped]
+    );
     worker.assert_last(&lock);
     let table = LockTableRequest {
         catalog_version,
@@ -219,8 +265,15 @@ async fn writes_cross_the_network() {
         is_serializable: false,
         is_admitted: false,
     };
-    let duplicate = WriteOutcome::Duplicate { at: (0, 1), constraint: Some(Oid(17000)), existing: Bytes::from_static(b"there") };
-    assert_eq!(client.write(write.clone()).await.unwrap(), WriteResponse::Refused(duplicate.clone()));
+    let duplicate = WriteOutcome::Duplicate {
+        at: (0, 1),
+        constraint: Some(Oid(17000)),
+        existing: Bytes::from_static(b"there"),
+    };
+    assert_eq!(
+        client.write(write.clone()).await.unwrap(),
+        WriteResponse::Refused(duplicate.clone())
+    );
     worker.assert_last(&write);
 
     let undo = UndoRequest { transaction, after: Timestamp(12), to: 1, stage: 2, is_known: true };
@@ -236,7 +289,10 @@ async fn writes_cross_the_network() {
         validation: None,
         is_admitted: false,
     };
-    assert_eq!(client.commit(commit.clone()).await.unwrap(), CommitResponse::Committed(Timestamp(u64::MAX - 1)));
+    assert_eq!(
+        client.commit(commit.clone()).await.unwrap(),
+        CommitResponse::Committed(Timestamp(u64::MAX - 1))
+    );
     worker.assert_last(&commit);
 
     let participants = vec![GroupId(3), GroupId(4)];
@@ -260,7 +316,12 @@ async fn writes_cross_the_network() {
     client.keep_alive(vec![transaction, TransactionId(78)]).await.unwrap();
     worker.assert_last(&vec![transaction, TransactionId(78)]);
 
-    let change = IndexFeedChange { partition: PARTITION, at: Timestamp(6), key: Bytes::from_static(b"k"), value: None };
+    let change = IndexFeedChange {
+        partition: PARTITION,
+        at: Timestamp(6),
+        key: Bytes::from_static(b"k"),
+        value: None,
+    };
     let source = (GroupId(1), ShardId(2));
     let (after, up_to) = (Timestamp(5), Timestamp(6));
     let feed = IndexFeedRequest {
@@ -286,7 +347,10 @@ async fn the_catalog_answers_over_the_network() {
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start(None, Some(Arc::clone(&catalog))).await;
     let client = catalog_client(&node.address, &Membership::default());
-    assert_eq!(client.propose(CatalogVersion(4), Bytes::from_static(b"changes")).await.unwrap(), CatalogVersion(5));
+    assert_eq!(
+        client.propose(CatalogVersion(4), Bytes::from_static(b"changes")).await.unwrap(),
+        CatalogVersion(5)
+    );
     assert_eq!(client.timestamps(10).await.unwrap(), Timestamp(1010));
     assert_eq!(client.allocate_ids(3).await.unwrap(), 20_003);
     let run = client.sequence(Oid(8), SequenceCall::Take(5)).await.unwrap();
@@ -307,13 +371,31 @@ async fn the_catalog_answers_over_the_network() {
         last_timestamp: Timestamp(40),
     };
     assert_eq!(client.register(request).await.unwrap().id, WorkerId(6));
-    let beat = |id| Heartbeat { worker: WorkerId(id), run: RunId(2), log_end: LogPosition(5), protocol: 4 };
+    let beat = |id| Heartbeat {
+        worker: WorkerId(id),
+        run: RunId(2),
+        log_end: LogPosition(5),
+        protocol: 4,
+    };
     client.heartbeat(beat(6)).await.unwrap();
-    assert_eq!(client.oldest_snapshot("me".to_owned(), Timestamp(50)).await.unwrap(), Timestamp(49));
-    let expected = ["propose 4 changes", "timestamps 10", "ids 3", "register there:1", "heartbeat 6", "oldest me 50"];
+    assert_eq!(
+        client.oldest_snapshot("me".to_owned(), Timestamp(50)).await.unwrap(),
+        Timestamp(49)
+    );
+    let expected = [
+        "propose 4 changes",
+        "timestamps 10",
+        "ids 3",
+        "register there:1",
+        "heartbeat 6",
+        "oldest me 50",
+    ];
     assert_eq!(*catalog.seen.lock().unwrap(), expected);
     assert_eq!(client.heartbeat(beat(9)).await.unwrap_err(), failure());
-    client.report_members(GroupId(2), 3, Members { version: (4, 5), ..Members::default() }).await.unwrap();
+    client
+        .report_members(GroupId(2), 3, Members { version: (4, 5), ..Members::default() })
+        .await
+        .unwrap();
     assert_eq!(catalog.seen.lock().unwrap().last().unwrap(), "members 2 3 (4, 5)");
     assert_eq!(client.remove_worker(WorkerId(7)).await.unwrap(), CatalogVersion(7));
 
@@ -322,7 +404,11 @@ async fn the_catalog_answers_over_the_network() {
     catalog.states.send(Bytes::from_static(b"second")).unwrap();
     assert_eq!(states.next().await.unwrap().unwrap().delta, Bytes::from_static(b"second"));
     assert_eq!(client.allocate_session_numbers(2).await.unwrap(), 30_002);
-    assert_eq!(catalog.seen.lock().unwrap().last().unwrap(), "seen 8", "calls name the state that the watch has delivered");
+    assert_eq!(
+        catalog.seen.lock().unwrap().last().unwrap(),
+        "seen 8",
+        "calls name the state that the watch has delivered"
+    );
     // A watch would never end by itself: it is told that the node stops.
     node.stop().await;
     let end = timeout(SOON, states.next()).await.unwrap().unwrap().unwrap_err();
@@ -352,17 +438,25 @@ async fn fragments_stream_their_batches() {
     let worker = Arc::new(FakeWorker::default());
     let node = Node::start(Some(Arc::clone(&worker)), None).await;
     let client = node.worker();
-    let batches: Vec<_> = client.fragment(scan("three")).await.unwrap().map(Result::unwrap).collect().await;
+    let batches: Vec<_> =
+        client.fragment(scan("three")).await.unwrap().map(Result::unwrap).collect().await;
     assert_eq!(batches, [batch(0, 10), batch(1, 0), batch(2, 100_000)]);
     worker.assert_last(&format!("{:?}", scan("three")));
 
     let empty: Vec<_> = client.fragment(scan("nothing")).await.unwrap().collect().await;
     assert!(empty.is_empty());
     // Batches without columns are but a number of rows.
-    let counts: Vec<_> = client.fragment(scan("no columns")).await.unwrap().map(|b| b.unwrap().num_rows()).collect().await;
+    let counts: Vec<_> = client
+        .fragment(scan("no columns"))
+        .await
+        .unwrap()
+        .map(|b| b.unwrap().num_rows())
+        .collect()
+        .await;
     assert_eq!(counts, [5, 0, 7]);
     // A batch larger than a message is cut and put together again.
-    let large: Vec<_> = client.fragment(scan("large")).await.unwrap().map(Result::unwrap).collect().await;
+    let large: Vec<_> =
+        client.fragment(scan("large")).await.unwrap().map(Result::unwrap).collect().await;
     assert_eq!(large, [fakes::large_batch()]);
 
     // A plan for a leader that has left this process is encoded after all.
@@ -372,7 +466,15 @@ async fn fragments_stream_their_batches() {
             Ok(Bytes::from_static(b"three"))
         }
     }
-    assert_eq!(client.fragment(fragment(FragmentPlan::Local(Arc::new(Local)))).await.unwrap().count().await, 3);
+    assert_eq!(
+        client
+            .fragment(fragment(FragmentPlan::Local(Arc::new(Local))))
+            .await
+            .unwrap()
+            .count()
+            .await,
+        3
+    );
     node.stop().await;
 }
 
@@ -408,7 +510,8 @@ async fn late_answers_to_dropped_fragments_leave_the_connection_open() {
     let client = node.worker();
     let mut kept = client.fragment(scan("endless")).await.unwrap();
     for _ in 0..40 {
-        let mut calls: FuturesUnordered<_> = (0..200).map(|_| client.fragment(scan("no columns"))).collect();
+        let mut calls: FuturesUnordered<_> =
+            (0..200).map(|_| client.fragment(scan("no columns"))).collect();
         // The other answers are on their way.
         assert!(calls.next().await.unwrap().is_ok());
     }
@@ -427,13 +530,17 @@ async fn dropping_a_call_cancels_it() {
     let waiting: Vec<_> = (0..1_000)
         .map(|_| {
             let client = Arc::clone(&client);
-            common::tasks::spawn("waiting", async move { client.vote_of(TransactionId(fakes::WAITS_FOREVER)).await })
+            common::tasks::spawn("waiting", async move {
+                client.vote_of(TransactionId(fakes::WAITS_FOREVER)).await
+            })
         })
         .collect();
     timeout(SOON, worker.wait_for_waiting(1_000)).await.expect("all calls have arrived");
     timeout(SOON, client.vote_of(TransactionId(1))).await.expect("another call passes").unwrap();
     waiting.iter().for_each(tokio::task::JoinHandle::abort);
-    timeout(SOON, worker.wait_for_dropped(1_000)).await.expect("dropped calls are dropped at the server");
+    timeout(SOON, worker.wait_for_dropped(1_000))
+        .await
+        .expect("dropped calls are dropped at the server");
     client.vote_of(TransactionId(1)).await.unwrap();
     node.stop().await;
 }
@@ -445,7 +552,9 @@ async fn a_dead_server_is_an_error_of_class_08() {
     let (client, address) = (node.worker(), node.address.clone());
     client.vote_of(TransactionId(1)).await.unwrap();
     let waiting = Arc::clone(&client);
-    let waiting = common::tasks::spawn("waiting", async move { waiting.vote_of(TransactionId(fakes::WAITS_FOREVER)).await });
+    let waiting = common::tasks::spawn("waiting", async move {
+        waiting.vote_of(TransactionId(fakes::WAITS_FOREVER)).await
+    });
     worker.wait_for_waiting(1).await;
     node.stop().await;
     let told = timeout(SOON, waiting).await.expect("a call in flight ends").unwrap().unwrap_err();
@@ -455,12 +564,18 @@ async fn a_dead_server_is_an_error_of_class_08() {
     assert_eq!(refused.sqlstate, SqlState::CONNECTION_FAILURE);
     assert_eq!(refused.message, "connection to worker 3 failed: connection refused");
     assert!(refused.retryable, "what never left the node may be sent again");
-    assert_eq!(client.fragment(scan("three")).await.err().unwrap().sqlstate, SqlState::CONNECTION_FAILURE);
+    assert_eq!(
+        client.fragment(scan("three")).await.err().unwrap().sqlstate,
+        SqlState::CONNECTION_FAILURE
+    );
 
     // The same client works again once somebody listens there.
     let listener = TcpListener::bind(&address).await.unwrap();
     let stop = CancellationToken::new();
-    let again = Served { host: Some(Arc::new(FakeHost { id: WorkerId(3), worker: Some(worker), catalog: None })), ..Served::default() };
+    let again = Served {
+        host: Some(Arc::new(FakeHost { id: WorkerId(3), worker: Some(worker), catalog: None })),
+        ..Served::default()
+    };
     let served = common::tasks::spawn("node", serve(listener, again, member(), stop.clone()));
     client.vote_of(TransactionId(1)).await.unwrap();
     stop.cancel();
@@ -475,7 +590,16 @@ async fn hosts_tell_of_their_replicas_and_pass_messages_on() {
     assert_eq!(host.replicas(WorkerId(3)).await.unwrap()[0].replica, ReplicaId(3));
     for bytes in [0, 100, 3 << 20] {
         let body: Bytes = (0..bytes).map(|at: u32| (at % 251) as u8).collect();
-        assert!(host.deliver(ReplicaMessage { group: GroupId(3), to: ReplicaId(3), body: body.clone() }).await.unwrap() == body);
+        assert!(
+            host.deliver(ReplicaMessage {
+                group: GroupId(3),
+                to: ReplicaId(3),
+                body: body.clone()
+            })
+            .await
+            .unwrap()
+                == body
+        );
     }
     node.stop().await;
 }
@@ -485,7 +609,8 @@ async fn the_directory_follows_the_catalog() {
     let start = || Node::start_as(WorkerId(2), member(), Some(Arc::default()), None);
     let (first, second) = (start().await, start().await);
     let transport = Arc::new(GrpcTransport::new(member()));
-    let local: Arc<dyn HostApi> = Arc::new(FakeHost { id: WorkerId(1), worker: Some(Arc::default()), catalog: None });
+    let local: Arc<dyn HostApi> =
+        Arc::new(FakeHost { id: WorkerId(1), worker: Some(Arc::default()), catalog: None });
     transport.set_local("here".to_owned(), Arc::downgrade(&local));
     let directory = ClusterDirectory::new(transport, member(), String::new());
     let update = |groups: &[(u32, &str)]| {
@@ -497,10 +622,15 @@ async fn the_directory_follows_the_catalog() {
     };
     let call = async |id| directory.leader(GroupId(id))?.vote_of(TransactionId(1)).await;
     let unknown = call(3).await.unwrap_err();
-    assert_eq!((unknown.sqlstate, unknown.message.as_str()), (SqlState::CONNECTION_FAILURE, "group 3 is not known"));
+    assert_eq!(
+        (unknown.sqlstate, unknown.message.as_str()),
+        (SqlState::CONNECTION_FAILURE, "group 3 is not known")
+    );
 
     update(&[(1, "here"), (2, &first.address), (4, "")]);
-    assert!(directory.is_local(GroupId(1)) && Arc::ptr_eq(&directory.host("here").unwrap(), &local));
+    assert!(
+        directory.is_local(GroupId(1)) && Arc::ptr_eq(&directory.host("here").unwrap(), &local)
+    );
     assert!(!directory.is_local(GroupId(2)));
     call(1).await.unwrap();
     call(2).await.unwrap();
@@ -508,7 +638,10 @@ async fn the_directory_follows_the_catalog() {
 
     let before = directory.host(&first.address).unwrap();
     update(&[(2, &first.address), (3, "no address")]);
-    assert!(Arc::ptr_eq(&directory.host(&first.address).unwrap(), &before), "the same address keeps the connection");
+    assert!(
+        Arc::ptr_eq(&directory.host(&first.address).unwrap(), &before),
+        "the same address keeps the connection"
+    );
     assert!(call(3).await.is_err());
 
     update(&[(2, &second.address)]);

@@ -1,4 +1,5 @@
-//! Requests for timestamps that share a call. The scripted oracle answers its nth call with n thousand.
+//! Requests for timestamps that share a call. The scripted oracle answers its nth call with n
+//! thousand.
 
 use common::ids::Timestamp;
 use futures::FutureExt;
@@ -43,7 +44,11 @@ async fn callers_share_only_a_call_that_is_sent_after_they_asked() {
     let firsts = futures::future::try_join_all(early.into_iter().chain(late)).await.unwrap();
     assert_eq!(firsts, [1_000, 2_000, 2_002, 2_003, 3_000, 3_005].map(Timestamp));
     assert_eq!(script.state.lock().counts, [1, 7, 6]);
-    assert_eq!(route.timestamps(1).now_or_never(), Some(Ok(Timestamp(4_000))), "the next caller is alone again");
+    assert_eq!(
+        route.timestamps(1).now_or_never(),
+        Some(Ok(Timestamp(4_000))),
+        "the next caller is alone again"
+    );
 }
 
 #[tokio::test]

@@ -9,7 +9,9 @@ use futures::{FutureExt, StreamExt};
 use rpc::calls::{Caller, WorkerCall};
 use rpc::catalog_api::{CatalogApi, SequenceCall};
 use rpc::error::is_lost_answer;
-use rpc::worker_api::{CommitRequest, GetRequest, LockWait, PrepareRequest, ReadContext, WorkerApi, WriteRequest};
+use rpc::worker_api::{
+    CommitRequest, GetRequest, LockWait, PrepareRequest, ReadContext, WorkerApi, WriteRequest,
+};
 use tokio::time::timeout;
 
 use crate::scripted::Fate::{self, Held, Lost, Refused, Silent, Unreachable};
@@ -26,7 +28,8 @@ fn read(may_follow: bool) -> GetRequest {
 }
 
 fn call_of(kind: &str) -> WorkerCall {
-    let (catalog_version, transaction, wait, is_known) = (CatalogVersion(1), TransactionId(1), LockWait::FOREVER, true);
+    let (catalog_version, transaction, wait, is_known) =
+        (CatalogVersion(1), TransactionId(1), LockWait::FOREVER, true);
     let (writes, validation) = (Vec::new(), None);
     match kind {
         "read" => WorkerCall::Get { request: read(false) },
@@ -44,7 +47,15 @@ fn call_of(kind: &str) -> WorkerCall {
             },
         },
         "commit" => WorkerCall::Commit {
-            request: CommitRequest { catalog_version, transaction: None, writes, wait, is_known, validation, is_admitted: false },
+            request: CommitRequest {
+                catalog_version,
+                transaction: None,
+                writes,
+                wait,
+                is_known,
+                validation,
+                is_admitted: false,
+            },
         },
         _ => WorkerCall::Prepare {
             request: PrepareRequest {
@@ -84,11 +95,21 @@ async fn check(replicas: &str, cases: &[Case<'_>]) -> Vec<Report> {
         let answer = match kind {
             "propose" => catalog.propose(CatalogVersion(1), Bytes::new()).await.map(drop),
             "timestamps" => catalog.timestamps(1).await.map(drop),
-            "setval" => catalog.sequence(Oid(1), SequenceCall::Set { value: 1, is_called: true }).await.map(drop),
-            "giveback" => catalog.sequence(Oid(1), SequenceCall::GiveBack { generation: 1, end: 9, last: 2 }).await.map(drop),
+            "setval" => catalog
+                .sequence(Oid(1), SequenceCall::Set { value: 1, is_called: true })
+                .await
+                .map(drop),
+            "giveback" => catalog
+                .sequence(Oid(1), SequenceCall::GiveBack { generation: 1, end: 9, last: 2 })
+                .await
+                .map(drop),
             _ => script.group(replicas).0.call(call_of(kind)).await.map(drop),
         };
-        assert_eq!((script.called().as_str(), verdict(&answer)), (called, expected), "{kind} after {fates:?}: {answer:?}");
+        assert_eq!(
+            (script.called().as_str(), verdict(&answer)),
+            (called, expected),
+            "{kind} after {fates:?}: {answer:?}"
+        );
         answer.err()
     });
     timeout(SOON, join_all(runs)).await.unwrap().into_iter().flatten().collect()
@@ -97,7 +118,14 @@ async fn check(replicas: &str, cases: &[Case<'_>]) -> Vec<Report> {
 #[tokio::test]
 async fn a_call_that_was_not_carried_out_follows_the_leader() {
     let all = "read vote write commit prepare propose timestamps";
-    check("abc", &[(all, &[(Refused, B)], "ab", "done"), (all, &[(Unreachable, C), (Refused, A), (Unreachable, A)], "acaa", "done")]).await;
+    check(
+        "abc",
+        &[
+            (all, &[(Refused, B)], "ab", "done"),
+            (all, &[(Unreachable, C), (Refused, A), (Unreachable, A)], "acaa", "done"),
+        ],
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -124,15 +152,23 @@ async fn without_a_leader_the_error_names_the_cause_and_keeps_any_doubt() {
         ("read timestamps", &[(Lost, None)], "a", "not done"),
         ("vote write propose", &[(Lost, None)], "a", "in doubt"),
         ("vote write propose", &[(Lost, B), (Unreachable, None)], "ab", "in doubt"),
-        // A leader that is deposed before it has committed a proposal refuses it, and its successor may commit it.
+        // A leader that is deposed before it has committed a proposal refuses it, and its successor
+        // may commit it.
         ("propose", &[(Refused, None)], "a", "in doubt"),
     ];
-    let silent: &[Case<'_>] =
-        &[("write commit prepare propose", &[(Silent, None)], "a", "in doubt"), ("read", &[(Silent, None)], "a", "not done")];
+    let silent: &[Case<'_>] = &[
+        ("write commit prepare propose", &[(Silent, None)], "a", "in doubt"),
+        ("read", &[(Silent, None)], "a", "not done"),
+    ];
     let (all_reached, one_silent) = tokio::join!(check("abc", cases), check("abc", silent));
     for (errors, reached) in [(all_reached, 3), (one_silent, 2)] {
         for error in errors {
-            assert!(error.message.ends_with(&format!("has no leader: this node reaches {reached} of its 3 replicas")), "{error}");
+            assert!(
+                error.message.ends_with(&format!(
+                    "has no leader: this node reaches {reached} of its 3 replicas"
+                )),
+                "{error}"
+            );
         }
     }
 }
@@ -141,7 +177,10 @@ async fn without_a_leader_the_error_names_the_cause_and_keeps_any_doubt() {
 async fn a_leader_that_fails_every_call_is_asked_a_few_times_and_its_error_is_told() {
     let script = Script::new(&[(Unreachable, A); 1_000]);
     let error = script.group("abc").0.call(call_of("commit")).await.unwrap_err();
-    assert_eq!((error.message.as_str(), error.retryable), ("connection to a failed: as scripted", true));
+    assert_eq!(
+        (error.message.as_str(), error.retryable),
+        ("connection to a failed: as scripted", true)
+    );
     assert!((2..=32).contains(&script.called().len()));
 }
 
@@ -171,10 +210,15 @@ async fn a_commit_is_not_sent_to_a_leader_that_is_known_to_be_silent() {
 #[test]
 fn a_group_that_is_not_replicated_fails_at_once() {
     // There is no runtime, so nothing can wait.
-    for (fate, kinds, expected) in [(Unreachable, "read write commit", "not done"), (Lost, "write commit", "in doubt")] {
+    for (fate, kinds, expected) in
+        [(Unreachable, "read write commit", "not done"), (Lost, "write commit", "in doubt")]
+    {
         for kind in kinds.split(' ') {
             let script = Script::new(&[(fate, A)]);
-            assert_eq!(verdict(&script.group("a").0.call(call_of(kind)).now_or_never().unwrap()), expected);
+            assert_eq!(
+                verdict(&script.group("a").0.call(call_of(kind)).now_or_never().unwrap()),
+                expected
+            );
             assert_eq!(script.called(), "a");
         }
     }
@@ -184,7 +228,10 @@ fn a_group_that_is_not_replicated_fails_at_once() {
 fn a_read_that_meets_a_closed_connection_to_the_only_replica_is_sent_again() {
     for (losses, called, expected) in [(1, "aa", "done"), (10, "aaa", "in doubt")] {
         let script = Script::new(&vec![(Lost, A); losses]);
-        assert_eq!(verdict(&script.group("a").0.call(call_of("read")).now_or_never().unwrap()), expected);
+        assert_eq!(
+            verdict(&script.group("a").0.call(call_of("read")).now_or_never().unwrap()),
+            expected
+        );
         assert_eq!(script.called(), called);
     }
 }
@@ -197,7 +244,10 @@ async fn each_attempt_of_a_proposal_has_the_same_id() {
         route.propose(CatalogVersion(1), Bytes::new()).await.unwrap();
     }
     let ids = script.state.lock().proposals.clone();
-    assert!(ids.len() == 4 && ids[0] != 0 && ids[..3] == [ids[0]; 3] && ids[3] != ids[0], "{ids:?}");
+    assert!(
+        ids.len() == 4 && ids[0] != 0 && ids[..3] == [ids[0]; 3] && ids[3] != ids[0],
+        "{ids:?}"
+    );
 }
 
 #[tokio::test]
@@ -219,7 +269,10 @@ async fn a_watch_ends_when_the_leader_moves() {
     route.0.set_replicas(["c", "a"].map(String::from).to_vec());
     script.state.lock().fates.extend([(Lost, A), (Silent, C)]);
     let mut call = route.timestamps(1);
-    assert!((&mut call).now_or_never().is_none() && updates.next().now_or_never().is_none(), "the same leader keeps it");
+    assert!(
+        (&mut call).now_or_never().is_none() && updates.next().now_or_never().is_none(),
+        "the same leader keeps it"
+    );
     call.await.unwrap();
     assert!(timeout(SOON, updates.next()).await.unwrap().is_none());
 }
@@ -239,7 +292,9 @@ async fn seeds_that_are_no_replicas_lead_to_the_catalog() {
 #[tokio::test]
 async fn follower_reads_go_to_the_nearest_replica_that_answers() {
     // The caller is in the zone of b. The other two are equally far, and take turns.
-    for (local, silent, called) in [(C, "", "ccc"), (None, "", "bbb"), (C, "c", "cbbb"), (None, "b", "bacc")] {
+    for (local, silent, called) in
+        [(C, "", "ccc"), (None, "", "bbb"), (C, "c", "cbbb"), (None, "b", "bacc")]
+    {
         let script = Script::new(&[]);
         script.state.lock().local = local;
         script.state.lock().silent.push_str(silent);

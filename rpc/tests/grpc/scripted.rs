@@ -13,7 +13,10 @@ use parking_lot::Mutex;
 use rpc::calls::{ByValue, CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::{CatalogApi, UpdateStream};
 use rpc::error::RpcError;
-use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour, Transport};
+use rpc::host_api::{
+    Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
+    Rumour, Transport,
+};
 use rpc::route::{CatalogRoute, GroupRoute, Member};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
@@ -34,7 +37,8 @@ pub(crate) enum Fate {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) leader: Option<char>,
-    /// The fates of the next calls, each with the leader from then on. Without one, the leader answers and the others refuse.
+    /// The fates of the next calls, each with the leader from then on. Without one, the leader
+    /// answers and the others refuse.
     pub(crate) fates: VecDeque<(Fate, Option<char>)>,
     pub(crate) silent: String,
     /// Those that are no replicas, but know them.
@@ -56,8 +60,12 @@ pub(crate) struct Script {
 impl Script {
     /// `a` leads.
     pub(crate) fn new(fates: &[(Fate, Option<char>)]) -> Self {
-        let state = State { leader: Some('a'), fates: fates.iter().copied().collect(), ..State::default() };
-        Self { state: Arc::new(Mutex::new(state)), permits: Arc::new(tokio::sync::Semaphore::new(0)) }
+        let state =
+            State { leader: Some('a'), fates: fates.iter().copied().collect(), ..State::default() };
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            permits: Arc::new(tokio::sync::Semaphore::new(0)),
+        }
     }
 
     /// The route from zone `b` to a group with those replicas, each in the zone of its name.
@@ -69,7 +77,10 @@ impl Script {
     }
 
     pub(crate) fn catalog(&self, seeds: &str) -> ByValue<CatalogRoute> {
-        ByValue(CatalogRoute::new(Arc::new(self.clone()), seeds.chars().map(String::from).collect()).unwrap())
+        ByValue(
+            CatalogRoute::new(Arc::new(self.clone()), seeds.chars().map(String::from).collect())
+                .unwrap(),
+        )
     }
 
     pub(crate) fn called(&self) -> String {
@@ -137,7 +148,11 @@ impl HostApi for ScriptedHost {
         Ok(futures::stream::iter([Ok(batch(0, 1))]).chain(futures::stream::pending()).boxed())
     }
 
-    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+    async fn call_catalog(
+        &self,
+        context: CatalogContext,
+        call: CatalogCall,
+    ) -> Answer<CatalogReply> {
         let reply = match call {
             CatalogCall::Timestamps { count } => {
                 let counts = &mut self.1.state.lock().counts;

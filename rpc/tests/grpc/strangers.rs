@@ -1,4 +1,5 @@
-//! Calls that reach another node than the one that was meant, and callers without the cluster's certificate.
+//! Calls that reach another node than the one that was meant, and callers without the cluster's
+//! certificate.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,8 +24,14 @@ use crate::{Node, member, scan};
 async fn a_call_for_another_node_is_refused() {
     let node = Node::start(Some(Arc::default()), None).await;
     let client = worker_client(WorkerId(2), &node.address, &member());
-    let expected = format!("connection to worker 2 failed: the node at {} is worker 3, not worker 2", node.address);
-    for error in [client.vote_of(TransactionId(1)).await.unwrap_err(), client.fragment(scan("three")).await.err().unwrap()] {
+    let expected = format!(
+        "connection to worker 2 failed: the node at {} is worker 3, not worker 2",
+        node.address
+    );
+    for error in [
+        client.vote_of(TransactionId(1)).await.unwrap_err(),
+        client.fragment(scan("three")).await.err().unwrap(),
+    ] {
         assert_eq!((error.sqlstate, &error.message, error.retryable), (REFUSED, &expected, true));
     }
     let predecessor = CoordinatorClient::new("the one before", &node.address, &member()).unwrap();
@@ -40,7 +47,13 @@ async fn a_node_joins_one_cluster_and_is_refused_by_all_others() {
     let stranger = Membership::default();
     stranger.join(ClusterId(1));
     let error = catalog_client(&node.address, &stranger).timestamps(1).await.unwrap_err();
-    assert!(error.message.ends_with(&format!("belongs to cluster {CLUSTER}, this one to cluster {}", ClusterId(1))), "{error}");
+    assert!(
+        error.message.ends_with(&format!(
+            "belongs to cluster {CLUSTER}, this one to cluster {}",
+            ClusterId(1)
+        )),
+        "{error}"
+    );
     assert!(catalog.seen.lock().unwrap().is_empty());
 
     let newcomer = Membership::default();
@@ -53,10 +66,11 @@ async fn a_node_joins_one_cluster_and_is_refused_by_all_others() {
 async fn either_end_may_join_its_cluster_after_the_stream_has_opened() {
     let (caller, called) = (Membership::default(), Membership::default());
     let node = Node::start_as(WorkerId(3), called.clone(), Some(Arc::default()), None).await;
-    let [client, early, foreign] = [caller.clone(), member(), Membership::default()].map(|membership| {
-        let client = worker_client(WorkerId(3), &node.address, &membership);
-        (async move || client.vote_of(TransactionId(1)).await, membership)
-    });
+    let [client, early, foreign] =
+        [caller.clone(), member(), Membership::default()].map(|membership| {
+            let client = worker_client(WorkerId(3), &node.address, &membership);
+            (async move || client.vote_of(TransactionId(1)).await, membership)
+        });
     client.0().await.unwrap();
     foreign.0().await.unwrap();
     assert_eq!(early.0().await.unwrap_err().sqlstate, REFUSED);
@@ -67,7 +81,11 @@ async fn either_end_may_join_its_cluster_after_the_stream_has_opened() {
     foreign.1.join(ClusterId(1));
     assert_eq!(foreign.0().await.unwrap_err().sqlstate, REFUSED);
     let outsider = worker_client(WorkerId(3), &node.address, &Membership::default());
-    assert_eq!(outsider.vote_of(TransactionId(1)).await.unwrap_err().sqlstate, REFUSED, "without a cluster, only the catalog answers");
+    assert_eq!(
+        outsider.vote_of(TransactionId(1)).await.unwrap_err().sqlstate,
+        REFUSED,
+        "without a cluster, only the catalog answers"
+    );
     node.stop().await;
 }
 
@@ -77,8 +95,12 @@ fn certificates(directory: &Path, host: &str) {
     let mut authority = CertificateParams::new([]).unwrap();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     authority.distinguished_name.push(rcgen::DnType::CommonName, "authority");
-    std::fs::write(directory.join("ca.crt"), authority.self_signed(&authority_key).unwrap().pem()).unwrap();
-    let node = CertificateParams::new([host.to_owned()]).unwrap().signed_by(&node_key, &Issuer::new(authority, authority_key)).unwrap();
+    std::fs::write(directory.join("ca.crt"), authority.self_signed(&authority_key).unwrap().pem())
+        .unwrap();
+    let node = CertificateParams::new([host.to_owned()])
+        .unwrap()
+        .signed_by(&node_key, &Issuer::new(authority, authority_key))
+        .unwrap();
     std::fs::write(directory.join("node.crt"), node.pem()).unwrap();
     std::fs::write(directory.join("node.key"), node_key.serialize_pem()).unwrap();
 }
@@ -92,12 +114,20 @@ async fn with_tls_only_holders_of_the_clusters_certificate_get_in() {
     membership.join(CLUSTER);
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start_as(WorkerId(3), membership, None, Some(Arc::clone(&catalog))).await;
-    let call = async |membership: Membership| catalog_client(&node.address, &membership).timestamps(1).await;
+    let call = async |membership: Membership| {
+        catalog_client(&node.address, &membership).timestamps(1).await
+    };
 
     assert!(call(Membership::default()).await.is_err(), "without TLS");
-    assert!(call(Membership::with_tls(theirs.path()).unwrap()).await.is_err(), "of another cluster");
+    assert!(
+        call(Membership::with_tls(theirs.path()).unwrap()).await.is_err(),
+        "of another cluster"
+    );
     std::fs::copy(ours.path().join("ca.crt"), theirs.path().join("ca.crt")).unwrap();
-    assert!(call(Membership::with_tls(theirs.path()).unwrap()).await.is_err(), "trusts the cluster, but has no certificate of it");
+    assert!(
+        call(Membership::with_tls(theirs.path()).unwrap()).await.is_err(),
+        "trusts the cluster, but has no certificate of it"
+    );
     assert!(catalog.seen.lock().unwrap().is_empty());
     call(Membership::with_tls(ours.path()).unwrap()).await.unwrap();
 

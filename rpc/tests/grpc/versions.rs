@@ -60,7 +60,11 @@ impl Packet {
     }
 
     fn of(id: u64, kind: i32, data: Bytes) -> Self {
-        Self { cluster: CLUSTER.0.to_be_bytes().to_vec().into(), frames: vec![Frame { id, kind, data }], ..Self::default() }
+        Self {
+            cluster: CLUSTER.0.to_be_bytes().to_vec().into(),
+            frames: vec![Frame { id, kind, data }],
+            ..Self::default()
+        }
     }
 }
 
@@ -75,11 +79,20 @@ pub(crate) fn worker_request(to: Addressee, call: WorkerCall) -> Bytes {
 /// Sends packets to a method of a new node, and leaves the stream open.
 async fn send(path: &'static str, packets: Vec<Packet>) -> Streaming<Packet> {
     let node = Node::start(Some(Arc::default()), None).await;
-    let mut grpc = tonic::client::Grpc::new(Endpoint::from_shared(format!("http://{}", node.address)).unwrap().connect().await.unwrap());
+    let mut grpc = tonic::client::Grpc::new(
+        Endpoint::from_shared(format!("http://{}", node.address)).unwrap().connect().await.unwrap(),
+    );
     grpc.ready().await.unwrap();
     let packets = futures::stream::iter(packets);
-    let packets = if path == CALLS { packets.chain(futures::stream::pending()).boxed() } else { packets.boxed() };
-    grpc.streaming(Request::new(packets), PathAndQuery::from_static(path), ProstCodec::default()).await.unwrap().into_inner()
+    let packets = if path == CALLS {
+        packets.chain(futures::stream::pending()).boxed()
+    } else {
+        packets.boxed()
+    };
+    grpc.streaming(Request::new(packets), PathAndQuery::from_static(path), ProstCodec::default())
+        .await
+        .unwrap()
+        .into_inner()
 }
 
 fn vote_of() -> Packet {
@@ -93,7 +106,10 @@ async fn callers_of_this_version_and_the_next_are_served() {
         let mut answers = send(CALLS, vec![Packet::greeting(version), vote_of()]).await;
         assert_eq!(answers.message().await.unwrap(), Some(Packet::greeting(PROTOCOL)));
         let Frame { id, kind, data } = answers.message().await.unwrap().unwrap().frames.remove(0);
-        assert!(matches!((id, kind, rmp_serde::from_slice(&data).unwrap()), (7, 0, WorkerReply::VoteOf(Vote::Decided(_)))));
+        assert!(matches!(
+            (id, kind, rmp_serde::from_slice(&data).unwrap()),
+            (7, 0, WorkerReply::VoteOf(Vote::Decided(_)))
+        ));
     }
 }
 
@@ -102,10 +118,19 @@ async fn callers_of_other_versions_are_told_why_they_are_refused() {
     // Version 1 does not state its number.
     for (stated, version) in [(0, 1), (2, 2), (PROTOCOL + 2, PROTOCOL + 2)] {
         for path in [CALLS, "/partita.Node/Call", "/partita.Node/Stream"] {
-            let answers: Vec<_> = send(path, vec![Packet::greeting(stated), vote_of()]).await.try_collect().await.unwrap();
+            let answers: Vec<_> = send(path, vec![Packet::greeting(stated), vote_of()])
+                .await
+                .try_collect()
+                .await
+                .unwrap();
             let [answer] = &answers[..] else { panic!("{answers:?}") };
             let error: Report = rmp_serde::from_slice(&answer.error).unwrap();
-            assert_eq!(error.message, format!("the called node speaks protocol version {PROTOCOL}, not version {version}"));
+            assert_eq!(
+                error.message,
+                format!(
+                    "the called node speaks protocol version {PROTOCOL}, not version {version}"
+                )
+            );
             assert_eq!(answer.protocol, PROTOCOL);
         }
     }
@@ -113,15 +138,32 @@ async fn callers_of_other_versions_are_told_why_they_are_refused() {
 
 #[tokio::test]
 async fn an_unreadable_request_fails_alone_and_an_unknown_frame_ends_the_stream() {
-    let mut answers = send(CALLS, vec![Packet::greeting(PROTOCOL), Packet::of(1, 0, Bytes::from_static(b"noise")), vote_of()]).await;
+    let mut answers = send(
+        CALLS,
+        vec![Packet::greeting(PROTOCOL), Packet::of(1, 0, Bytes::from_static(b"noise")), vote_of()],
+    )
+    .await;
     let mut kinds = Vec::new();
     while kinds.len() < 2 {
-        kinds.extend(answers.message().await.unwrap().unwrap().frames.iter().map(|frame| (frame.id, frame.kind)));
+        kinds.extend(
+            answers
+                .message()
+                .await
+                .unwrap()
+                .unwrap()
+                .frames
+                .iter()
+                .map(|frame| (frame.id, frame.kind)),
+        );
     }
     kinds.sort_unstable();
     assert_eq!(kinds, [(1, 1), (7, 0)]);
-    let answers = send(CALLS, vec![Packet::greeting(PROTOCOL), Packet::of(1, 99, Bytes::new())]).await;
-    assert_eq!(answers.try_collect::<Vec<_>>().await.unwrap_err().code(), tonic::Code::InvalidArgument);
+    let answers =
+        send(CALLS, vec![Packet::greeting(PROTOCOL), Packet::of(1, 99, Bytes::new())]).await;
+    assert_eq!(
+        answers.try_collect::<Vec<_>>().await.unwrap_err().code(),
+        tonic::Code::InvalidArgument
+    );
 }
 
 /// A node of that version, which answers every call with a vote.
@@ -134,11 +176,22 @@ impl tonic::server::StreamingService<Packet> for OtherNode {
     type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Packet>>) -> Self::Future {
-        let (version, vote) = (self.0, Bytes::from(rmp_serde::to_vec_named(&WorkerReply::VoteOf(Vote::Forbidden)).unwrap()));
-        let answer =
-            move |packet: Packet| packet.frames.first().map_or(Packet::greeting(version), |call| Packet::of(call.id, 0, vote.clone()));
+        let (version, vote) = (
+            self.0,
+            Bytes::from(rmp_serde::to_vec_named(&WorkerReply::VoteOf(Vote::Forbidden)).unwrap()),
+        );
+        let answer = move |packet: Packet| {
+            packet
+                .frames
+                .first()
+                .map_or(Packet::greeting(version), |call| Packet::of(call.id, 0, vote.clone()))
+        };
         let answers = request.into_inner().map_ok(answer).boxed();
-        std::future::ready(if version < 3 { Err(Status::unimplemented("no such method")) } else { Ok(Response::new(answers)) })
+        std::future::ready(if version < 3 {
+            Err(Status::unimplemented("no such method"))
+        } else {
+            Ok(Response::new(answers))
+        })
     }
 }
 
@@ -153,14 +206,21 @@ impl Service<http::Request<Body>> for OtherNode {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let node = self.clone();
-        Box::pin(async move { Ok(tonic::server::Grpc::new(ProstCodec::<Packet, Packet>::default()).streaming(node, request).await) })
+        Box::pin(async move {
+            Ok(tonic::server::Grpc::new(ProstCodec::<Packet, Packet>::default())
+                .streaming(node, request)
+                .await)
+        })
     }
 }
 
 async fn call_a_node_of(version: u32) -> Answer<Vote> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = worker_client(WorkerId(3), &listener.local_addr().unwrap().to_string(), &member());
-    common::tasks::spawn("other", Server::builder().serve_with_incoming(OtherNode(version), TcpIncoming::from(listener)));
+    common::tasks::spawn(
+        "other",
+        Server::builder().serve_with_incoming(OtherNode(version), TcpIncoming::from(listener)),
+    );
     client.vote_of(TransactionId(1)).await
 }
 
@@ -168,9 +228,16 @@ async fn call_a_node_of(version: u32) -> Answer<Vote> {
 async fn only_nodes_of_this_version_and_the_next_are_called() {
     assert_eq!(call_a_node_of(PROTOCOL).await, Ok(Vote::Forbidden));
     assert_eq!(call_a_node_of(PROTOCOL + 1).await, Ok(Vote::Forbidden));
-    for (version, named) in [(2, "2 or older".to_owned()), (PROTOCOL + 2, (PROTOCOL + 2).to_string())] {
+    for (version, named) in
+        [(2, "2 or older".to_owned()), (PROTOCOL + 2, (PROTOCOL + 2).to_string())]
+    {
         let error = call_a_node_of(version).await.unwrap_err();
         assert!(error.sqlstate == REFUSED && error.retryable, "{error:?}");
-        assert!(error.message.ends_with(&format!("speaks protocol version {named}, this one version {PROTOCOL}")), "{error}");
+        assert!(
+            error.message.ends_with(&format!(
+                "speaks protocol version {named}, this one version {PROTOCOL}"
+            )),
+            "{error}"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! `partita certs`: the directory that `--cluster-tls` takes.
 //!
-//! `ca.crt` and `ca.key` are the cluster's certificate authority, created once and never overwritten. `node.crt` and `node.key` are issued
-//! again by each run, for servers and clients alike, since every node is both.
+//! `ca.crt` and `ca.key` are the cluster's certificate authority, created once and never
+//! overwritten. `node.crt` and `node.key` are issued again by each run, for servers and clients
+//! alike, since every node is both.
 
 use std::error::Error;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -15,7 +16,10 @@ use std::time::Duration;
 use common::clock::{Clock, SystemClock};
 use common::error::Report;
 use common::sqlstate::SqlState;
-use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, DnsName, UnixTime};
@@ -37,35 +41,49 @@ type Failure = Box<dyn Error>;
 /// Writes the certificates for these hosts.
 pub(crate) fn run(directory: &Path, hosts: &[String]) -> Result<(), ServerError> {
     issue(directory, hosts).map_err(|cause| {
-        let report =
-            Report::new(SqlState::INVALID_PARAMETER_VALUE, cause.downcast_ref::<io::Error>().map_or_else(|| cause.to_string(), plain));
+        let report = Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            cause.downcast_ref::<io::Error>().map_or_else(|| cause.to_string(), plain),
+        );
         ServerError::part(format!("cannot create certificates in {}", directory.display()))(report)
     })?;
-    listeners::say_ready(&format!("{} is valid for {}", directory.join("node.crt").display(), hosts.join(", ")));
+    listeners::say_ready(&format!(
+        "{} is valid for {}",
+        directory.join("node.crt").display(),
+        hosts.join(", ")
+    ));
     Ok(())
 }
 
 fn issue(directory: &Path, hosts: &[String]) -> Result<(), Failure> {
-    let hosts: Vec<String> = hosts.iter().map(|host| checked_host(host)).collect::<Result<_, _>>()?;
+    let hosts: Vec<String> =
+        hosts.iter().map(|host| checked_host(host)).collect::<Result<_, _>>()?;
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let issuer = authority(directory)?;
     let mut node = parameters(NODE_NAME, hosts, NODE_DAYS)?;
     node.is_ca = IsCa::ExplicitNoCa;
     node.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    node.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    node.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     node.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate()?;
     let certificate = node.signed_by(&key, &issuer)?;
-    verify(certificate.der(), &directory.join("ca.crt"))
-        .map_err(|cause| format!("ca.crt and ca.key are not an authority that this command has created ({cause})"))?;
+    verify(certificate.der(), &directory.join("ca.crt")).map_err(|cause| {
+        format!("ca.crt and ca.key are not an authority that this command has created ({cause})")
+    })?;
     write(&directory.join("node.key"), &key.serialize_pem(), SECRET)?;
     Ok(write(&directory.join("node.crt"), &certificate.pem(), PUBLIC)?)
 }
 
 fn checked_host(host: &str) -> Result<String, Failure> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    if host.parse::<IpAddr>().is_err() && DnsName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_err() {
-        return Err(format!("\"{host}\" is neither a host name nor an IP address; give it without a port").into());
+    if host.parse::<IpAddr>().is_err()
+        && DnsName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_err()
+    {
+        return Err(format!(
+            "\"{host}\" is neither a host name nor an IP address; give it without a port"
+        )
+        .into());
     }
     Ok(host.to_owned())
 }
@@ -84,14 +102,19 @@ fn authority(directory: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
             write(&certificate_path, &authority.self_signed(&key)?.pem(), PUBLIC)?;
             key
         }
-        _ => return Err("it has only one of ca.crt and ca.key; an existing authority is never replaced".into()),
+        _ => {
+            return Err("it has only one of ca.crt and ca.key; an existing authority is never \
+                        replaced"
+                .into());
+        }
     };
     Ok(Issuer::new(authority, key))
 }
 
 /// Valid from yesterday on, for machines whose clocks are behind.
 fn parameters(name: &str, hosts: Vec<String>, days: u32) -> Result<CertificateParams, Failure> {
-    let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_micros(u64::try_from(SystemClock::new().unix_micros())?);
+    let now = rcgen::date_time_ymd(1970, 1, 1)
+        + Duration::from_micros(u64::try_from(SystemClock::new().unix_micros())?);
     let mut parameters = CertificateParams::new(hosts)?;
     parameters.distinguished_name.push(DnType::CommonName, name);
     (parameters.not_before, parameters.not_after) = (now - DAY, now + DAY * days);
@@ -102,8 +125,11 @@ fn parameters(name: &str, hosts: Vec<String>, days: u32) -> Result<CertificatePa
 fn verify(certificate: &CertificateDer<'_>, authority: &Path) -> Result<(), Failure> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority)?)?;
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider())).build()?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(
+        Arc::new(roots),
+        Arc::new(rustls::crypto::ring::default_provider()),
+    )
+    .build()?;
     verifier.verify_client_cert(certificate, &[], UnixTime::now())?;
     Ok(())
 }

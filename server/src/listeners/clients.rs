@@ -1,11 +1,14 @@
-//! Where clients connect, and who of them gets in: the port, the Unix sockets, the certificates, the first password, and what SIGHUP reloads.
+//! Where clients connect, and who of them gets in: the port, the Unix sockets, the certificates,
+//! the first password, and what SIGHUP reloads.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use coordinator::dispatcher::Dispatcher;
-use coordinator::wire::{self, Access, Listeners, Policy, Relayed, Tls, TlsFiles, superuser_has_password};
+use coordinator::wire::{
+    self, Access, Listeners, Policy, Relayed, Tls, TlsFiles, superuser_has_password,
+};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -40,11 +43,24 @@ impl Clients {
         let first_password = first_password()?;
         let hangups = signal(SignalKind::hangup()).map_err(ServerError::Runtime)?;
         let Bound { listener: tcp, address } = listeners::bind(&settings.listen).await?;
-        let (unix, socket_files) = unix_sockets::bind(settings.socket_directories.as_deref(), address.port()).await?;
+        let (unix, socket_files) =
+            unix_sockets::bind(settings.socket_directories.as_deref(), address.port()).await?;
         let access = Arc::new(Access::new(settings.policy.clone(), tls));
-        let reload = Reload { hangups, access: Arc::clone(&access), tls: settings.tls.clone(), policy_file: settings.policy_file.clone() };
+        let reload = Reload {
+            hangups,
+            access: Arc::clone(&access),
+            tls: settings.tls.clone(),
+            policy_file: settings.policy_file.clone(),
+        };
         let (relay, relayed) = mpsc::channel(RELAYED_WAITING_MAX);
-        Ok(Self { address, listeners: Listeners { tcp, unix, relayed, access }, socket_files, reload, first_password, relay })
+        Ok(Self {
+            address,
+            listeners: Listeners { tcp, unix, relayed, access },
+            socket_files,
+            reload,
+            first_password,
+            relay,
+        })
     }
 
     /// What the console needs of them.
@@ -63,13 +79,20 @@ impl Clients {
     }
 
     /// Sets the first password, and then serves clients until `stop`.
-    pub(crate) async fn serve(self, dispatcher: Arc<Dispatcher>, stop: CancellationToken) -> Result<JoinHandle<()>, ServerError> {
+    pub(crate) async fn serve(
+        self,
+        dispatcher: Arc<Dispatcher>,
+        stop: CancellationToken,
+    ) -> Result<JoinHandle<()>, ServerError> {
         if let Some(password) = &self.first_password
             && !wire::set_first_password(&dispatcher.coordinator, password)
                 .await
                 .map_err(ServerError::part(format!("cannot set {PASSWORD_VARIABLE}")))?
         {
-            tracing::warn!("{PASSWORD_VARIABLE} is ignored: the superuser has another password already; change it with ALTER ROLE");
+            tracing::warn!(
+                "{PASSWORD_VARIABLE} is ignored: the superuser has another password already; \
+                 change it with ALTER ROLE"
+            );
         }
         if !superuser_has_password(&dispatcher.coordinator.state()) {
             warn_of_missing_password(&self.listeners.access.policy.load(), self.address);
@@ -84,16 +107,24 @@ impl Clients {
 
 fn first_password() -> Result<Option<String>, ServerError> {
     let given = std::env::var_os(PASSWORD_VARIABLE).filter(|password| !password.is_empty());
-    given.map(|password| password.into_string().map_err(|_| invalid(PASSWORD_VARIABLE, "it is not UTF-8"))).transpose()
+    given
+        .map(|password| {
+            password.into_string().map_err(|_| invalid(PASSWORD_VARIABLE, "it is not UTF-8"))
+        })
+        .transpose()
 }
 
 fn warn_of_missing_password(policy: &Policy, address: SocketAddr) {
     match policy {
         Policy::Automatic if !address.ip().to_canonical().is_loopback() => tracing::warn!(
-            "anyone who reaches {address} can log in as any role without a password: give the superuser one, \
-             with {PASSWORD_VARIABLE} or ALTER ROLE postgres PASSWORD '...', or pass --auth trust if this is intended"
+            "anyone who reaches {address} can log in as any role without a password: give the \
+             superuser one, with {PASSWORD_VARIABLE} or ALTER ROLE postgres PASSWORD '...', or \
+             pass --auth trust if this is intended"
         ),
-        Policy::Password => tracing::warn!("the superuser has no password and cannot log in: start again with {PASSWORD_VARIABLE} set"),
+        Policy::Password => tracing::warn!(
+            "the superuser has no password and cannot log in: start again with \
+             {PASSWORD_VARIABLE} set"
+        ),
         Policy::Automatic | Policy::Trust | Policy::Rules(_) => {}
     }
 }
@@ -103,8 +134,14 @@ fn load_tls(files: &TlsFiles) -> Result<Tls, ServerError> {
 }
 
 fn check_client_certificates(policy: &Policy, tls: Option<&TlsFiles>) -> Result<(), ServerError> {
-    if policy.needs_client_certificates() && tls.is_none_or(|files| files.client_authorities.is_none()) {
-        return Err(invalid("hba", "a rule asks for client certificates, which needs --tls-cert, --tls-key and --tls-client-ca"));
+    if policy.needs_client_certificates()
+        && tls.is_none_or(|files| files.client_authorities.is_none())
+    {
+        return Err(invalid(
+            "hba",
+            "a rule asks for client certificates, which needs --tls-cert, --tls-key and \
+             --tls-client-ca",
+        ));
     }
     Ok(())
 }
@@ -126,16 +163,25 @@ impl Reload {
                     self.access.tls.store(Some(Arc::new(tls)));
                     tracing::info!("reloaded the TLS certificates");
                 }
-                Some(Err(error)) => tracing::error!(%error, "the previous TLS certificates stay in use"),
+                Some(Err(error)) => {
+                    tracing::error!(%error, "the previous TLS certificates stay in use")
+                }
                 None => {}
             }
-            let checked = |policy| check_client_certificates(&policy, self.tls.as_ref()).map(|()| policy);
-            match self.policy_file.as_deref().map(|path| config::load_policy(path).and_then(checked)) {
+            let checked =
+                |policy| check_client_certificates(&policy, self.tls.as_ref()).map(|()| policy);
+            match self
+                .policy_file
+                .as_deref()
+                .map(|path| config::load_policy(path).and_then(checked))
+            {
                 Some(Ok(policy)) => {
                     self.access.policy.store(Arc::new(policy));
                     tracing::info!("reloaded the authentication rules");
                 }
-                Some(Err(error)) => tracing::error!(%error, "the previous authentication rules stay in use"),
+                Some(Err(error)) => {
+                    tracing::error!(%error, "the previous authentication rules stay in use")
+                }
                 None => {}
             }
         }

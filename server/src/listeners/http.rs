@@ -1,4 +1,5 @@
-//! This process behind its HTTP port. The port answers from before the node has joined, so that a probe can tell starting from hanging.
+//! This process behind its HTTP port. The port answers from before the node has joined, so that a
+//! probe can tell starting from hanging.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -53,20 +54,40 @@ impl Http {
             stop: stop.clone(),
         });
         let scheme = if process.tls().is_some() { "https" } else { "http" };
-        if process.tls().is_none() && clients.is_some() && !bound.address.ip().to_canonical().is_loopback() {
+        if process.tls().is_none()
+            && clients.is_some()
+            && !bound.address.ip().to_canonical().is_loopback()
+        {
             tracing::warn!(
-                "passwords for the console at {} cross the network in the clear: give this node --tls-cert and --tls-key",
+                "passwords for the console at {} cross the network in the clear: give this node \
+                 --tls-cert and --tls-key",
                 bound.address
             );
         }
-        common::tasks::spawn("http", console::serve(bound.listener, hosts.clone(), Arc::clone(&process) as Arc<dyn Node>, closed.clone()));
-        Ok(Self(Some(Open { url: format!("{scheme}://{}/", super::reachable(bound.address)), process, _closes: closed.drop_guard() })))
+        common::tasks::spawn(
+            "http",
+            console::serve(
+                bound.listener,
+                hosts.clone(),
+                Arc::clone(&process) as Arc<dyn Node>,
+                closed.clone(),
+            ),
+        );
+        Ok(Self(Some(Open {
+            url: format!("{scheme}://{}/", super::reachable(bound.address)),
+            process,
+            _closes: closed.drop_guard(),
+        })))
     }
 
     /// The node has started: prints its line, and then where its port is.
     pub(crate) fn say_ready(&self, line: &str, parts: Parts) {
         let Some(Open { url, process, .. }) = &self.0 else { return super::say_ready(line) };
-        let what = if parts.coordinator.is_some() { format!("console: {url}") } else { format!("metrics: {url}metrics") };
+        let what = if parts.coordinator.is_some() {
+            format!("console: {url}")
+        } else {
+            format!("metrics: {url}metrics")
+        };
         _ = process.parts.set(parts);
         super::say_ready(&format!("{line}\n{what}"));
     }
@@ -86,7 +107,10 @@ impl Node for Process {
         if parts.cache.current().restore().is_some() {
             return Err("the cluster is being restored".to_owned());
         }
-        let has_answered = matches!(tokio::time::timeout(READY_WAIT, parts.catalog.timestamps(1)).await, Ok(Ok(_)));
+        let has_answered = matches!(
+            tokio::time::timeout(READY_WAIT, parts.catalog.timestamps(1)).await,
+            Ok(Ok(_))
+        );
         if has_answered { Ok(()) } else { Err("the catalog does not answer this node".to_owned()) }
     }
 
@@ -95,9 +119,16 @@ impl Node for Process {
     }
 
     async fn connect(&self, Peer { ends, is_encrypted }: Peer) -> Result<UnixStream, String> {
-        let (_, relay) = self.clients.as_ref().ok_or("This node serves no clients: open the console of one that does.")?;
+        let (_, relay) = self
+            .clients
+            .as_ref()
+            .ok_or("This node serves no clients: open the console of one that does.")?;
         self.parts.get().ok_or("The node is starting.")?;
         let (stream, other) = UnixStream::pair().map_err(|error| plain(&error))?;
-        relay.send(Relayed { stream, ends, is_encrypted }).await.map(|()| other).map_err(|_| "The node is stopping.".to_owned())
+        relay
+            .send(Relayed { stream, ends, is_encrypted })
+            .await
+            .map(|()| other)
+            .map_err(|_| "The node is stopping.".to_owned())
     }
 }

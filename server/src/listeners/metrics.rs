@@ -1,4 +1,5 @@
-//! The text of `/metrics`: the process's counters, and what is looked up when it is asked for. Nothing in it names a table, a role or a statement.
+//! The text of `/metrics`: the process's counters, and what is looked up when it is asked for.
+//! Nothing in it names a table, a role or a statement.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -37,7 +38,11 @@ pub(crate) struct Parts {
 
 impl Parts {
     /// Of a member of a cluster.
-    pub(crate) fn of(view: &View, host: Option<&Arc<Host>>, coordinator: Option<Arc<Coordinator>>) -> Self {
+    pub(crate) fn of(
+        view: &View,
+        host: Option<&Arc<Host>>,
+        coordinator: Option<Arc<Coordinator>>,
+    ) -> Self {
         Self {
             catalog: view.catalog(),
             cache: Arc::clone(&view.cache),
@@ -58,9 +63,17 @@ impl Gauges {
     }
 
     /// Values with the same label are added.
-    fn by(&mut self, label: &'static str, name: &str, help: &str, values: impl IntoIterator<Item = (&'static str, f64)>) {
+    fn by(
+        &mut self,
+        label: &'static str,
+        name: &str,
+        help: &str,
+        values: impl IntoIterator<Item = (&'static str, f64)>,
+    ) {
         let family = Family::<[(&'static str, &'static str); 1], Gauge<f64, AtomicU64>>::default();
-        values.into_iter().for_each(|(key, value)| _ = family.get_or_create(&[(label, key)]).inc_by(value));
+        values
+            .into_iter()
+            .for_each(|(key, value)| _ = family.get_or_create(&[(label, key)]).inc_by(value));
         self.0.register(name, help, family);
     }
 }
@@ -69,10 +82,20 @@ impl Gauges {
 pub(super) async fn text(parts: Option<&Parts>, data: Option<&Path>) -> String {
     let mut gauges = Gauges(Registry::with_prefix("partita"));
     telemetry::metrics::METRICS.register(&mut gauges.0);
-    resident_bytes().into_iter().for_each(|bytes| gauges.one("resident_memory_bytes", "Memory of this process", bytes));
-    gauges.one("statement_memory_bytes", "Memory that statements have reserved", query::memory::reserved_bytes() as f64);
+    resident_bytes()
+        .into_iter()
+        .for_each(|bytes| gauges.one("resident_memory_bytes", "Memory of this process", bytes));
+    gauges.one(
+        "statement_memory_bytes",
+        "Memory that statements have reserved",
+        query::memory::reserved_bytes() as f64,
+    );
     if let Some(space) = data.and_then(|data| RealDisk.space(data)) {
-        gauges.one("disk_capacity_bytes", "Size of the data directory's file system", space.capacity as f64);
+        gauges.one(
+            "disk_capacity_bytes",
+            "Size of the data directory's file system",
+            space.capacity as f64,
+        );
         gauges.one("disk_available_bytes", "Free space on it", space.available as f64);
     }
     if let Some(parts) = parts {
@@ -85,10 +108,19 @@ pub(super) async fn text(parts: Option<&Parts>, data: Option<&Path>) -> String {
         for kind in ["serialization", "deadlock", "lock"] {
             drop(telemetry::metrics::METRICS.conflicts.get_or_create(&[("kind", kind.to_owned())]));
         }
-        gauges.one("connections", "Sessions of this coordinator", coordinator.connected().len() as f64);
+        gauges.one(
+            "connections",
+            "Sessions of this coordinator",
+            coordinator.connected().len() as f64,
+        );
         gauges.one("connections_max", "Their limit", coordinator.options.connections_max as f64);
         let kinds = pg_catalog::problem_kinds(coordinator).await;
-        gauges.by("kind", "health_problems", "Rows of partita.health", kinds.into_iter().map(|kind| (kind, 1.0)));
+        gauges.by(
+            "kind",
+            "health_problems",
+            "Rows of partita.health",
+            kinds.into_iter().map(|kind| (kind, 1.0)),
+        );
     }
     let mut text = String::new();
     // Writing to a string does not fail.
@@ -98,28 +130,53 @@ pub(super) async fn text(parts: Option<&Parts>, data: Option<&Path>) -> String {
 
 fn resident_bytes() -> Option<f64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kilobytes = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
+    let kilobytes =
+        status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
     Some(kilobytes.parse::<f64>().ok()? * 1024.0)
 }
 
 fn of_catalog(gauges: &mut Gauges, parts: &Parts) {
     let state = parts.cache.current();
-    let plans = [PlanState::Proposed, PlanState::Running]
-        .map(|wanted| (wanted.name(), state.plans().filter(|plan| plan.state == wanted).count() as f64));
+    let plans = [PlanState::Proposed, PlanState::Running].map(|wanted| {
+        (wanted.name(), state.plans().filter(|plan| plan.state == wanted).count() as f64)
+    });
     gauges.by("state", "rebalance_plans", "Open plans of the cluster", plans);
-    gauges.one("moves", "Moves, splits and merges that are running in the cluster", state.handovers().count() as f64);
-    let newest = state.holds().map(|hold| catalog::oracle::physical_micros(hold.at)).max().unwrap_or(0);
-    gauges.one("backup_hold_timestamp_seconds", "When the newest backup began whose hold lasts; 0 without one", newest as f64 / 1e6);
+    gauges.one(
+        "moves",
+        "Moves, splits and merges that are running in the cluster",
+        state.handovers().count() as f64,
+    );
+    let newest =
+        state.holds().map(|hold| catalog::oracle::physical_micros(hold.at)).max().unwrap_or(0);
+    gauges.one(
+        "backup_hold_timestamp_seconds",
+        "When the newest backup began whose hold lasts; 0 without one",
+        newest as f64 / 1e6,
+    );
 }
 
 async fn of_groups(gauges: &mut Gauges, parts: &Parts) {
     if let Some((host, id)) = parts.host.as_ref().and_then(|host| Some((host, host.id()?))) {
-        let (replicas, mut roles) = (host.replicas(id).await.unwrap_or_default(), BTreeMap::from([("leader", 0.0), ("follower", 0.0)]));
-        replicas.iter().for_each(|replica| *roles.entry(if replica.is_leader { "leader" } else { "follower" }).or_default() += 1.0);
-        gauges.by("role", "raft_replicas", "Copies of groups and of the catalog on this node", roles);
+        let (replicas, mut roles) = (
+            host.replicas(id).await.unwrap_or_default(),
+            BTreeMap::from([("leader", 0.0), ("follower", 0.0)]),
+        );
+        replicas.iter().for_each(|replica| {
+            *roles.entry(if replica.is_leader { "leader" } else { "follower" }).or_default() += 1.0
+        });
+        gauges.by(
+            "role",
+            "raft_replicas",
+            "Copies of groups and of the catalog on this node",
+            roles,
+        );
         let members = || replicas.iter().flat_map(|replica| &replica.members);
         let lag_ms = members().filter_map(|member| member.lag_ms).max().unwrap_or(0);
-        gauges.one("raft_lag_seconds", "How far the slowest follower of this node's leaders is behind", lag_ms as f64 / 1e3);
+        gauges.one(
+            "raft_lag_seconds",
+            "How far the slowest follower of this node's leaders is behind",
+            lag_ms as f64 / 1e3,
+        );
         gauges.one(
             "raft_unreachable_followers",
             "Followers that do not answer this node's leaders",
@@ -128,10 +185,16 @@ async fn of_groups(gauges: &mut Gauges, parts: &Parts) {
     }
     let (state, mut lags) = (parts.cache.current(), Vec::new());
     for group in state.groups().filter(|group| parts.directory.is_local(group.id)) {
-        lags.extend(async { parts.directory.leader(group.id)?.index_lag().await }.await.unwrap_or_default());
+        lags.extend(
+            async { parts.directory.leader(group.id)?.index_lag().await }.await.unwrap_or_default(),
+        );
     }
     let lag_ms = lags.iter().map(|lag| lag.lag_ms).max().unwrap_or(0);
-    gauges.one("index_lag_seconds", "How far the slowest asynchronous index is behind the rows that this node leads", lag_ms as f64 / 1e3);
+    gauges.one(
+        "index_lag_seconds",
+        "How far the slowest asynchronous index is behind the rows that this node leads",
+        lag_ms as f64 / 1e3,
+    );
     gauges.one(
         "index_lag_changes",
         "Changes of those rows that asynchronous indexes lack",
@@ -144,8 +207,10 @@ struct Statements([Latencies; ROUTES.len()]);
 
 impl Collector for Statements {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let help = "Statements of this coordinator, by whether they touch no partition, a single one, or several.";
-        let mut metric = encoder.encode_descriptor("statement_seconds", help, None, MetricType::Histogram)?;
+        let help = "Statements of this coordinator, by whether they touch no partition, a single \
+                    one, or several.";
+        let mut metric =
+            encoder.encode_descriptor("statement_seconds", help, None, MetricType::Histogram)?;
         for (route, latencies) in ROUTES.iter().zip(&self.0) {
             let (labels, buckets) = ([("route", *route)], latencies.buckets().collect::<Vec<_>>());
             metric.encode_family(&labels)?.encode_histogram::<NoLabelSet>(

@@ -29,8 +29,12 @@ impl Drop for SocketFile {
     }
 }
 
-/// Listens in each directory that was asked for, or else in those of the default ones where that is possible.
-pub(super) async fn bind(asked: Option<&[PathBuf]>, port: u16) -> Result<(Vec<UnixListener>, Vec<SocketFile>), ServerError> {
+/// Listens in each directory that was asked for, or else in those of the default ones where that is
+/// possible.
+pub(super) async fn bind(
+    asked: Option<&[PathBuf]>,
+    port: u16,
+) -> Result<(Vec<UnixListener>, Vec<SocketFile>), ServerError> {
     let defaults = DEFAULT_DIRECTORIES.map(PathBuf::from);
     let mut bound = Vec::new();
     for directory in asked.unwrap_or(&defaults) {
@@ -40,7 +44,9 @@ pub(super) async fn bind(asked: Option<&[PathBuf]>, port: u16) -> Result<(Vec<Un
                 tracing::info!(path = %path.display(), "listening on a Unix socket");
                 bound.push(socket);
             }
-            Err(cause) if asked.is_some() => return Err(ServerError::Listen { address: path.display().to_string(), cause }),
+            Err(cause) if asked.is_some() => {
+                return Err(ServerError::Listen { address: path.display().to_string(), cause });
+            }
             Err(error) => tracing::debug!(path = %path.display(), %error, "no Unix socket here"),
         }
     }
@@ -63,5 +69,7 @@ async fn bind_one(path: &Path) -> io::Result<(UnixListener, SocketFile)> {
 /// Whether it is a socket that nobody listens on, as a server that was killed leaves it.
 async fn is_abandoned(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket())
-        && UnixStream::connect(path).await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+        && UnixStream::connect(path)
+            .await
+            .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }

@@ -15,43 +15,81 @@ use crate::listeners::clients::Clients;
 use crate::listeners::http::{Http, Parts};
 use crate::{listeners, nodes};
 
-pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) -> Result<(), ServerError> {
+pub(crate) async fn run(
+    settings: CoordinatorSettings,
+    stop: CancellationToken,
+) -> Result<(), ServerError> {
     let CoordinatorSettings { network, client, http } = settings;
     let membership = nodes::membership(network.cluster_tls.as_deref())?;
     let clients = Clients::bind(&client).await?;
     let http = Http::open(http.as_ref(), Some(&clients), None, &stop).await?;
     let nodes_port = listeners::bind(&network.rpc).await?;
     let address = listeners::advertised(nodes_port.address, network.advertise.as_deref())?;
-    // A coordinator has no data directory. Its address is its own, and the next one there clears what a crash has left.
-    let spill = std::env::temp_dir().join(format!("partita-spill-{}-{}", rustix::process::geteuid().as_raw(), clients.address()));
+    // A coordinator has no data directory. Its address is its own, and the next one there clears
+    // what a crash has left.
+    let spill = std::env::temp_dir().join(format!(
+        "partita-spill-{}-{}",
+        rustix::process::geteuid().as_raw(),
+        clients.address()
+    ));
     nodes::limit_statements(client.memory_bytes_max, 0, &spill)?;
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
-    let joining = View::join(Arc::new(GrpcTransport::new(membership.clone())), membership.clone(), network.join, network.zone, beside);
+    let joining = View::join(
+        Arc::new(GrpcTransport::new(membership.clone())),
+        membership.clone(),
+        network.join,
+        network.zone,
+        beside,
+    );
     let Some(view) = stop.run_until_cancelled(joining).await else { return Ok(()) };
     let view = view.map_err(ServerError::part("cannot join the cluster"))?;
     let (served, psql) = (Served::default(), listeners::psql(clients.address()));
     let dispatcher = dispatcher(&client, address, &view, &served)?;
-    common::tasks::spawn("rpc", rpc::grpc::serve(nodes_port.listener, served, membership, stop.clone()));
+    common::tasks::spawn(
+        "rpc",
+        rpc::grpc::serve(nodes_port.listener, served, membership, stop.clone()),
+    );
     let parts = Parts::of(&view, None, Some(Arc::clone(&dispatcher.coordinator)));
     let serving = clients.serve(dispatcher, stop.clone()).await?;
     http.say_ready(&format!("partita coordinator is ready: {psql}"), parts);
-    let served = nodes::unless_failed(view.cache.failed(), &stop, nodes::served(&stop, "the coordinator", serving)).await;
+    let served = nodes::unless_failed(
+        view.cache.failed(),
+        &stop,
+        nodes::served(&stop, "the coordinator", serving),
+    )
+    .await;
     _ = std::fs::remove_dir_all(spill);
     served
 }
 
 /// A coordinator that other nodes reach at `address`, through `served`.
-pub(super) fn dispatcher(settings: &ClientSettings, address: String, view: &View, served: &Served) -> Result<Arc<Dispatcher>, ServerError> {
-    let (options, directory) = (CoordinatorOptions { address, ..options(settings) }, Arc::clone(&view.directory));
-    let dispatcher = Dispatcher::new(options, view.catalog(), Arc::clone(&view.cache), directory, nodes::clock())
-        .map_err(ServerError::part("cannot start the coordinator"))?;
+pub(super) fn dispatcher(
+    settings: &ClientSettings,
+    address: String,
+    view: &View,
+    served: &Served,
+) -> Result<Arc<Dispatcher>, ServerError> {
+    let (options, directory) =
+        (CoordinatorOptions { address, ..options(settings) }, Arc::clone(&view.directory));
+    let dispatcher = Dispatcher::new(
+        options,
+        view.catalog(),
+        Arc::clone(&view.cache),
+        directory,
+        nodes::clock(),
+    )
+    .map_err(ServerError::part("cannot start the coordinator"))?;
     let coordinator = &dispatcher.coordinator;
-    _ = served.coordinator.set((coordinator.options.name.clone(), Arc::clone(coordinator) as Arc<dyn CoordinatorApi>));
+    _ = served.coordinator.set((
+        coordinator.options.name.clone(),
+        Arc::clone(coordinator) as Arc<dyn CoordinatorApi>,
+    ));
     Ok(dispatcher)
 }
 
-/// The name tells coordinators apart in the whole cluster, and need not outlive the process, as nothing of a coordinator does.
+/// The name tells coordinators apart in the whole cluster, and need not outlive the process, as
+/// nothing of a coordinator does.
 pub(super) fn options(settings: &ClientSettings) -> CoordinatorOptions {
     CoordinatorOptions {
         address: String::new(),

@@ -1,4 +1,5 @@
-//! `partita node`, `partita worker` and `partita catalog`: a [`Host`] with some of the roles, and for `node` a coordinator.
+//! `partita node`, `partita worker` and `partita catalog`: a [`Host`] with some of the roles, and
+//! for `node` a coordinator.
 //!
 //! A host that stops ends its own clients, hands its groups over, and only then closes its port.
 
@@ -20,7 +21,10 @@ use crate::listeners::clients::Clients;
 use crate::listeners::http::{Http, Parts};
 use crate::{listeners, nodes};
 
-pub(crate) async fn run(settings: HostSettings, stop: CancellationToken) -> Result<(), ServerError> {
+pub(crate) async fn run(
+    settings: HostSettings,
+    stop: CancellationToken,
+) -> Result<(), ServerError> {
     let membership = nodes::membership(settings.network.cluster_tls.as_deref())?;
     let clients = match &settings.client {
         Some(client) => Some(Clients::bind(client).await?),
@@ -28,25 +32,55 @@ pub(crate) async fn run(settings: HostSettings, stop: CancellationToken) -> Resu
     };
     let bound = listeners::bind(&settings.network.rpc).await?;
     require_security(&settings, bound.address, clients.as_ref())?;
-    let http = Http::open(settings.http.as_ref(), clients.as_ref(), Some(&settings.data), &stop).await?;
+    let http =
+        Http::open(settings.http.as_ref(), clients.as_ref(), Some(&settings.data), &stop).await?;
     let address = advertised(&settings, bound.address)?;
     let data = DataDirectory::claim(&settings.data, settings.kind)?;
     let options = options(&settings, &data, address, clients.as_ref())?;
     if settings.groups > 0 {
-        nodes::limit_statements(settings.memory_bytes_max, options.memory_bytes, &data.part("spill"))?;
+        nodes::limit_statements(
+            settings.memory_bytes_max,
+            options.memory_bytes,
+            &data.part("spill"),
+        )?;
     }
-    let (address, founds) = (options.address.clone(), options.join.is_empty() && !(data.is_complete() && settings.kind == Kind::Node));
-    let has_catalog = settings.kind != Kind::Worker && (founds || data.part(cluster::CATALOG_DIRECTORY).exists());
+    let (address, founds) = (
+        options.address.clone(),
+        options.join.is_empty() && !(data.is_complete() && settings.kind == Kind::Node),
+    );
+    let has_catalog =
+        settings.kind != Kind::Worker && (founds || data.part(cluster::CATALOG_DIRECTORY).exists());
     let own_catalog = || has_catalog.then(|| nodes::open_catalog(&data)).transpose();
     let transport = Arc::new(GrpcTransport::new(membership.clone()));
-    let opened = Box::pin(Host::open(options, Arc::clone(&transport) as _, membership.clone(), nodes::clock(), own_catalog)).await;
+    let opened = Box::pin(Host::open(
+        options,
+        Arc::clone(&transport) as _,
+        membership.clone(),
+        nodes::clock(),
+        own_catalog,
+    ))
+    .await;
     let host = opened.map_err(ServerError::part(cannot_open(settings.kind)))?;
     let api = Arc::clone(&host) as Arc<dyn HostApi>;
     transport.set_local(host.own_address().to_owned(), Arc::downgrade(&api));
-    let (served, close) = (Served { host: Some(api), ..Served::default() }, CancellationToken::new());
-    let (port, port_failed) = (rpc::grpc::serve(bound.listener, served.clone(), membership, close.clone()), Arc::clone(&host));
-    let port = common::tasks::spawn("rpc", async move { port.await.unwrap_or_else(|error| port_failed.fail(error)) });
-    let running = Running { settings: &settings, data: &data, host: &host, served: &served, http: &http, address, port: bound.address };
+    let (served, close) =
+        (Served { host: Some(api), ..Served::default() }, CancellationToken::new());
+    let (port, port_failed) = (
+        rpc::grpc::serve(bound.listener, served.clone(), membership, close.clone()),
+        Arc::clone(&host),
+    );
+    let port = common::tasks::spawn("rpc", async move {
+        port.await.unwrap_or_else(|error| port_failed.fail(error))
+    });
+    let running = Running {
+        settings: &settings,
+        data: &data,
+        host: &host,
+        served: &served,
+        http: &http,
+        address,
+        port: bound.address,
+    };
     let result = Box::pin(running.serve(clients, &stop)).await;
     host.leave().await;
     close.cancel();
@@ -64,9 +98,20 @@ fn cannot_open(kind: Kind) -> &'static str {
 }
 
 /// Refuses to listen beyond loopback with a door left open.
-fn require_security(settings: &HostSettings, rpc: SocketAddr, clients: Option<&Clients>) -> Result<(), ServerError> {
-    let open = clients.map(Clients::address).into_iter().chain([rpc]).find(|address| !address.ip().is_loopback());
-    let Some((open, client)) = open.filter(|_| !settings.is_insecure).zip(settings.client.as_ref()) else { return Ok(()) };
+fn require_security(
+    settings: &HostSettings,
+    rpc: SocketAddr,
+    clients: Option<&Clients>,
+) -> Result<(), ServerError> {
+    let open = clients
+        .map(Clients::address)
+        .into_iter()
+        .chain([rpc])
+        .find(|address| !address.ip().is_loopback());
+    let Some((open, client)) = open.filter(|_| !settings.is_insecure).zip(settings.client.as_ref())
+    else {
+        return Ok(());
+    };
     let is_authenticated = match client.policy {
         Policy::Password | Policy::Rules(_) => true,
         Policy::Automatic => clients.is_some_and(Clients::has_first_password),
@@ -76,13 +121,17 @@ fn require_security(settings: &HostSettings, rpc: SocketAddr, clients: Option<&C
         (!is_authenticated, "authentication (--auth password, or PARTITA_PASSWORD)"),
         (settings.network.cluster_tls.is_none(), "--cluster-tls"),
     ];
-    let missing: Vec<&str> = needs.into_iter().filter_map(|(is_missing, what)| is_missing.then_some(what)).collect();
+    let missing: Vec<&str> =
+        needs.into_iter().filter_map(|(is_missing, what)| is_missing.then_some(what)).collect();
     if missing.is_empty() {
         return Ok(());
     }
     Err(invalid(
         &format!("the address {open}"),
-        &format!("beyond loopback a node needs {}; --insecure starts it without", missing.join(" and ")),
+        &format!(
+            "beyond loopback a node needs {}; --insecure starts it without",
+            missing.join(" and ")
+        ),
     ))
 }
 
@@ -91,12 +140,23 @@ fn advertised(settings: &HostSettings, rpc: SocketAddr) -> Result<String, Server
     let network = &settings.network;
     match listeners::advertised(rpc, network.advertise.as_deref()) {
         // Others are told where a catalog with one copy is.
-        Err(_) if settings.kind == Kind::Catalog && network.join.is_empty() && network.advertise.is_none() => Ok(String::new()),
+        Err(_)
+            if settings.kind == Kind::Catalog
+                && network.join.is_empty()
+                && network.advertise.is_none() =>
+        {
+            Ok(String::new())
+        }
         address => address,
     }
 }
 
-fn options(settings: &HostSettings, data: &DataDirectory, address: String, clients: Option<&Clients>) -> Result<HostOptions, ServerError> {
+fn options(
+    settings: &HostSettings,
+    data: &DataDirectory,
+    address: String,
+    clients: Option<&Clients>,
+) -> Result<HostOptions, ServerError> {
     let network = &settings.network;
     let sql_address = clients.map(Clients::address).map(|sql| match address.rsplit_once(':') {
         Some((host, _)) if sql.ip().is_unspecified() => format!("{host}:{}", sql.port()),
@@ -106,7 +166,11 @@ fn options(settings: &HostSettings, data: &DataDirectory, address: String, clien
     Ok(HostOptions {
         storage: EngineOptions { shards: settings.groups, ..EngineOptions::new(&settings.data) },
         memory_bytes: nodes::storage_memory(settings.memory_bytes_max),
-        join: if network.join.iter().any(|seed| is_other(&seed)) { network.join.clone() } else { Vec::new() },
+        join: if network.join.iter().any(|seed| is_other(&seed)) {
+            network.join.clone()
+        } else {
+            Vec::new()
+        },
         address,
         sql_address: sql_address.unwrap_or_default(),
         zone: network.zone.clone(),
@@ -130,7 +194,11 @@ struct Running<'a> {
 
 impl Running<'_> {
     /// Joins the cluster, and serves until `stop`.
-    async fn serve(self, clients: Option<Clients>, stop: &CancellationToken) -> Result<(), ServerError> {
+    async fn serve(
+        self,
+        clients: Option<Clients>,
+        stop: &CancellationToken,
+    ) -> Result<(), ServerError> {
         let Self { settings, data, host, served, http, address, port } = self;
         let joining = async {
             tokio::select! {
@@ -151,8 +219,11 @@ impl Running<'_> {
         let id = host.id().unwrap_or_default();
         let Some((clients, client)) = clients.zip(settings.client.as_ref()) else {
             let is_worker = settings.kind == Kind::Worker;
-            let line =
-                if is_worker { format!("partita worker {id} is ready: {address}") } else { format!("partita catalog is ready: {port}") };
+            let line = if is_worker {
+                format!("partita worker {id} is ready: {address}")
+            } else {
+                format!("partita catalog is ready: {port}")
+            };
             http.say_ready(&line, Parts::of(&view, Some(host), None));
             let stopped = async {
                 stop.cancelled().await;

@@ -21,14 +21,25 @@ use crate::listeners::clients::Clients;
 use crate::listeners::http::{Http, Parts};
 use crate::{listeners, nodes};
 
-pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Result<(), ServerError> {
+pub(crate) async fn run(
+    settings: StartSettings,
+    stop: CancellationToken,
+) -> Result<(), ServerError> {
     let clients = Clients::bind(&settings.client).await?;
-    let http = Http::open(settings.http.as_ref(), Some(&clients), Some(&settings.data), &stop).await?;
+    let http =
+        Http::open(settings.http.as_ref(), Some(&clients), Some(&settings.data), &stop).await?;
     let data = DataDirectory::claim(&settings.data, Kind::Start)?;
     let count = data.workers(settings.workers)?;
     let share = nodes::storage_memory(settings.client.memory_bytes_max) / count as usize;
-    let storage = |number| EngineOptions { shards: settings.groups, ..EngineOptions::new(data.worker(number)) }.within(share);
-    nodes::limit_statements(settings.client.memory_bytes_max, storage(1).memory_bytes_max() * count as usize, &data.part("spill"))?;
+    let storage = |number| {
+        EngineOptions { shards: settings.groups, ..EngineOptions::new(data.worker(number)) }
+            .within(share)
+    };
+    nodes::limit_statements(
+        settings.client.memory_bytes_max,
+        storage(1).memory_bytes_max() * count as usize,
+        &data.part("spill"),
+    )?;
     let clock = nodes::clock();
     let service = open_catalog(&data, Arc::clone(&clock))?;
     let catalog = Arc::clone(&service) as Arc<dyn CatalogApi>;
@@ -39,11 +50,21 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
     let directory = Arc::new(LocalDirectory::default());
 
     let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
-    let environment =
-        Environment { catalog: Arc::clone(&catalog), cache: Arc::clone(&cache), directory: Arc::clone(&shared), clock: Arc::clone(&clock) };
+    let environment = Environment {
+        catalog: Arc::clone(&catalog),
+        cache: Arc::clone(&cache),
+        directory: Arc::clone(&shared),
+        clock: Arc::clone(&clock),
+    };
     let options = super::coordinator::options(&settings.client);
-    let dispatcher = Dispatcher::new(options, Arc::clone(&catalog), Arc::clone(&cache), shared, Arc::clone(&clock))
-        .map_err(ServerError::part("cannot start the coordinator"))?;
+    let dispatcher = Dispatcher::new(
+        options,
+        Arc::clone(&catalog),
+        Arc::clone(&cache),
+        shared,
+        Arc::clone(&clock),
+    )
+    .map_err(ServerError::part("cannot start the coordinator"))?;
     let mut workers = Workers(Vec::new());
     for number in 1..=count {
         match Box::pin(Worker::open(storage(number), String::new(), environment.clone())).await {
@@ -69,13 +90,27 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
     }
 
     let coordinator = Some(Arc::clone(&dispatcher.coordinator));
-    let parts = Parts { catalog, cache: Arc::clone(&cache), directory: Arc::clone(&directory) as _, host: None, coordinator };
+    let parts = Parts {
+        catalog,
+        cache: Arc::clone(&cache),
+        directory: Arc::clone(&directory) as _,
+        host: None,
+        coordinator,
+    };
     let rebalancing = stop.child_token();
-    common::tasks::spawn("rebalance", catalog::rebalance::run(Arc::clone(&service), directory, rebalancing.clone()));
+    common::tasks::spawn(
+        "rebalance",
+        catalog::rebalance::run(Arc::clone(&service), directory, rebalancing.clone()),
+    );
     let psql = listeners::psql(clients.address());
     let serving = clients.serve(dispatcher, stop.clone()).await?;
     http.say_ready(&format!("partita is ready: {psql}"), parts);
-    let served = nodes::unless_failed(cache.failed(), &stop, nodes::served(&stop, "the coordinator", serving)).await;
+    let served = nodes::unless_failed(
+        cache.failed(),
+        &stop,
+        nodes::served(&stop, "the coordinator", serving),
+    )
+    .await;
     rebalancing.cancel();
     workers.shut_down().await;
     service.shut_down();
@@ -83,7 +118,10 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
 }
 
 /// Opens the catalog, and makes sure that the directories of the workers with partitions are there.
-fn open_catalog(data: &DataDirectory, clock: Arc<dyn Clock>) -> Result<Arc<CatalogService>, ServerError> {
+fn open_catalog(
+    data: &DataDirectory,
+    clock: Arc<dyn Clock>,
+) -> Result<Arc<CatalogService>, ServerError> {
     let failed = || ServerError::part("cannot open the catalog");
     let (store, stored) = nodes::open_catalog(data).map_err(failed())?;
     let service = CatalogService::over(Arc::new(store), stored, clock);
@@ -102,8 +140,13 @@ struct Workers(Vec<Arc<Worker>>);
 impl Workers {
     /// All at once: each of them has a checkpoint to write.
     async fn shut_down(self) {
-        let closing: Vec<_> =
-            self.0.into_iter().map(|worker| common::tasks::spawn("shut_down", async move { worker.shut_down().await })).collect();
+        let closing: Vec<_> = self
+            .0
+            .into_iter()
+            .map(|worker| {
+                common::tasks::spawn("shut_down", async move { worker.shut_down().await })
+            })
+            .collect();
         for worker in closing {
             if let Err(error) = worker.await {
                 tracing::error!(%error, "a worker was not closed cleanly");

@@ -1,4 +1,5 @@
-//! `partita backup`, `partita backup verify` and `partita restore`: their defaults and their progress.
+//! `partita backup`, `partita backup verify` and `partita restore`: their defaults and their
+//! progress.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -25,22 +26,40 @@ fn pace(jobs: Option<u16>, rate_mb: u32) -> Pace {
 pub(super) async fn backup(arguments: BackupArguments) -> Result<(), ServerError> {
     if let Some(BackupCommand::Verify { from }) = &arguments.command {
         let pace = pace(None, 0);
-        return with_progress(&pace, backup::verify::run(&Location::open(from, false)?, &pace, &say)).await;
+        return with_progress(
+            &pace,
+            backup::verify::run(&Location::open(from, false)?, &pace, &say),
+        )
+        .await;
     }
-    let (config, pace) = (config(&arguments.connection)?, pace(arguments.jobs, arguments.rate_mb.unwrap_or(BACKUP_RATE_MB)));
-    let (location, hours) = (Location::open(&arguments.to.unwrap_or_default(), true)?, arguments.hold_hours.unwrap_or(HOLD_HOURS));
-    let options = backup::take::Options { is_incremental: arguments.incremental, hold: Duration::from_secs(3_600 * hours) };
+    let (config, pace) = (
+        config(&arguments.connection)?,
+        pace(arguments.jobs, arguments.rate_mb.unwrap_or(BACKUP_RATE_MB)),
+    );
+    let (location, hours) = (
+        Location::open(&arguments.to.unwrap_or_default(), true)?,
+        arguments.hold_hours.unwrap_or(HOLD_HOURS),
+    );
+    let options = backup::take::Options {
+        is_incremental: arguments.incremental,
+        hold: Duration::from_secs(3_600 * hours),
+    };
     with_progress(&pace, backup::take::run(config, &location, &options, &pace, &say)).await?;
     if hours > 0 {
-        say(format!("For {hours} hour(s) the cluster keeps all changes for an incremental backup; partita.backup_holds shows that."));
+        say(format!(
+            "For {hours} hour(s) the cluster keeps all changes for an incremental backup; \
+             partita.backup_holds shows that."
+        ));
     }
     Ok(())
 }
 
 pub(super) async fn restore(arguments: RestoreArguments) -> Result<(), ServerError> {
-    let (config, location) = (config(&arguments.connection)?, Location::open(&arguments.from, false)?);
+    let (config, location) =
+        (config(&arguments.connection)?, Location::open(&arguments.from, false)?);
     let pace = pace(arguments.jobs, arguments.rate_mb.unwrap_or(0));
-    with_progress(&pace, backup::restore::run(config, &location, arguments.until, &pace, &say)).await
+    with_progress(&pace, backup::restore::run(config, &location, arguments.until, &pace, &say))
+        .await
 }
 
 /// The work goes on if nobody listens.
@@ -49,15 +68,26 @@ fn say(line: String) {
     _ = show(&format!("{erase}{line}\n"));
 }
 
-async fn with_progress(pace: &Pace, work: impl Future<Output = backup::error::Result<()>>) -> Result<(), ServerError> {
-    let (mut work, began, is_terminal) = (Box::pin(work), Instant::now(), std::io::stdout().is_terminal());
+async fn with_progress(
+    pace: &Pace,
+    work: impl Future<Output = backup::error::Result<()>>,
+) -> Result<(), ServerError> {
+    let (mut work, began, is_terminal) =
+        (Box::pin(work), Instant::now(), std::io::stdout().is_terminal());
     loop {
-        if let Ok(done) = tokio::time::timeout(if is_terminal { TERMINAL_PAUSE } else { LOG_PAUSE }, &mut work).await {
+        if let Ok(done) =
+            tokio::time::timeout(if is_terminal { TERMINAL_PAUSE } else { LOG_PAUSE }, &mut work)
+                .await
+        {
             _ = show(if is_terminal { "\x1b[K" } else { "" });
             return Ok(done?);
         }
         let (percent, bytes) = pace.progress();
         let (megabytes, end) = (bytes as f64 / 1e6, if is_terminal { "\x1b[K\r" } else { "\n" });
-        _ = show(&format!("{} {megabytes:.0} MB, {:.0} MB/s{end}", bar(percent), megabytes / began.elapsed().as_secs_f64()));
+        _ = show(&format!(
+            "{} {megabytes:.0} MB, {:.0} MB/s{end}",
+            bar(percent),
+            megabytes / began.elapsed().as_secs_f64()
+        ));
     }
 }

@@ -1,4 +1,5 @@
-//! `partita rebalance` and `partita drain`: clients of a running cluster that show a plan, ask, and follow it to its end.
+//! `partita rebalance` and `partita drain`: clients of a running cluster that show a plan, ask, and
+//! follow it to its end.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -11,9 +12,16 @@ use crate::error::ServerError;
 const PAUSE: Duration = Duration::from_millis(250);
 const STEPS_SHOWN: usize = 40;
 
-/// Drains a worker, or else rebalances the cluster. Ends with an error unless the plan is done or declined.
-pub(crate) async fn run(drained: Option<u32>, operator: &OperatorArguments) -> Result<(), ServerError> {
-    let planning = Planning { session: Session::connect(&operator.connection).await?, is_agreed: operator.yes };
+/// Drains a worker, or else rebalances the cluster. Ends with an error unless the plan is done or
+/// declined.
+pub(crate) async fn run(
+    drained: Option<u32>,
+    operator: &OperatorArguments,
+) -> Result<(), ServerError> {
+    let planning = Planning {
+        session: Session::connect(&operator.connection).await?,
+        is_agreed: operator.yes,
+    };
     let plan = match drained {
         Some(worker) => planning.drain(worker).await?,
         None => planning.rebalance().await?,
@@ -47,16 +55,30 @@ impl Planning {
 
     /// Shows a plan's steps and figures; answers whether it has any steps.
     async fn describe(&self, plan: &str) -> Result<bool, ServerError> {
-        let route = "' from worker ' || from_worker || ' to ' || to_worker || ', ' || pg_size_pretty(bytes)";
-        let sql = format!("SELECT concat('  ', what, {route}, E'\\n') FROM partita.rebalance_steps WHERE plan = {plan} ORDER BY step");
+        let route = "' from worker ' || from_worker || ' to ' || to_worker || ', ' || \
+                     pg_size_pretty(bytes)";
+        let sql = format!(
+            "SELECT concat('  ', what, {route}, E'\\n') FROM partita.rebalance_steps WHERE plan = \
+             {plan} ORDER BY step"
+        );
         let steps = self.session.lines(&sql).await?;
         if steps.is_empty() {
             return Ok(false);
         }
-        let figures = "pg_size_pretty(bytes), ', about ' || ceil(estimated_seconds) || ' s', \
-            ', imbalance from ' || round(imbalance_before::numeric, 2) || ' to ' || round(imbalance_after::numeric, 2)";
-        let figures = self.session.value(&format!("SELECT concat({figures}) FROM partita.rebalance_plans WHERE plan = {plan}")).await?;
-        show(&format!("Plan {plan}: {} step(s), {figures}\n{}", steps.len(), steps[..steps.len().min(STEPS_SHOWN)].concat()))?;
+        let figures = "pg_size_pretty(bytes), ', about ' || ceil(estimated_seconds) || ' s', ', \
+                       imbalance from ' || round(imbalance_before::numeric, 2) || ' to ' || \
+                       round(imbalance_after::numeric, 2)";
+        let figures = self
+            .session
+            .value(&format!(
+                "SELECT concat({figures}) FROM partita.rebalance_plans WHERE plan = {plan}"
+            ))
+            .await?;
+        show(&format!(
+            "Plan {plan}: {} step(s), {figures}\n{}",
+            steps.len(),
+            steps[..steps.len().min(STEPS_SHOWN)].concat()
+        ))?;
         if steps.len() > STEPS_SHOWN {
             show("  partita.rebalance_steps has the rest.\n")?;
         }
@@ -69,15 +91,26 @@ impl Planning {
             return show("No move would make the cluster more even.\n").map(|()| None);
         }
         let is_approved = self.agrees().await?;
-        self.session.lines(&format!("SELECT partita.{}({plan})", if is_approved { "approve_plan" } else { "cancel_plan" })).await?;
+        self.session
+            .lines(&format!(
+                "SELECT partita.{}({plan})",
+                if is_approved { "approve_plan" } else { "cancel_plan" }
+            ))
+            .await?;
         Ok(is_approved.then_some(plan))
     }
 
     async fn drain(&self, worker: u32) -> Result<Option<String>, ServerError> {
-        let address = self.session.value(&format!("SELECT address FROM partita.workers WHERE worker = {worker}")).await?;
+        let address = self
+            .session
+            .value(&format!("SELECT address FROM partita.workers WHERE worker = {worker}"))
+            .await?;
         // The cluster itself refuses a worker that it does not know.
         if !address.is_empty() {
-            show(&format!("Worker {worker} ({address}) gives up all its partitions and copies, and leaves the cluster.\n"))?;
+            show(&format!(
+                "Worker {worker} ({address}) gives up all its partitions and copies, and leaves \
+                 the cluster.\n"
+            ))?;
             if !self.agrees().await? {
                 return Ok(None);
             }
@@ -88,7 +121,10 @@ impl Planning {
     }
 
     async fn follow(&self, plan: &str) -> Result<(), ServerError> {
-        let sql = format!("SELECT floor(progress * 100)::int FROM partita.rebalance_plans WHERE plan = {plan} AND state = 'running'");
+        let sql = format!(
+            "SELECT floor(progress * 100)::int FROM partita.rebalance_plans WHERE plan = {plan} \
+             AND state = 'running'"
+        );
         let is_terminal = std::io::stdout().is_terminal();
         while let Ok(percent) = self.session.value(&sql).await?.parse() {
             if is_terminal {

@@ -18,7 +18,12 @@ const BAR_WIDTH: usize = 40;
 
 /// The URL with its defaults.
 pub(crate) fn config(arguments: &ConnectionArguments) -> Result<Config, ServerError> {
-    let mut config: Config = arguments.url.as_deref().unwrap_or_default().parse().map_err(|error| invalid("--url", &cause(&error)))?;
+    let mut config: Config = arguments
+        .url
+        .as_deref()
+        .unwrap_or_default()
+        .parse()
+        .map_err(|error| invalid("--url", &cause(&error)))?;
     if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
         config.host(HOST);
     }
@@ -35,7 +40,8 @@ pub(crate) struct Session(pub(crate) Client);
 
 impl Session {
     pub(crate) async fn connect(arguments: &ConnectionArguments) -> Result<Self, ServerError> {
-        let (client, connection) = config(arguments)?.connect(NoTls).await.map_err(failed("cannot connect"))?;
+        let (client, connection) =
+            config(arguments)?.connect(NoTls).await.map_err(failed("cannot connect"))?;
         common::tasks::spawn("connection", connection);
         Ok(Self(client))
     }
@@ -43,8 +49,14 @@ impl Session {
     /// A query's rows as texts. NULL is empty.
     pub(crate) async fn rows(&self, sql: &str) -> Result<Vec<Vec<String>>, ServerError> {
         let messages = self.0.simple_query(sql).await.map_err(failed("the cluster answers"))?;
-        let rows = messages.iter().filter_map(|message| if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None });
-        Ok(rows.map(|row| (0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned()).collect()).collect())
+        let rows = messages.iter().filter_map(|message| {
+            if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None }
+        });
+        Ok(rows
+            .map(|row| {
+                (0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned()).collect()
+            })
+            .collect())
     }
 
     /// Those of a query with one column.
@@ -68,5 +80,8 @@ pub(crate) fn show(text: &str) -> Result<(), ServerError> {
 
 /// A progress bar.
 pub(crate) fn bar(percent: u64) -> String {
-    format!("[{:BAR_WIDTH$}] {percent:3} %", "#".repeat(percent.min(100) as usize * BAR_WIDTH / 100))
+    format!(
+        "[{:BAR_WIDTH$}] {percent:3} %",
+        "#".repeat(percent.min(100) as usize * BAR_WIDTH / 100)
+    )
 }

@@ -1,4 +1,5 @@
-//! What must hold of the replicas once nothing goes wrong any more: they are where the catalog wants them, and all of one group are the same.
+//! What must hold of the replicas once nothing goes wrong any more: they are where the catalog
+//! wants them, and all of one group are the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -23,11 +24,14 @@ pub(super) fn is_settled(group: &Group) -> bool {
         && group.retiring.is_empty()
 }
 
-/// All nodes serve, no other belongs to the cluster, and each group has a leader and as many voters as it can have.
+/// All nodes serve, no other belongs to the cluster, and each group has a leader and as many voters
+/// as it can have.
 pub(super) fn are_placed(cluster: &Cluster) -> Result<(), String> {
     let (state, places) = (cluster.nodes.state()?, cluster.places());
-    let (hosts, running): (BTreeSet<_>, BTreeSet<_>) =
-        (state.hosts().map(|host| host.id).collect(), places.iter().filter_map(|place| cluster.nodes.id(*place)).collect());
+    let (hosts, running): (BTreeSet<_>, BTreeSet<_>) = (
+        state.hosts().map(|host| host.id).collect(),
+        places.iter().filter_map(|place| cluster.nodes.id(*place)).collect(),
+    );
     if !cluster.is_whole() || hosts != running || state.hosts().any(|host| host.is_removed) {
         return Err(format!(
             "not all nodes are back: the directories are {running:?}, and the catalog has {:?}",
@@ -35,38 +39,62 @@ pub(super) fn are_placed(cluster: &Cluster) -> Result<(), String> {
         ));
     }
     let copies = (places.len().min(state.cluster_settings().replicas as usize) - 1) | 1;
-    let is_well = |group: &Group| is_settled(group) && group.wanted.len() == copies && !nodes::lease_holders(cluster, group.id).is_empty();
+    let is_well = |group: &Group| {
+        is_settled(group)
+            && group.wanted.len() == copies
+            && !nodes::lease_holders(cluster, group.id).is_empty()
+    };
     let unwell = state.all_groups().find(|group| !is_well(group));
-    unwell.map_or(Ok(()), |group| Err(format!("a group does not get a leader and {copies} copies: {group:?}")))
+    unwell.map_or(Ok(()), |group| {
+        Err(format!("a group does not get a leader and {copies} copies: {group:?}"))
+    })
 }
 
-/// The engines of all replicas at a moment at which those of each group have applied the same entries.
+/// The engines of all replicas at a moment at which those of each group have applied the same
+/// entries.
 pub(super) struct Level {
     groups: BTreeMap<GroupId, Vec<(Place, Arc<Engine>)>>,
     relations: BTreeSet<RelationId>,
 }
 
-/// The nodes hold just the replicas that are wanted; those have applied the same entries, and have no undecided transaction.
+/// The nodes hold just the replicas that are wanted; those have applied the same entries, and have
+/// no undecided transaction.
 pub(super) fn are_level(cluster: &Cluster) -> Result<Level, String> {
     are_placed(cluster)?;
     let (state, mut groups) = (cluster.nodes.state()?, BTreeMap::<_, Vec<_>>::new());
     for place in cluster.places() {
-        for replica in nodes::life(cluster, place).ok_or("a node is away")?.host.replicas_running() {
-            let engine = replica.engine().ok_or_else(|| format!("replica {} has no data", replica.key()))?;
+        for replica in nodes::life(cluster, place).ok_or("a node is away")?.host.replicas_running()
+        {
+            let engine =
+                replica.engine().ok_or_else(|| format!("replica {} has no data", replica.key()))?;
             let undecided = engine.recovered().map_err(|error| error.to_string())?;
             if !undecided.is_empty() {
-                return Err(format!("replica {} has undecided transactions: {undecided:?}", replica.key()));
+                return Err(format!(
+                    "replica {} has undecided transactions: {undecided:?}",
+                    replica.key()
+                ));
             }
             groups.entry(replica.key().group).or_default().push((place, engine));
         }
     }
     for group in state.all_groups().filter(|group| group.is_replicated) {
-        let applied: Vec<_> = groups.get(&group.id).into_iter().flatten().map(|(_, engine)| engine.metadata(ShardId(0), APPLIED)).collect();
-        if applied.len() != group.wanted.len() || applied.iter().any(|id| id.is_none() || *id != applied[0]) {
+        let applied: Vec<_> = groups
+            .get(&group.id)
+            .into_iter()
+            .flatten()
+            .map(|(_, engine)| engine.metadata(ShardId(0), APPLIED))
+            .collect();
+        if applied.len() != group.wanted.len()
+            || applied.iter().any(|id| id.is_none() || *id != applied[0])
+        {
             return Err(format!("the replicas of group {} stay apart: {applied:?}", group.id));
         }
     }
-    let relations = state.tables().map(|table| table.storage).chain(state.indexes().map(|index| index.storage)).collect();
+    let relations = state
+        .tables()
+        .map(|table| table.storage)
+        .chain(state.indexes().map(|index| index.storage))
+        .collect();
     Ok(Level { groups, relations })
 }
 
@@ -74,13 +102,21 @@ impl Level {
     /// Equal entries must have made equal log positions, metadata and rows.
     pub(super) fn compare(&self) -> Result<(), String> {
         for (group, engines) in &self.groups {
-            let contents =
-                |engine: &Engine| Ok::<_, String>((engine.log_end(), engine.metadata_with_prefix(ShardId(0), b""), self.rows(engine)?));
+            let contents = |engine: &Engine| {
+                Ok::<_, String>((
+                    engine.log_end(),
+                    engine.metadata_with_prefix(ShardId(0), b""),
+                    self.rows(engine)?,
+                ))
+            };
             let (first, expected) = (engines[0].0, contents(&engines[0].1)?);
             for (place, engine) in &engines[1..] {
                 let found = contents(engine)?;
                 if found != expected {
-                    return Err(format!("group {group} differs between {first:?} and {place:?}:\n{expected:?}\n{found:?}"));
+                    return Err(format!(
+                        "group {group} differs between {first:?} and \
+                         {place:?}:\n{expected:?}\n{found:?}"
+                    ));
                 }
             }
         }
@@ -92,10 +128,15 @@ impl Level {
         for view in (0..engine.shards()).map(|shard| engine.view(ShardId(shard))) {
             for relation in self.relations.iter().copied() {
                 let all = ScanRange { relation, lo: &[], hi: None, reverse: false };
-                let scanned = view.scan(all, Timestamp(u64::MAX - 1), None, &mut |key, _, value| {
-                    rows.push((relation, Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-                    ControlFlow::Continue(())
-                });
+                let scanned =
+                    view.scan(all, Timestamp(u64::MAX - 1), None, &mut |key, _, value| {
+                        rows.push((
+                            relation,
+                            Bytes::copy_from_slice(key),
+                            Bytes::copy_from_slice(value),
+                        ));
+                        ControlFlow::Continue(())
+                    });
                 scanned.map_err(|error| error.to_string())?;
             }
         }

@@ -1,6 +1,8 @@
-//! What is done to a replicated cluster beside the weather: failures, one after another, and meanwhile changes of its membership.
+//! What is done to a replicated cluster beside the weather: failures, one after another, and
+//! meanwhile changes of its membership.
 //!
-//! Any number of nodes may be away at once, but a disk is wiped only while every group can lose a copy.
+//! Any number of nodes may be away at once, but a disk is wiped only while every group can lose a
+//! copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,19 +35,25 @@ pub(super) async fn failures(cluster: &Arc<Cluster>) {
     loop {
         tokio::time::sleep(chance.millis(FAILURE_PAUSE_MS_MAX)).await;
         let mut others = cluster.places();
-        let leader = nodes::lease_holders(cluster, GroupId::CATALOG).pop().filter(|_| chance.permille(300));
+        let leader =
+            nodes::lease_holders(cluster, GroupId::CATALOG).pop().filter(|_| chance.permille(300));
         let victim = leader.unwrap_or_else(|| *chance.pick(&others));
         others.retain(|place| *place != victim);
         match chance.below(10) {
             0 => network.kill(victim),
-            1 => {
-                cluster.places().into_iter().filter(|_| chance.permille(700)).for_each(|place| network.kill_for(place, chance.millis(200)))
-            }
+            1 => cluster
+                .places()
+                .into_iter()
+                .filter(|_| chance.permille(700))
+                .for_each(|place| network.kill_for(place, chance.millis(200))),
             2 => nodes::life(cluster, victim).into_iter().for_each(|life| life.leave.cancel()),
             3 => network.pause(victim),
             4 | 5 => others.iter().for_each(|other| network.cut(victim, *other, true)),
             6 => others.iter().for_each(|other| network.cut_one_way(*other, victim, true)),
-            7 => others.iter().filter(|_| chance.permille(700)).for_each(|other| network.cut_one_way(victim, *other, true)),
+            7 => others
+                .iter()
+                .filter(|_| chance.permille(700))
+                .for_each(|other| network.cut_one_way(victim, *other, true)),
             8 => network.cut(victim, *chance.pick(&others), true),
             _ => restart_a_promiser(cluster).await,
         }
@@ -54,13 +62,17 @@ pub(super) async fn failures(cluster: &Arc<Cluster>) {
     }
 }
 
-/// The lease of the catalog's leader rests on one follower alone, which restarts at once and then hears only the others, who campaign.
+/// The lease of the catalog's leader rests on one follower alone, which restarts at once and then
+/// hears only the others, who campaign.
 async fn restart_a_promiser(cluster: &Cluster) {
     let (network, mut others) = (&cluster.network, cluster.places());
     let Some(leader) = nodes::lease_holders(cluster, GroupId::CATALOG).pop() else { return };
     others.retain(|place| *place != leader);
     let promiser = *network.chance.pick(&others);
-    others.iter().filter(|other| **other != promiser).for_each(|other| network.cut(leader, *other, true));
+    others
+        .iter()
+        .filter(|other| **other != promiser)
+        .for_each(|other| network.cut(leader, *other, true));
     tokio::time::sleep(CAMPAIGN + network.chance.millis(100)).await;
     network.kill_for(promiser, Duration::ZERO);
     network.cut(leader, promiser, true);
@@ -69,7 +81,9 @@ async fn restart_a_promiser(cluster: &Cluster) {
 /// Adds, removes and wipes nodes, and changes the number of copies, in some seeds; for ever.
 pub(super) async fn changes(cluster: &Arc<Cluster>, climate: Climate) {
     let chance = &cluster.network.chance;
-    while cluster.topology == Topology::Growing && set_replicas(cluster, ClusterSettings::REPLICAS).await.is_err() {
+    while cluster.topology == Topology::Growing
+        && set_replicas(cluster, ClusterSettings::REPLICAS).await.is_err()
+    {
         tokio::time::sleep(chance.millis(FAILURE_PAUSE_MS_MAX)).await;
     }
     if climate == Climate::Failovers || chance.permille(400) {
@@ -80,7 +94,9 @@ pub(super) async fn changes(cluster: &Arc<Cluster>, climate: Climate) {
     loop {
         tokio::time::sleep(chance.millis(CHANGE_PAUSE_MS_MAX)).await;
         let place = *chance.pick(&cluster.places());
-        let is_ready = |id: &WorkerId| cluster.nodes.state().is_ok_and(|state| can_lose(&state, *id, &leaving));
+        let is_ready = |id: &WorkerId| {
+            cluster.nodes.state().is_ok_and(|state| can_lose(&state, *id, &leaving))
+        };
         match (chance.below(8), cluster.nodes.id(place).filter(is_ready)) {
             (0 | 1, Some(id)) if !may_shrink => {
                 leaving.push(id);
@@ -88,12 +104,19 @@ pub(super) async fn changes(cluster: &Arc<Cluster>, climate: Climate) {
             }
             (2 | 3, Some(id)) => {
                 leaving.push(id);
-                cluster.network.trace.note("removes", [u64::from(id.0), 0, 0], || format!("worker {id}"));
-                _ = ask(cluster, move |catalog| async move { catalog.remove_worker(id).await }).await;
+                cluster
+                    .network
+                    .trace
+                    .note("removes", [u64::from(id.0), 0, 0], || format!("worker {id}"));
+                _ = ask(cluster, move |catalog| async move { catalog.remove_worker(id).await })
+                    .await;
             }
             (4 | 5, _) => {
                 // The one copy that is kept must not be one that is lost already.
-                let is_whole = cluster.nodes.state().is_ok_and(|state| state.hosts().all(|host| !leaving.contains(&host.id)));
+                let is_whole = cluster
+                    .nodes
+                    .state()
+                    .is_ok_and(|state| state.hosts().all(|host| !leaving.contains(&host.id)));
                 let replicas = *chance.pick(&[if is_whole { 1 } else { 3 }, 3, 5]);
                 may_shrink |= replicas == 1;
                 _ = set_replicas(cluster, replicas).await;
@@ -117,19 +140,27 @@ pub(super) async fn set_replicas(cluster: &Arc<Cluster>, replicas: u32) -> Resul
         return Ok(());
     }
     cluster.network.trace.note("replicas", [u64::from(replicas), 0, 0], || replicas.to_string());
-    let change = changes::serialize(&[Change::PutClusterSettings(ClusterSettings { replicas, ..state.cluster_settings() })]);
-    ask(cluster, move |catalog| async move { catalog.propose(state.version(), change).await }).await?;
+    let change = changes::serialize(&[Change::PutClusterSettings(ClusterSettings {
+        replicas,
+        ..state.cluster_settings()
+    })]);
+    ask(cluster, move |catalog| async move { catalog.propose(state.version(), change).await })
+        .await?;
     Err(format!("no node has seen the setting of {replicas} copies"))
 }
 
 /// Calls the catalog from some node.
-async fn ask<T, W>(cluster: &Cluster, call: impl FnOnce(Arc<dyn CatalogApi>) -> W) -> Result<T, String>
+async fn ask<T, W>(
+    cluster: &Cluster,
+    call: impl FnOnce(Arc<dyn CatalogApi>) -> W,
+) -> Result<T, String>
 where
     T: Send + 'static,
     W: Future<Output = Answer<T>> + Send + 'static,
 {
     let life = nodes::life(cluster, *cluster.network.chance.pick(&cluster.places()));
-    let (node, view) = life.and_then(|life| Some((life.node, life.view?))).ok_or("the node is away")?;
+    let (node, view) =
+        life.and_then(|life| Some((life.node, life.view?))).ok_or("the node is away")?;
     let (asked, (answer, answered)) = (call(view.catalog()), oneshot::channel());
     Network::start(node, "operator", async move { _ = answer.send(asked.await) });
     answered.await.map_err(|_| "the node has died")?.map_err(|error| error.to_string())

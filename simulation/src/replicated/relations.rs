@@ -1,8 +1,11 @@
-//! Clients that keep parents and children under a foreign key, read the children through an asynchronous index, and change the schema meanwhile.
+//! Clients that keep parents and children under a foreign key, read the children through an
+//! asynchronous index, and change the schema meanwhile.
 //!
 //! - No snapshot has a child without its parent.
-//! - In one snapshot, a strong read through the index finds what a scan finds. In the end the index itself has all entries.
-//! - What an acknowledged statement of DDL has made is there in the end, and what one has dropped is not.
+//! - In one snapshot, a strong read through the index finds what a scan finds. In the end the index
+//!   itself has all entries.
+//! - What an acknowledged statement of DDL has made is there in the end, and what one has dropped
+//!   is not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +29,15 @@ const PAUSES_MS: u64 = 3_000;
 const SPLIT: &str = "partition by range (id) split at values ((10), (20))";
 const INDEX: &str = "children_color";
 
-/// The tables, and what is in them at first. The index is made by the seeds that read it: its feeds never rest.
+/// The tables, and what is in them at first. The index is made by the seeds that read it: its feeds
+/// never rest.
 pub(crate) fn tables() -> Vec<String> {
     vec![
         format!("create table parents (id int primary key) {SPLIT}"),
-        format!("create table children (id int primary key, parent int references parents, color int) {SPLIT}"),
+        format!(
+            "create table children (id int primary key, parent int references parents, color int) \
+             {SPLIT}"
+        ),
         "insert into parents values (1), (2), (11), (12), (21), (22)".to_owned(),
         "insert into children values (1, 11, 0), (11, 21, 1), (21, 1, 2)".to_owned(),
     ]
@@ -47,7 +54,11 @@ pub(super) struct Relations {
 
 impl Relations {
     pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
-        Self { cluster: Arc::clone(cluster), expected: Mutex::default(), has_index: AtomicBool::new(false) }
+        Self {
+            cluster: Arc::clone(cluster),
+            expected: Mutex::default(),
+            has_index: AtomicBool::new(false),
+        }
     }
 
     /// Starts the clients.
@@ -77,12 +88,17 @@ impl Relations {
         let chance = &self.cluster.network.chance;
         for _ in 0..WRITES {
             let Some(connection) = self.connect(WRITES).await else { continue };
-            let (id, parent, color) = (chance.pick(&KEYS), chance.pick(&KEYS), chance.pick(&COLORS));
+            let (id, parent, color) =
+                (chance.pick(&KEYS), chance.pick(&KEYS), chance.pick(&COLORS));
             let text = match chance.below(8) {
                 0 => format!("insert into parents values ({parent})"),
                 1 | 2 => format!("delete from parents where id = {parent}"),
-                3 | 4 => format!("insert into children (id, parent, color) values ({id}, {parent}, {color})"),
-                5 | 6 => format!("update children set parent = {parent}, color = {color} where id = {id}"),
+                3 | 4 => format!(
+                    "insert into children (id, parent, color) values ({id}, {parent}, {color})"
+                ),
+                5 | 6 => format!(
+                    "update children set parent = {parent}, color = {color} where id = {id}"
+                ),
                 _ => format!("delete from children where id = {id}"),
             };
             self.run(&connection, &text).await;
@@ -100,20 +116,34 @@ impl Relations {
     }
 
     /// Checks one snapshot; `None` if it could not be read.
-    async fn read_snapshot(&self, connection: &Connection, colors: &[u32]) -> Option<Result<(), String>> {
+    async fn read_snapshot(
+        &self,
+        connection: &Connection,
+        colors: &[u32],
+    ) -> Option<Result<(), String>> {
         self.run(connection, "begin isolation level repeatable read").await?;
         let children = self.run(connection, "select id, parent, color from children").await?;
         let parents = self.run(connection, "select id from parents").await?;
-        if let Some(orphan) = children.iter().find(|child| parents.iter().all(|parent| parent[0] != child[1])) {
+        if let Some(orphan) =
+            children.iter().find(|child| parents.iter().all(|parent| parent[0] != child[1]))
+        {
             return Some(Err(format!("the child {orphan:?} has no parent among {parents:?}")));
         }
         for color in colors {
-            let mut found = self.run(connection, &format!("select id, parent, color from children where color = {color}")).await?;
-            let mut scanned: Table = children.iter().filter(|child| child[2] == color.to_string()).cloned().collect();
+            let mut found = self
+                .run(
+                    connection,
+                    &format!("select id, parent, color from children where color = {color}"),
+                )
+                .await?;
+            let mut scanned: Table =
+                children.iter().filter(|child| child[2] == color.to_string()).cloned().collect();
             found.sort();
             scanned.sort();
             if found != scanned {
-                return Some(Err(format!("the index has {found:?} for color {color}, the table {scanned:?}")));
+                return Some(Err(format!(
+                    "the index has {found:?} for color {color}, the table {scanned:?}"
+                )));
             }
         }
         Some(Ok(()))
@@ -121,7 +151,8 @@ impl Relations {
 
     async fn change_schema(self: Arc<Self>) {
         if let Some(connection) = self.connect(10 * CHANGES).await {
-            self.has_index.store(self.run(&connection, &create_index()).await.is_some(), Ordering::Relaxed);
+            self.has_index
+                .store(self.run(&connection, &create_index()).await.is_some(), Ordering::Relaxed);
         }
         for number in 0..CHANGES {
             let Some(connection) = self.connect(CHANGES).await else { continue };
@@ -132,7 +163,9 @@ impl Relations {
                     format!("alter table children drop column c{number}"),
                 ),
                 _ => (
-                    format!("create table t{number} (id int primary key references parents) {SPLIT}"),
+                    format!(
+                        "create table t{number} (id int primary key references parents) {SPLIT}"
+                    ),
                     format!("select id from t{number}"),
                     format!("drop table t{number}"),
                 ),
@@ -154,7 +187,9 @@ impl Relations {
         for (query, succeeds) in expected {
             let answer = probe.run(&query).await;
             if answer.is_ok() != succeeds {
-                return Err(format!("an acknowledged change of the schema is lost: {query}: {answer:?}"));
+                return Err(format!(
+                    "an acknowledged change of the schema is lost: {query}: {answer:?}"
+                ));
             }
         }
         if !self.has_index.load(Ordering::Relaxed) {
@@ -164,14 +199,20 @@ impl Relations {
             self.has_index.store(true, Ordering::Relaxed);
         }
         probe.run("set partita.index_freshness = 'any'").await?;
-        let plan = probe.run("explain analyze select id, parent, color from children where color = 0").await?;
+        let plan = probe
+            .run("explain analyze select id, parent, color from children where color = 0")
+            .await?;
         if !plan.iter().flatten().any(|line| line.contains(INDEX)) {
             return Err(format!("the index is not used: {plan:?}"));
         }
         for freshness in ["strong", "any"] {
             let settings = [("partita.index_freshness", freshness)];
-            let connection = Connection::open(&self.cluster, self.cluster.entrances()[0], &settings).map_err(|error| error.to_string())?;
-            self.read_snapshot(&connection, &COLORS).await.ok_or("the children cannot be read")??;
+            let connection =
+                Connection::open(&self.cluster, self.cluster.entrances()[0], &settings)
+                    .map_err(|error| error.to_string())?;
+            self.read_snapshot(&connection, &COLORS)
+                .await
+                .ok_or("the children cannot be read")??;
         }
         Ok(())
     }

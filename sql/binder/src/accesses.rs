@@ -34,12 +34,14 @@ pub struct Accesses {
     pub(crate) dependencies: ColumnDependencies,
 }
 
-/// Which columns a definition depends on. As in PostgreSQL, a whole row depends on none of its columns until a field is selected from it.
+/// Which columns a definition depends on. As in PostgreSQL, a whole row depends on none of its
+/// columns until a field is selected from it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ColumnDependencies {
     /// Named directly, or through `*`, USING or NATURAL.
     pub(crate) named: BTreeSet<(Oid, i16)>,
-    /// The columns in whole rows, each with the row's type (`None`: anonymous) and its name as a field.
+    /// The columns in whole rows, each with the row's type (`None`: anonymous) and its name as a
+    /// field.
     pub(crate) in_rows: BTreeSet<(Option<Oid>, String, (Oid, i16))>,
     /// The fields that are selected from rows of a type; no name stands for all.
     pub(crate) fields: BTreeSet<(Option<Oid>, Option<String>)>,
@@ -49,8 +51,9 @@ impl ColumnDependencies {
     /// As relation and attnum.
     pub(crate) fn columns(self) -> BTreeSet<(Oid, i16)> {
         let Self { mut named, in_rows, fields } = self;
-        let selected =
-            in_rows.into_iter().filter(|(ty, name, _)| fields.contains(&(*ty, None)) || fields.contains(&(*ty, Some(name.clone()))));
+        let selected = in_rows.into_iter().filter(|(ty, name, _)| {
+            fields.contains(&(*ty, None)) || fields.contains(&(*ty, Some(name.clone())))
+        });
         named.extend(selected.map(|(.., column)| column));
         named
     }
@@ -59,7 +62,9 @@ impl ColumnDependencies {
 impl Accesses {
     /// The place of a use, which is new if there was none of the kind.
     pub fn of(&mut self, relation: Oid, through: Option<Oid>, kind: AccessKind) -> &mut Access {
-        let same = |known: &Access| (known.relation, known.through, known.kind) == (relation, through, kind);
+        let same = |known: &Access| {
+            (known.relation, known.through, known.kind) == (relation, through, kind)
+        };
         let at = self.relations.iter().position(same).unwrap_or_else(|| {
             self.relations.push(Access { relation, through, kind, columns: BTreeSet::new() });
             self.relations.len() - 1

@@ -29,21 +29,25 @@ pub struct OutputColumn {
     pub collation: Option<Collation>,
 }
 
-/// A query: the plan's output columns are `columns`, in order (the plan's own names are opaque). Parameters are placeholders `$n`.
+/// A query: the plan's output columns are `columns`, in order (the plan's own names are opaque).
+/// Parameters are placeholders `$n`.
 #[derive(Clone, Debug)]
 pub struct BoundQuery {
     pub plan: LogicalPlan,
     pub columns: Vec<OutputColumn>,
 }
 
-/// Expressions over the rows that a change wrote: RETURNING. The input schema is that of [`BoundInsert`], [`BoundUpdate`], [`BoundDelete`].
+/// Expressions over the rows that a change wrote: RETURNING. The input schema is that of
+/// [`BoundInsert`], [`BoundUpdate`], [`BoundDelete`].
 #[derive(Clone, Debug)]
 pub struct BoundReturning {
     pub expressions: Vec<Expr>,
     pub columns: Vec<OutputColumn>,
-    /// Types of the `from.<i>` columns, which stand at the end of the source's rows; of an INSERT into a partitioned table the oid of the row's partition.
+    /// Types of the `from.<i>` columns, which stand at the end of the source's rows; of an INSERT
+    /// into a partitioned table the oid of the row's partition.
     pub from_types: Vec<SqlType>,
-    /// With a subquery among the expressions: the list as a plan over the rows named [`WRITTEN_ROWS`], which are the columns `t.<i>` and then `from.<i>`.
+    /// With a subquery among the expressions: the list as a plan over the rows named
+    /// [`WRITTEN_ROWS`], which are the columns `t.<i>` and then `from.<i>`.
     pub plan: Option<LogicalPlan>,
 }
 
@@ -55,12 +59,13 @@ pub const WRITTEN_ROWS: &str = "written";
 pub enum ConflictAction {
     Nothing,
     Update {
-        /// (place in the table's visible columns, new value). Column names in the expressions: `t.<i>` the existing row's i-th visible column,
-        /// `excluded.<i>` the proposed one's.
+        /// (place in the table's visible columns, new value). Column names in the expressions:
+        /// `t.<i>` the existing row's i-th visible column, `excluded.<i>` the proposed one's.
         assignments: Vec<(usize, Expr)>,
         filter: Option<Expr>,
-        /// With a subquery among them: a plan over the rows named [`WRITTEN_ROWS`], the columns `t.<i>` and then `excluded.<i>`. It gives the assigned
-        /// values, and then whether the filter holds.
+        /// With a subquery among them: a plan over the rows named [`WRITTEN_ROWS`], the columns
+        /// `t.<i>` and then `excluded.<i>`. It gives the assigned values, and then whether the
+        /// filter holds.
         plan: Option<Box<LogicalPlan>>,
     },
 }
@@ -73,13 +78,14 @@ pub struct OnConflict {
     pub action: ConflictAction,
 }
 
-/// INSERT: the source gives the table's visible columns, all of them, in order, with defaults filled in and assignment casts applied.
-/// RETURNING and checks see columns named `t.<i>`.
+/// INSERT: the source gives the table's visible columns, all of them, in order, with defaults
+/// filled in and assignment casts applied. RETURNING and checks see columns named `t.<i>`.
 #[derive(Clone, Debug)]
 pub struct BoundInsert {
     pub target: Oid,
     pub source: LogicalPlan,
-    /// The rows, when the source is a VALUES list or a single row without any column reference: one expression for each visible column.
+    /// The rows, when the source is a VALUES list or a single row without any column reference: one
+    /// expression for each visible column.
     pub rows: Option<Vec<Vec<Expr>>>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Option<BoundReturning>,
@@ -94,11 +100,14 @@ pub struct ViewCheck {
     pub condition: Expr,
 }
 
-/// How many columns tell which row of a table one is: its key, its version, and the oid of its table, which may be one that inherits from the table named.
+/// How many columns tell which row of a table one is: its key, its version, and the oid of its
+/// table, which may be one that inherits from the table named.
 pub const ROW_IDENTITY: usize = 3;
 
-/// UPDATE: the source gives, for each row to change (each target row once at most): the row's identity ([`ROW_IDENTITY`]), the old visible columns, the new visible columns (all of them, cast), then the
-/// columns of FROM items that RETURNING names. RETURNING sees `t.<i>` (new values) and `from.<i>`.
+/// UPDATE: the source gives, for each row to change (each target row once at most): the row's
+/// identity ([`ROW_IDENTITY`]), the old visible columns, the new visible columns (all of them,
+/// cast), then the columns of FROM items that RETURNING names. RETURNING sees `t.<i>` (new values)
+/// and `from.<i>`.
 #[derive(Clone, Debug)]
 pub struct BoundUpdate {
     pub target: Oid,
@@ -106,13 +115,15 @@ pub struct BoundUpdate {
     /// Places in the visible columns that are assigned.
     pub assigned: Vec<usize>,
     pub returning: Option<BoundReturning>,
-    /// When there is no FROM and no subquery: the WHERE condition and the assignments over columns `t.<i>`, for the point path.
+    /// When there is no FROM and no subquery: the WHERE condition and the assignments over columns
+    /// `t.<i>`, for the point path.
     pub simple: Option<SimpleChange>,
     pub view_checks: Vec<ViewCheck>,
 }
 
-/// DELETE: the source gives the row's identity ([`ROW_IDENTITY`]), the old visible columns, then the columns of USING items that RETURNING names.
-/// RETURNING sees `t.<i>` (old values) and `from.<i>`.
+/// DELETE: the source gives the row's identity ([`ROW_IDENTITY`]), the old visible columns, then
+/// the columns of USING items that RETURNING names. RETURNING sees `t.<i>` (old values) and
+/// `from.<i>`.
 #[derive(Clone, Debug)]
 pub struct BoundDelete {
     pub target: Oid,
@@ -121,8 +132,9 @@ pub struct BoundDelete {
     pub simple: Option<SimpleChange>,
 }
 
-/// MERGE: the source gives the identity ([`ROW_IDENTITY`]) of the target's row (NULL without one), its old visible columns, what is to be done
-/// ([`MergeAction`]), and the new visible columns of an update or an insertion.
+/// MERGE: the source gives the identity ([`ROW_IDENTITY`]) of the target's row (NULL without one),
+/// its old visible columns, what is to be done ([`MergeAction`]), and the new visible columns of an
+/// update or an insertion.
 #[derive(Clone, Debug)]
 pub struct BoundMerge {
     pub target: Oid,
@@ -150,7 +162,8 @@ impl MergeAction {
     }
 }
 
-/// A statement that changes rows in its WITH list, or that reads a query of its WITH list more than once and must compute it once.
+/// A statement that changes rows in its WITH list, or that reads a query of its WITH list more than
+/// once and must compute it once.
 #[derive(Clone, Debug)]
 pub struct BoundParts {
     /// The WITH queries that are carried out before, in order.
@@ -180,8 +193,8 @@ pub struct SimpleChange {
     pub in_partitions: bool,
 }
 
-/// `SELECT … FROM one table WHERE …` without aggregates, windows, subqueries, DISTINCT or grouping: what the point path may take.
-/// Columns are named `t.<i>`.
+/// `SELECT … FROM one table WHERE …` without aggregates, windows, subqueries, DISTINCT or grouping:
+/// what the point path may take. Columns are named `t.<i>`.
 #[derive(Clone, Debug)]
 pub struct SimpleSelect {
     pub relation: Oid,
@@ -197,7 +210,8 @@ pub struct SimpleSelect {
     pub offset: Option<Expr>,
 }
 
-/// What becomes of a row that somebody else has locked. Where a table has several clauses, the last of these counts.
+/// What becomes of a row that somebody else has locked. Where a table has several clauses, the last
+/// of these counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LockPolicy {
     Wait,
@@ -213,8 +227,9 @@ pub struct BoundRowLock {
     pub policy: LockPolicy,
 }
 
-/// A query that locks the rows that it gives. The plan gives them in order, without LIMIT: first the result's columns, then the row's identity ([`ROW_IDENTITY`]) for
-/// each of the locks; a row that cannot be locked, or no longer matches, does not count for the limit.
+/// A query that locks the rows that it gives. The plan gives them in order, without LIMIT: first
+/// the result's columns, then the row's identity ([`ROW_IDENTITY`]) for each of the locks; a row
+/// that cannot be locked, or no longer matches, does not count for the limit.
 #[derive(Clone, Debug)]
 pub struct BoundLocking {
     pub plan: LogicalPlan,
@@ -223,18 +238,20 @@ pub struct BoundLocking {
     pub locks: Vec<BoundRowLock>,
     pub limit: Option<RowCount>,
     pub offset: Option<RowCount>,
-    /// Of one that depends on the rows of an outer query or of a part of the statement: the outer references. It is not carried out beforehand, but
-    /// called with their values like a function, whose oid is its number.
+    /// Of one that depends on the rows of an outer query or of a part of the statement: the outer
+    /// references. It is not carried out beforehand, but called with their values like a function,
+    /// whose oid is its number.
     pub called_with: Option<Vec<Expr>>,
 }
 
 impl BoundLocking {
     /// Its plan, and those of its counts.
     pub fn plans(&mut self) -> impl Iterator<Item = &mut LogicalPlan> {
-        let counts = self.limit.iter_mut().chain(&mut self.offset).filter_map(|count| match count {
-            RowCount::Value(_) => None,
-            RowCount::Query(plan) => Some(plan),
-        });
+        let counts =
+            self.limit.iter_mut().chain(&mut self.offset).filter_map(|count| match count {
+                RowCount::Value(_) => None,
+                RowCount::Query(plan) => Some(plan),
+            });
         counts.chain([&mut self.plan])
     }
 }
@@ -250,7 +267,10 @@ pub enum RowCount {
 
 impl BoundStatement {
     /// Does something with each plan in it.
-    pub fn for_each_plan<E>(&mut self, act: &mut impl FnMut(&mut LogicalPlan) -> Result<(), E>) -> Result<(), E> {
+    pub fn for_each_plan<E>(
+        &mut self,
+        act: &mut impl FnMut(&mut LogicalPlan) -> Result<(), E>,
+    ) -> Result<(), E> {
         let returning = match self {
             Self::Insert(insert) => insert.returning.as_mut(),
             Self::Update(update) => update.returning.as_mut(),
@@ -285,7 +305,8 @@ impl BoundStatement {
         }
     }
 
-    /// The tables whose rows it may change, `Some(None)` for any; `None` for a statement that changes none.
+    /// The tables whose rows it may change, `Some(None)` for any; `None` for a statement that
+    /// changes none.
     pub fn written_tables(&self) -> Option<Option<Vec<Oid>>> {
         match self {
             Self::Insert(insert) => Some(Some(vec![insert.target])),
@@ -293,9 +314,12 @@ impl BoundStatement {
             Self::Delete(delete) => Some(Some(vec![delete.target])),
             Self::Merge(merge) => Some(Some(vec![merge.target])),
             Self::Parts(bound) => {
-                let all = bound.parts.iter().map(|part| &part.statement).chain([bound.main.as_ref()]);
+                let all =
+                    bound.parts.iter().map(|part| &part.statement).chain([bound.main.as_ref()]);
                 let written: Vec<Option<Vec<Oid>>> = all.filter_map(Self::written_tables).collect();
-                (!written.is_empty()).then(|| written.into_iter().collect::<Option<Vec<_>>>().map(|tables| tables.concat()))
+                (!written.is_empty()).then(|| {
+                    written.into_iter().collect::<Option<Vec<_>>>().map(|tables| tables.concat())
+                })
             }
             Self::Explain { analyze: true, statement, .. } => statement.written_tables(),
             Self::Utility(_) => Some(None),
@@ -304,7 +328,8 @@ impl BoundStatement {
     }
 }
 
-/// A statement, bound. Statements without expressions stay as the parser left them: whoever executes them reads the tree.
+/// A statement, bound. Statements without expressions stay as the parser left them: whoever
+/// executes them reads the tree.
 #[derive(Clone, Debug)]
 pub enum BoundStatement {
     Query {
@@ -374,7 +399,8 @@ pub struct BoundDeclare {
     /// `None`: neither SCROLL nor NO SCROLL.
     pub scroll: Option<bool>,
     pub hold: bool,
-    /// The tables whose rows' keys stand behind the columns of the query, and behind each key the oid of the row's own table.
+    /// The tables whose rows' keys stand behind the columns of the query, and behind each key the
+    /// oid of the row's own table.
     pub keys: Vec<Oid>,
     /// A query, alone or with parts.
     pub statement: BoundStatement,
@@ -384,14 +410,16 @@ pub struct BoundDeclare {
 #[derive(Clone, Debug)]
 pub struct Bound {
     pub statement: BoundStatement,
-    /// Queries that lock rows, in the order in which they are carried out before the statement; scans of
-    /// [`crate::LockedRows`] stand for their rows, in the statement and in later ones of them.
+    /// Queries that lock rows, in the order in which they are carried out before the statement;
+    /// scans of [`crate::LockedRows`] stand for their rows, in the statement and in later ones of
+    /// them.
     pub locking: Vec<BoundLocking>,
     pub parameters: Vec<SqlType>,
     /// What it reads and writes.
     pub accesses: crate::accesses::Accesses,
     /// Whether it calls functions that users made: they may do anything in its transaction.
     pub calls_routines: bool,
-    /// Whether it returns the `xmin` of rows that it writes, which must therefore be [stamped](common::row::stamp).
+    /// Whether it returns the `xmin` of rows that it writes, which must therefore be
+    /// [stamped](common::row::stamp).
     pub stamps_rows: bool,
 }

@@ -1,7 +1,9 @@
-//! The [`Binder`], which holds the state of binding one statement, and the types that all parts of binding share.
+//! The [`Binder`], which holds the state of binding one statement, and the types that all parts of
+//! binding share.
 //!
-//! A query is bound to a [`relation::Relation`]: a plan and its output columns, each with an opaque unique name (`name␁q3_0`) and an SQL type. The names of
-//! the SQL text exist only in [`scope`]s, while a query is being bound.
+//! A query is bound to a [`relation::Relation`]: a plan and its output columns, each with an opaque
+//! unique name (`name␁q3_0`) and an SQL type. The names of the SQL text exist only in [`scope`]s,
+//! while a query is being bound.
 //!
 //! | module | subject |
 //! | --- | --- |
@@ -79,13 +81,17 @@ pub(crate) struct Binder<'a> {
     pub(crate) locked_names: RefCell<Vec<String>>,
     /// WITH queries that are carried out by themselves.
     pub(crate) parts: RefCell<Vec<BoundPart>>,
-    /// Output columns that are literals of an open type, each with its literal: a set operation or an INSERT decides what they are.
+    /// Output columns that are literals of an open type, each with its literal: a set operation or
+    /// an INSERT decides what they are.
     pub(crate) open_literals: RefCell<HashMap<Expr, TypedExpr>>,
-    /// Where columns stand for the first time outside of aggregates: grouping may refuse them later.
+    /// Where columns stand for the first time outside of aggregates: grouping may refuse them
+    /// later.
     pub(crate) column_places: RefCell<HashMap<Column, Location>>,
-    /// The columns of JOIN … USING that are computed, each with what it is: grouping by that will do.
+    /// The columns of JOIN … USING that are computed, each with what it is: grouping by that will
+    /// do.
     pub(crate) merged_values: RefCell<HashMap<Expr, Expr>>,
-    /// Whether the next SELECT leaves output columns of an open type open, for a set operation or an INSERT around it.
+    /// Whether the next SELECT leaves output columns of an open type open, for a set operation or
+    /// an INSERT around it.
     pub(crate) keeps_open: Cell<bool>,
     /// What is bound now is bound again later ([`Self::on_trial`]).
     pub(crate) is_on_trial: Cell<bool>,
@@ -96,12 +102,18 @@ pub(crate) struct Binder<'a> {
     pub(crate) expansions: Cell<usize>,
 }
 
-/// A part that is bound in several ways to find out what it means, with such parts inside, takes twice the time for each of them. Nobody waits for more
-/// than so many expressions beyond what the text has.
+/// A part that is bound in several ways to find out what it means, with such parts inside, takes
+/// twice the time for each of them. Nobody waits for more than so many expressions beyond what the
+/// text has.
 const STEPS_MAX: usize = 1_000_000;
 
 impl<'a> Binder<'a> {
-    pub(crate) fn new(view: &'a dyn CatalogView, settings: &'a SessionSettings, parameters: &'a ParameterTypes, source: &'a str) -> Self {
+    pub(crate) fn new(
+        view: &'a dyn CatalogView,
+        settings: &'a SessionSettings,
+        parameters: &'a ParameterTypes,
+        source: &'a str,
+    ) -> Self {
         Self {
             view,
             settings: Reading::new(settings),
@@ -149,7 +161,11 @@ impl<'a> Binder<'a> {
 
     /// Where an identifier stands in the text.
     pub(crate) fn position(&self, ident: &Ident) -> Option<u32> {
-        if self.views.borrow().is_empty() { syntax::position::position_of(ident.span.start, self.source) } else { None }
+        if self.views.borrow().is_empty() {
+            syntax::position::position_of(ident.span.start, self.source)
+        } else {
+            None
+        }
     }
 
     /// An error at the place of an identifier.
@@ -158,13 +174,15 @@ impl<'a> Binder<'a> {
     }
 }
 
-/// The name of a column in a plan: its name in SQL, and what makes it the only one of the name. DataFusion gives columns of several relations one
-/// qualifier when it joins a subquery, so the qualifier alone does not do.
+/// The name of a column in a plan: its name in SQL, and what makes it the only one of the name.
+/// DataFusion gives columns of several relations one qualifier when it joins a subquery, so the
+/// qualifier alone does not do.
 pub(crate) fn plan_name(name: &str, unique: &str) -> String {
     format!("{name}{}{unique}", functions::typed_expr::PLAN_NAME_SEPARATOR)
 }
 
-/// Whether an expression must be computed by a plan: it has a subquery, or calls a function that waits or that a user made.
+/// Whether an expression must be computed by a plan: it has a subquery, or calls a function that
+/// waits or that a user made.
 pub(crate) fn needs_plan(expr: &Expr) -> bool {
     functions::effects::waits(expr) || has_subquery(expr) || functions::routines::has_call(expr)
 }

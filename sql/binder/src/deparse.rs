@@ -1,13 +1,16 @@
-//! Queries and expressions as PostgreSQL writes them: columns with their tables, `*` as the columns that it stood for, and every cast that binding adds.
+//! Queries and expressions as PostgreSQL writes them: columns with their tables, `*` as the columns
+//! that it stood for, and every cast that binding adds.
 //!
-//! The catalog keeps definitions as text ([`crate::pinning`]). Here a definition is bound once more, part by part: what a name means and of which type a part
-//! is comes from the binder, and what is written of it is put together from the text of its parts.
+//! The catalog keeps definitions as text ([`crate::pinning`]). Here a definition is bound once
+//! more, part by part: what a name means and of which type a part is comes from the binder, and
+//! what is written of it is put together from the text of its parts.
 //!
-//! PostgreSQL has two forms. The plain one puts each operator in parentheses; the pretty one leaves out those that nobody needs, by rules of its own
-//! ([`Form`]). The layout is the same.
+//! PostgreSQL has two forms. The plain one puts each operator in parentheses; the pretty one leaves
+//! out those that nobody needs, by rules of its own ([`Form`]). The layout is the same.
 //!
-//! A dump must be able to run what is written here. So the text is bound once more, and where the casts that PostgreSQL shows make it invalid or change
-//! its types, the definition is written without them.
+//! A dump must be able to run what is written here. So the text is bound once more, and where the
+//! casts that PostgreSQL shows make it invalid or change its types, the definition is written
+//! without them.
 //!
 //! | file | what it writes |
 //! | --- | --- |
@@ -70,7 +73,8 @@ const BY_ITSELF: &str = "expressions";
 /// The name of the row of a domain's conditions, whose only column is the value.
 pub const DOMAIN: &str = "\u{1}domain";
 
-/// What surrounds an expression that is no query's: rows under their names; a name that is empty is not written.
+/// What surrounds an expression that is no query's: rows under their names; a name that is empty is
+/// not written.
 pub type Rows<'a> = &'a [(&'a str, &'a [(String, SqlType)])];
 
 impl Deparser<'_> {
@@ -83,21 +87,27 @@ impl Deparser<'_> {
         let wanted = self.column_types(view, true);
         let write = |writer: &Writer<'_, '_>| {
             let naming = Naming { names: Some(names), is_visible: true };
-            let text = binder.in_definition(|| writer.query(&query, &Around::default(), &naming, 0))?;
+            let text =
+                binder.in_definition(|| writer.query(&query, &Around::default(), &naming, 0))?;
             Ok(format!("{};", finished(&text)))
         };
         self.checked(&binder, write, |text: &String| {
-            self.column_types(&Arc::new(ViewInfo { query: text.clone(), ..ViewInfo::clone(view) }), false) == wanted
+            self.column_types(
+                &Arc::new(ViewInfo { query: text.clone(), ..ViewInfo::clone(view) }),
+                false,
+            ) == wanted
         })
     }
 
-    /// The types of a query's columns; `None` when it is refused. Unless `is_stored`, its names mean what they mean to the reader.
+    /// The types of a query's columns; `None` when it is refused. Unless `is_stored`, its names
+    /// mean what they mean to the reader.
     fn column_types(&self, view: &Arc<ViewInfo>, is_stored: bool) -> Option<Vec<Oid>> {
         let query = crate::view::query_of(view).ok()?;
         let parameters = ParameterTypes::default();
         let binder = Binder::new(self.view, self.settings, &parameters, "");
         binder.views.borrow_mut().push(Arc::clone(view));
-        let bind = || binder.query(&query, None, None).and_then(|relation| binder.settled(relation));
+        let bind =
+            || binder.query(&query, None, None).and_then(|relation| binder.settled(relation));
         let relation = if is_stored { binder.in_definition(bind) } else { bind() };
         Some(relation.ok()?.columns.iter().map(|column| column.value.ty.oid()).collect())
     }
@@ -109,7 +119,9 @@ impl Deparser<'_> {
         write: impl Fn(&Writer<'_, '_>) -> Result<T>,
         is_valid: impl Fn(&T) -> bool,
     ) -> Result<T> {
-        let attempt = |shows_casts| write(&Writer { binder, settings: self.settings, pretty: self.pretty, shows_casts });
+        let attempt = |shows_casts| {
+            write(&Writer { binder, settings: self.settings, pretty: self.pretty, shows_casts })
+        };
         match attempt(true) {
             Ok(written) if is_valid(&written) => Ok(written),
             Ok(written) => Ok(attempt(false).ok().filter(is_valid).unwrap_or(written)),
@@ -118,24 +130,43 @@ impl Deparser<'_> {
     }
 
     /// An expression over these rows. `ty`: what a constant without a type is read as.
-    pub fn expression(&self, text: &str, rows: Rows<'_>, ty: Option<SqlType>) -> Result<Definition> {
+    pub fn expression(
+        &self,
+        text: &str,
+        rows: Rows<'_>,
+        ty: Option<SqlType>,
+    ) -> Result<Definition> {
         let tree = parse::parse_expression(text)?;
         let parameters = ParameterTypes::default();
         let binder = Binder::new(self.view, self.settings, &parameters, text);
         let mut scope = Scope::default();
         for (name, columns) in rows {
-            let named: Vec<_> = columns.iter().map(|(name, ty)| (name.clone(), *ty, None)).collect();
+            let named: Vec<_> =
+                columns.iter().map(|(name, ty)| (name.clone(), *ty, None)).collect();
             let row = Scope::of_row(if name.is_empty() { "t" } else { name }, &named).tables;
-            scope.tables.extend(row.into_iter().map(|table| ScopeTable { name: (*name).to_owned(), ..table }));
+            scope.tables.extend(
+                row.into_iter().map(|table| ScopeTable { name: (*name).to_owned(), ..table }),
+            );
         }
         let items = rows.iter().map(|(name, columns)| {
             // A domain's value is no column, and is written as the keyword that it is.
-            let shown = |(column, _): &(String, SqlType)| if *name == DOMAIN { column.to_ascii_uppercase() } else { quote_ident(column) };
+            let shown = |(column, _): &(String, SqlType)| {
+                if *name == DOMAIN { column.to_ascii_uppercase() } else { quote_ident(column) }
+            };
             let columns = columns.iter().map(shown).collect();
-            Item { name: if *name == DOMAIN { String::new() } else { (*name).to_owned() }, columns, is_renamed: false }
+            Item {
+                name: if *name == DOMAIN { String::new() } else { (*name).to_owned() },
+                columns,
+                is_renamed: false,
+            }
         });
         let items = items.collect();
-        let level = Level { env: &Environment::new(&scope, None, None, BY_ITSELF), items, outer: None, taken: Vec::new() };
+        let level = Level {
+            env: &Environment::new(&scope, None, None, BY_ITSELF),
+            items,
+            outer: None,
+            taken: Vec::new(),
+        };
         let write = |writer: &Writer<'_, '_>| {
             let written = binder.in_definition(|| {
                 let written = writer.expression(&tree, &level, 0)?;
@@ -148,8 +179,14 @@ impl Deparser<'_> {
             Ok(Definition { text: finished(&written.text), is_name_or_call })
         };
         self.checked(&binder, write, |written: &Definition| {
-            let bound = parse::parse_expression(&written.text).ok().and_then(|again| binder.expression(&again, level.env).ok());
-            bound.is_some_and(|bound| ty.is_none_or(|ty| resolve::cast(&binder.cx(), bound, ty, CastContext::Assignment).is_ok()))
+            let bound = parse::parse_expression(&written.text)
+                .ok()
+                .and_then(|again| binder.expression(&again, level.env).ok());
+            bound.is_some_and(|bound| {
+                ty.is_none_or(|ty| {
+                    resolve::cast(&binder.cx(), bound, ty, CastContext::Assignment).is_ok()
+                })
+            })
         })
     }
 }
@@ -260,7 +297,14 @@ struct Written {
 
 impl Written {
     fn new(text: impl Into<String>, ty: impl Into<SqlType>, form: Form) -> Self {
-        Self { text: text.into(), ty: ty.into(), form, open: None, entries: None, has_columns: false }
+        Self {
+            text: text.into(),
+            ty: ty.into(),
+            form,
+            open: None,
+            entries: None,
+            has_columns: false,
+        }
     }
 
     /// The same, noting that parts of it may name columns.
@@ -279,7 +323,12 @@ impl Writer<'_, '_> {
     /// An expression beside an operator.
     fn operand(&self, part: &Written) -> String {
         match part.form {
-            Form::Column | Form::Call | Form::Cast | Form::Choice | Form::Plain | Form::WholeRow => part.text.clone(),
+            Form::Column
+            | Form::Call
+            | Form::Cast
+            | Form::Choice
+            | Form::Plain
+            | Form::WholeRow => part.text.clone(),
             _ if self.pretty => format!("({})", part.text),
             _ => part.text.clone(),
         }

@@ -1,7 +1,9 @@
-//! INSERT, UPDATE, DELETE and MERGE. Each is bound to a query that produces the rows to write; the executor writes them.
+//! INSERT, UPDATE, DELETE and MERGE. Each is bound to a query that produces the rows to write; the
+//! executor writes them.
 //!
-//! `target` finds the relation that is written, `assignments` binds SET lists and defaults, and `returning` binds RETURNING. `on_conflict` binds ON CONFLICT,
-//! and `conflict_target` finds the unique key that it names. DML on views is in [`crate::view::updatable`].
+//! `target` finds the relation that is written, `assignments` binds SET lists and defaults, and
+//! `returning` binds RETURNING. `on_conflict` binds ON CONFLICT, and `conflict_target` finds the
+//! unique key that it names. DML on views is in [`crate::view::updatable`].
 
 mod assignments;
 pub(crate) mod conflict_target;

@@ -70,7 +70,11 @@ impl SqlError for BindError {
             Self::Function(error) => error.report(),
             Self::Plan(error) => match find_report(error) {
                 Some(report) => report.clone(),
-                None => Report::new(SqlState::FEATURE_NOT_SUPPORTED, "this form of query is not supported").with_detail(error.to_string()),
+                None => Report::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "this form of query is not supported",
+                )
+                .with_detail(error.to_string()),
             },
         }
     }

@@ -1,4 +1,5 @@
-//! Expressions. This file dispatches on the kind of expression, and binds column references, casts, CASE and arrays.
+//! Expressions. This file dispatches on the kind of expression, and binds column references, casts,
+//! CASE and arrays.
 //!
 //! | module | subject |
 //! | --- | --- |
@@ -40,7 +41,9 @@ use functions::collation::common_collation;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{AccessExpr, BinaryOperator, CaseWhen, CastKind, Expr as Tree, Ident, Subscript, UnaryOperator};
+use sqlparser::ast::{
+    AccessExpr, BinaryOperator, CaseWhen, CastKind, Expr as Tree, Ident, Subscript, UnaryOperator,
+};
 use syntax::ident::{ident_name, is_bare_function};
 use syntax::operator::OperatorName;
 
@@ -76,26 +79,39 @@ impl Binder<'_> {
             Tree::Identifier(ident) => self.column(ident, env),
             Tree::CompoundIdentifier(parts) => self.qualified_column(parts, env),
             Tree::BinaryOp { left, op, right } => self.binary(left, op, right, env),
-            Tree::UnaryOp { op: UnaryOperator::Not, expr } if is_in_subquery(expr) => match unnested(expr) {
-                Tree::InSubquery { expr, subquery, negated } => {
-                    let left = self.row_entries(expr, env)?;
-                    self.in_subquery(left, subquery, !negated, env)
+            Tree::UnaryOp { op: UnaryOperator::Not, expr } if is_in_subquery(expr) => {
+                match unnested(expr) {
+                    Tree::InSubquery { expr, subquery, negated } => {
+                        let left = self.row_entries(expr, env)?;
+                        self.in_subquery(left, subquery, !negated, env)
+                    }
+                    other => self.unary(UnaryOperator::Not, other, env),
                 }
-                other => self.unary(UnaryOperator::Not, other, env),
-            },
+            }
             Tree::UnaryOp { op, expr } => self.unary(*op, expr, env),
             Tree::Nested(inner) => self.expression(inner, env),
             Tree::Function(function) => self.function(function, env),
-            Tree::Cast { expr, data_type, .. } if let Some(wants_array) = type_name::polymorphic(data_type) => {
+            Tree::Cast { expr, data_type, .. }
+                if let Some(wants_array) = type_name::polymorphic(data_type) =>
+            {
                 let value = self.expression(expr, env)?;
                 if wants_array && !value.ty.is_array {
-                    return Err(BindError::new(SqlState::CANNOT_COERCE, format!("cannot cast type {} to anyarray", value.ty)));
+                    return Err(BindError::new(
+                        SqlState::CANNOT_COERCE,
+                        format!("cannot cast type {} to anyarray", value.ty),
+                    ));
                 }
                 Ok(value)
             }
-            Tree::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None } => {
-                let named = type_name::named_type(data_type, &self.settings)
-                    .map_err(|error| self.at_cast(expr, data_type, self.missing_type(data_type, error)))?;
+            Tree::Cast {
+                kind: CastKind::Cast | CastKind::DoubleColon,
+                expr,
+                data_type,
+                format: None,
+            } => {
+                let named = type_name::named_type(data_type, &self.settings).map_err(|error| {
+                    self.at_cast(expr, data_type, self.missing_type(data_type, error))
+                })?;
                 let value = match expr.as_ref() {
                     Tree::Array(array) if array.named && named.ty.is_array => {
                         let array = self.array_as(array, named.ty.without_alias(), env)?;
@@ -107,12 +123,16 @@ impl Binder<'_> {
                     return Ok(value);
                 }
                 let is_constant = value.is_unknown();
-                let cast = self.cast_to(value, named.ty).and_then(|value| self.in_domain(value, &named, is_constant));
+                let cast = self
+                    .cast_to(value, named.ty)
+                    .and_then(|value| self.in_domain(value, &named, is_constant));
                 cast.map_err(|error| self.at_constant(expr, error))
             }
             Tree::TypedString(typed) => self.typed_string(typed),
             Tree::Interval(interval) => self.interval(interval),
-            Tree::Case { operand, conditions, else_result, .. } => self.case(operand.as_deref(), conditions, else_result.as_deref(), env),
+            Tree::Case { operand, conditions, else_result, .. } => {
+                self.case(operand.as_deref(), conditions, else_result.as_deref(), env)
+            }
             Tree::Subquery(query) => self.scalar_subquery(query, env),
             Tree::Exists { subquery, negated } => self.exists(subquery, *negated, env),
             Tree::InSubquery { expr, subquery, negated } => {
@@ -123,7 +143,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The left side of IN: a row's entries, or the one value. They are values, whatever becomes of the whole.
+    /// The left side of IN: a row's entries, or the one value. They are values, whatever becomes of
+    /// the whole.
     pub(crate) fn row_entries(&self, tree: &Tree, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
         let truth = env.truth.replace(Truth::Value);
         let entries = match operators::spread_row(tree) {
@@ -138,7 +159,9 @@ impl Binder<'_> {
     fn predicate(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
         match tree {
             Tree::InList { expr, list, negated } => self.in_list(expr, list, *negated, env),
-            Tree::Between { expr, negated, low, high } => self.between(expr, low, high, *negated, env),
+            Tree::Between { expr, negated, low, high } => {
+                self.between(expr, low, high, *negated, env)
+            }
             Tree::IsNull(inner) => self.is_null(inner, false, env),
             Tree::IsNotNull(inner) => self.is_null(inner, true, env),
             Tree::IsTrue(inner) => self.truth(inner, Expr::IsTrue, "IS TRUE", env),
@@ -146,23 +169,45 @@ impl Binder<'_> {
             Tree::IsFalse(inner) => self.truth(inner, Expr::IsFalse, "IS FALSE", env),
             Tree::IsNotFalse(inner) => self.truth(inner, Expr::IsNotFalse, "IS NOT FALSE", env),
             Tree::IsUnknown(inner) => self.truth(inner, Expr::IsUnknown, "IS UNKNOWN", env),
-            Tree::IsNotUnknown(inner) => self.truth(inner, Expr::IsNotUnknown, "IS NOT UNKNOWN", env),
+            Tree::IsNotUnknown(inner) => {
+                self.truth(inner, Expr::IsNotUnknown, "IS NOT UNKNOWN", env)
+            }
             Tree::IsDistinctFrom(left, right) => self.is_distinct(left, right, false, env),
             Tree::IsNotDistinctFrom(left, right) => self.is_distinct(left, right, true, env),
-            Tree::Like { negated, expr, pattern, escape_char, .. } => {
-                self.like(if *negated { "!~~" } else { "~~" }, expr, pattern, escape_char.as_deref(), env)
+            Tree::Like { negated, expr, pattern, escape_char, .. } => self.like(
+                if *negated { "!~~" } else { "~~" },
+                expr,
+                pattern,
+                escape_char.as_deref(),
+                env,
+            ),
+            Tree::ILike { negated, expr, pattern, escape_char, .. } => self.like(
+                if *negated { "!~~*" } else { "~~*" },
+                expr,
+                pattern,
+                escape_char.as_deref(),
+                env,
+            ),
+            Tree::SimilarTo { negated, expr, pattern, escape_char } => {
+                self.similar(expr, pattern, escape_char.as_deref(), *negated, env)
             }
-            Tree::ILike { negated, expr, pattern, escape_char, .. } => {
-                self.like(if *negated { "!~~*" } else { "~~*" }, expr, pattern, escape_char.as_deref(), env)
+            Tree::AnyOp { left, compare_op, right, .. } => {
+                self.any_all(left, &OperatorName::of_binary(compare_op), right, false, env)
             }
-            Tree::SimilarTo { negated, expr, pattern, escape_char } => self.similar(expr, pattern, escape_char.as_deref(), *negated, env),
-            Tree::AnyOp { left, compare_op, right, .. } => self.any_all(left, &OperatorName::of_binary(compare_op), right, false, env),
-            Tree::AllOp { left, compare_op, right } => self.any_all(left, &OperatorName::of_binary(compare_op), right, true, env),
-            Tree::AtTimeZone { timestamp, time_zone } => self.at_time_zone(timestamp, time_zone, env),
+            Tree::AllOp { left, compare_op, right } => {
+                self.any_all(left, &OperatorName::of_binary(compare_op), right, true, env)
+            }
+            Tree::AtTimeZone { timestamp, time_zone } => {
+                self.at_time_zone(timestamp, time_zone, env)
+            }
             Tree::Collate { expr, collation } => self.collate(expr, collation, env),
             Tree::Array(array) if array.named => self.array(array, env),
-            Tree::Array(_) => Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"[\"")),
-            Tree::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain, env),
+            Tree::Array(_) => {
+                Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"[\""))
+            }
+            Tree::CompoundFieldAccess { root, access_chain } => {
+                self.access(root, access_chain, env)
+            }
             Tree::Extract { .. }
             | Tree::Position { .. }
             | Tree::Substring { .. }
@@ -190,26 +235,42 @@ impl Binder<'_> {
     }
 
     /// `ARRAY[…]::ty`: each element is cast for itself.
-    fn array_as(&self, array: &sqlparser::ast::Array, ty: SqlType, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn array_as(
+        &self,
+        array: &sqlparser::ast::Array,
+        ty: SqlType,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let mut elements = Vec::with_capacity(array.elem.len());
         for tree in &array.elem {
             elements.push(match tree {
                 Tree::Array(inner) if !inner.named => self.array_as(inner, ty, env)?,
                 tree => {
                     let value = self.expression(tree, env)?;
-                    let part = if value.ty.is_array && !value.ty.is_domain_over_arrays() { ty } else { ty.element() };
+                    let part = if value.ty.is_array && !value.ty.is_domain_over_arrays() {
+                        ty
+                    } else {
+                        ty.element()
+                    };
                     self.cast_to(value, part).map_err(|error| self.placed(tree, error))?
                 }
             });
         }
-        let is_empty = |value: &TypedExpr| resolve::constant(&value.expr, value.ty) == Some(Datum::Array(Array::default()));
+        let is_empty = |value: &TypedExpr| {
+            resolve::constant(&value.expr, value.ty) == Some(Datum::Array(Array::default()))
+        };
         if elements.iter().all(|value| value.ty == ty && is_empty(value)) {
             return Ok(resolve::literal(&Datum::Array(Array::default()), ty));
         }
         Ok(resolve::array_constructor(&self.cx(), elements)?)
     }
 
-    pub(crate) fn is_null(&self, tree: &Tree, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn is_null(
+        &self,
+        tree: &Tree,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let entries = match (operators::spread_row(tree), self.item_of(tree, env)?) {
             (Some(entries), _) => self.entries(&entries, env)?,
             (None, Some(item)) if !item.is_value => {
@@ -236,11 +297,23 @@ impl Binder<'_> {
         Ok(TypedExpr::new(all.unwrap_or_else(|| datafusion::logical_expr::lit(true)), Scalar::Bool))
     }
 
-    fn truth(&self, tree: &Tree, test: fn(Box<Expr>) -> Expr, name: &str, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn truth(
+        &self,
+        tree: &Tree,
+        test: fn(Box<Expr>) -> Expr,
+        name: &str,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         Ok(TypedExpr::new(test(Box::new(self.condition(tree, env, name)?)), Scalar::Bool))
     }
 
-    fn case(&self, operand: Option<&Tree>, conditions: &[CaseWhen], otherwise: Option<&Tree>, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn case(
+        &self,
+        operand: Option<&Tree>,
+        conditions: &[CaseWhen],
+        otherwise: Option<&Tree>,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let cx = self.cx();
         let operand = operand.map(|tree| self.expression(tree, env)).transpose()?;
         let operand = operand.map(|value| resolve::settle_unknown(&cx, value)).transpose()?;
@@ -262,11 +335,16 @@ impl Binder<'_> {
         if let Some(otherwise) = otherwise {
             results.push(self.expression(otherwise, env)?);
         }
-        if whens.iter().chain(results.iter().map(|result| &result.expr)).any(crate::context::placeholders::has_set) {
+        if whens
+            .iter()
+            .chain(results.iter().map(|result| &result.expr))
+            .any(crate::context::placeholders::has_set)
+        {
             return Err(sets_not_allowed("CASE"));
         }
         // PostgreSQL looks at ELSE first when it chooses the type.
-        let mut trees: Vec<&Tree> = conditions.iter().map(|when| &when.result).chain(otherwise).collect();
+        let mut trees: Vec<&Tree> =
+            conditions.iter().map(|when| &when.result).chain(otherwise).collect();
         let what = if otherwise.is_some() { resolve::CASE_WITH_ELSE } else { "CASE" };
         if otherwise.is_some() {
             results.rotate_right(1);
@@ -274,7 +352,11 @@ impl Binder<'_> {
         }
         let ty = self.common_type(&trees, &results, what)?;
         // The NULL that stands for ELSE is of no domain.
-        let ty = if otherwise.is_none() && (!ty.is_array || ty.is_domain_over_arrays()) { ty.without_alias() } else { ty };
+        let ty = if otherwise.is_none() && (!ty.is_array || ty.is_domain_over_arrays()) {
+            ty.without_alias()
+        } else {
+            ty
+        };
         let mut cast = Vec::with_capacity(results.len());
         for result in results {
             cast.push(resolve::cast(&cx, result, ty, CastContext::Implicit)?);
@@ -284,32 +366,51 @@ impl Binder<'_> {
         // What answers something else each time is computed once, and looked up among the values.
         let mut once = functions::effects::case_operand(&whens);
         if operand.is_some_and(|value| value.expr.is_volatile()) {
-            let keys = resolve::unify(&cx, compared, "CASE")?.0.into_iter().map(|value| Ok(resolve::group_key_expr(&cx, value)?.expr));
+            let keys = resolve::unify(&cx, compared, "CASE")?
+                .0
+                .into_iter()
+                .map(|value| Ok(resolve::group_key_expr(&cx, value)?.expr));
             whens = keys.collect::<Result<_>>()?;
             once = Some(Box::new(whens.remove(0)));
         }
         let model = cast.first().cloned();
-        let when_then_expr = whens.into_iter().zip(cast).map(|(w, r)| (Box::new(w), Box::new(r.expr))).collect();
+        let when_then_expr =
+            whens.into_iter().zip(cast).map(|(w, r)| (Box::new(w), Box::new(r.expr))).collect();
         let otherwise = match otherwise {
             Some(otherwise) => otherwise.expr,
             None => resolve::literal(&Datum::Null, ty).expr,
         };
-        let expr = Expr::Case(Case { expr: once, when_then_expr, else_expr: Some(Box::new(otherwise)) });
+        let expr =
+            Expr::Case(Case { expr: once, when_then_expr, else_expr: Some(Box::new(otherwise)) });
         Ok(match model {
-            Some(model) => {
-                TypedExpr { expr, ty: if trees.len() > conditions.len() { ty } else { ty.without_typmod() }, collation, ..model }
-            }
+            Some(model) => TypedExpr {
+                expr,
+                ty: if trees.len() > conditions.len() { ty } else { ty.without_typmod() },
+                collation,
+                ..model
+            },
             None => TypedExpr::new(expr, ty),
         })
     }
 
-    fn collate(&self, tree: &Tree, collation: &sqlparser::ast::ObjectName, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn collate(
+        &self,
+        tree: &Tree,
+        collation: &sqlparser::ast::ObjectName,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let collation = collation::named_collation(collation, &self.settings)?;
         Ok(functions::collation::collate(self.expression(tree, env)?, collation)?)
     }
 
-    /// `a[1]`, `t.a[1]`, `(t.c).f`: the names before the first subscript are a column's, those in other places are of columns in rows.
-    fn access(&self, root: &Tree, chain: &[AccessExpr], env: &Environment<'_>) -> Result<TypedExpr> {
+    /// `a[1]`, `t.a[1]`, `(t.c).f`: the names before the first subscript are a column's, those in
+    /// other places are of columns in rows.
+    fn access(
+        &self,
+        root: &Tree,
+        chain: &[AccessExpr],
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         // `(t).column.field` of a FROM item, where `t.column` is all that a name says.
         let is_item = matches!(root, Tree::Nested(_)) && self.item_of(root, env)?.is_some();
         let mut names = match (root, unnested(root)) {
@@ -325,28 +426,47 @@ impl Binder<'_> {
             names.extend(dotted.take(if is_item { 1 } else { chain.len() }));
         }
         let qualified = names.len() > 1;
-        let mut value = if qualified { self.qualified_column(&names, env)? } else { self.expression(root, env)? };
+        let mut value = if qualified {
+            self.qualified_column(&names, env)?
+        } else {
+            self.expression(root, env)?
+        };
         let mut subscripts = Vec::new();
         for access in chain.iter().skip(names.len().saturating_sub(1)) {
             match access {
-                AccessExpr::Subscript(subscript) => subscripts.push(self.subscript(subscript, env)?),
+                AccessExpr::Subscript(subscript) => {
+                    subscripts.push(self.subscript(subscript, env)?)
+                }
                 AccessExpr::Dot(Tree::Identifier(name)) if !matches!(root, Tree::Value(_)) => {
                     value = self.subscripted(value, std::mem::take(&mut subscripts))?;
                     value = self.field_or_call(value, name, env)?;
                 }
                 AccessExpr::Dot(other) => {
-                    let near = if matches!(root, Tree::Value(_)) { ".".to_owned() } else { other.to_string() };
-                    return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{near}\"")));
+                    let near = if matches!(root, Tree::Value(_)) {
+                        ".".to_owned()
+                    } else {
+                        other.to_string()
+                    };
+                    return Err(BindError::new(
+                        SqlState::SYNTAX_ERROR,
+                        format!("syntax error at or near \"{near}\""),
+                    ));
                 }
             }
         }
         self.subscripted(value, subscripts)
     }
 
-    fn subscripted(&self, value: TypedExpr, subscripts: Vec<resolve::Subscript>) -> Result<TypedExpr> {
+    fn subscripted(
+        &self,
+        value: TypedExpr,
+        subscripts: Vec<resolve::Subscript>,
+    ) -> Result<TypedExpr> {
         match (subscripts.as_slice(), value.ty.scalar) {
             ([], _) => Ok(value),
-            ([resolve::Subscript::Index(at)], Scalar::Name) if !value.ty.is_array => self.character_of_name(value, at.clone()),
+            ([resolve::Subscript::Index(at)], Scalar::Name) if !value.ty.is_array => {
+                self.character_of_name(value, at.clone())
+            }
             _ => Ok(resolve::subscript(&self.cx(), value, subscripts)?),
         }
     }
@@ -366,30 +486,44 @@ impl Binder<'_> {
         Ok(TypedExpr { expr: within, ..letter })
     }
 
-    pub(crate) fn subscript(&self, subscript: &Subscript, env: &Environment<'_>) -> Result<resolve::Subscript> {
-        let bound = |tree: &Option<Tree>| tree.as_ref().map(|tree| self.expression(tree, env)).transpose();
+    pub(crate) fn subscript(
+        &self,
+        subscript: &Subscript,
+        env: &Environment<'_>,
+    ) -> Result<resolve::Subscript> {
+        let bound =
+            |tree: &Option<Tree>| tree.as_ref().map(|tree| self.expression(tree, env)).transpose();
         Ok(match subscript {
             Subscript::Index { index } => resolve::Subscript::Index(self.expression(index, env)?),
             Subscript::Slice { lower_bound, upper_bound, stride: None } => {
                 resolve::Subscript::Slice(bound(lower_bound)?, bound(upper_bound)?)
             }
-            Subscript::Slice { stride: Some(_), .. } => return Err(BindError::unsupported("an array slice with a stride")),
+            Subscript::Slice { stride: Some(_), .. } => {
+                return Err(BindError::unsupported("an array slice with a stride"));
+            }
         })
     }
 
     fn column(&self, ident: &Ident, env: &Environment<'_>) -> Result<TypedExpr> {
         let name = ident_name(ident);
         if name == "default" && ident.quote_style.is_none() {
-            return Err(self.error_at(ident, BindError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")));
+            return Err(self.error_at(
+                ident,
+                BindError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context"),
+            ));
         }
         let found = self.find(env, |scope| Ok(scope.column(&name)?.cloned()));
-        let found = found.and_then(|found| self.or_variable(found, std::slice::from_ref(&name))).map_err(|e| self.error_at(ident, e))?;
+        let found = found
+            .and_then(|found| self.or_variable(found, std::slice::from_ref(&name)))
+            .map_err(|e| self.error_at(ident, e))?;
         match found {
             Some(value) => {
                 self.note_place(&value.expr, ident.span.start, env);
                 Ok(value)
             }
-            None if ident.quote_style.is_none() && is_bare_function(&name) => self.bare_function(&name),
+            None if ident.quote_style.is_none() && is_bare_function(&name) => {
+                self.bare_function(&name)
+            }
             None => match self.whole_row(&name, env).map_err(|e| self.error_at(ident, e))? {
                 Some(row) => Ok(row),
                 None => Err(self.error_at(ident, self.missing_column(None, &name, env))),
@@ -397,10 +531,17 @@ impl Binder<'_> {
         }
     }
 
-    /// The FROM item of this query that a name means, with or without parentheses, when no column is called so.
-    pub(crate) fn item_of<'e>(&self, tree: &Tree, env: &Environment<'e>) -> Result<Option<&'e crate::context::scope::ScopeTable>> {
+    /// The FROM item of this query that a name means, with or without parentheses, when no column
+    /// is called so.
+    pub(crate) fn item_of<'e>(
+        &self,
+        tree: &Tree,
+        env: &Environment<'e>,
+    ) -> Result<Option<&'e crate::context::scope::ScopeTable>> {
         match unnested(tree) {
-            Tree::Identifier(ident) if env.scope.column(&ident_name(ident)).ok().flatten().is_none() => {
+            Tree::Identifier(ident)
+                if env.scope.column(&ident_name(ident)).ok().flatten().is_none() =>
+            {
                 env.scope.table(None, &ident_name(ident))
             }
             _ => Ok(None),
@@ -412,10 +553,16 @@ impl Binder<'_> {
         let (schema, table, column) = match names.as_slice() {
             [table, column] => (None, table, column),
             [schema, table, column] => (Some(schema.as_str()), table, column),
-            [database, schema, table, column] if **database == *self.settings.database => (Some(schema.as_str()), table, column),
+            [database, schema, table, column] if **database == *self.settings.database => {
+                (Some(schema.as_str()), table, column)
+            }
             [_, _, _, _] => {
-                let message = format!("cross-database references are not implemented: {}", names.join("."));
-                return Err(self.error_at(&parts[0], BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)));
+                let message =
+                    format!("cross-database references are not implemented: {}", names.join("."));
+                return Err(self.error_at(
+                    &parts[0],
+                    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message),
+                ));
             }
             _ => {
                 return Err(BindError::new(
@@ -427,7 +574,9 @@ impl Binder<'_> {
         let mut table_found = false;
         let found = self.find(env, |scope| {
             // The nearest item of the name hides those further out, with or without the column.
-            let Some(item) = scope.table(schema, table)?.filter(|_| !table_found) else { return Ok(None) };
+            let Some(item) = scope.table(schema, table)?.filter(|_| !table_found) else {
+                return Ok(None);
+            };
             table_found = true;
             Ok(item.column(column)?.cloned())
         });
@@ -438,10 +587,14 @@ impl Binder<'_> {
                 self.note_place(&value.expr, first.span.start, env);
                 Ok(value)
             }
-            None if table_found => match self.computed_column(table, &parts[parts.len() - 1], env)? {
-                Some(value) => Ok(value),
-                None => Err(self.error_at(first, self.missing_column(Some(table), column, env))),
-            },
+            None if table_found => {
+                match self.computed_column(table, &parts[parts.len() - 1], env)? {
+                    Some(value) => Ok(value),
+                    None => {
+                        Err(self.error_at(first, self.missing_column(Some(table), column, env)))
+                    }
+                }
+            }
             None => Err(self.error_at(first, self.missing_item(table, env))),
         }
     }
@@ -450,7 +603,9 @@ impl Binder<'_> {
     fn find(
         &self,
         env: &Environment<'_>,
-        mut look: impl FnMut(&crate::context::scope::Scope) -> Result<Option<crate::context::scope::ScopeColumn>>,
+        mut look: impl FnMut(
+            &crate::context::scope::Scope,
+        ) -> Result<Option<crate::context::scope::ScopeColumn>>,
     ) -> Result<Option<TypedExpr>> {
         if let Some(column) = look(env.scope)? {
             self.note_read(&column);
@@ -460,7 +615,8 @@ impl Binder<'_> {
         while let Some(enclosing) = outer {
             if let Some(column) = look(enclosing.scope)? {
                 self.note_read(&column);
-                let reference = crate::context::outer_references::outer_reference(&column, enclosing.scope);
+                let reference =
+                    crate::context::outer_references::outer_reference(&column, enclosing.scope);
                 return Ok(Some(TypedExpr { expr: reference, ..column.value }));
             }
             outer = enclosing.outer;
@@ -476,11 +632,21 @@ impl Binder<'_> {
 /// What becomes of the parts of an expression of which `truth` becomes.
 fn truth_below(tree: &Tree, truth: Truth) -> Truth {
     match tree {
-        Tree::Nested(_) | Tree::InSubquery { .. } | Tree::Exists { .. } | Tree::AnyOp { .. } | Tree::AllOp { .. } => truth,
+        Tree::Nested(_)
+        | Tree::InSubquery { .. }
+        | Tree::Exists { .. }
+        | Tree::AnyOp { .. }
+        | Tree::AllOp { .. } => truth,
         Tree::BinaryOp { op: BinaryOperator::And, .. } => truth,
-        Tree::BinaryOp { op: BinaryOperator::Or, .. } if truth == Truth::Conjunct => Truth::Positive,
+        Tree::BinaryOp { op: BinaryOperator::Or, .. } if truth == Truth::Conjunct => {
+            Truth::Positive
+        }
         Tree::BinaryOp { op: BinaryOperator::Or, .. } => truth,
-        Tree::UnaryOp { op: UnaryOperator::Not, expr } if is_in_subquery(expr) || matches!(unnested(expr), Tree::Exists { .. }) => truth,
+        Tree::UnaryOp { op: UnaryOperator::Not, expr }
+            if is_in_subquery(expr) || matches!(unnested(expr), Tree::Exists { .. }) =>
+        {
+            truth
+        }
         _ => Truth::Value,
     }
 }

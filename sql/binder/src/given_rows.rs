@@ -1,4 +1,5 @@
-//! Rows that a plan reads and its executor has: what an earlier part of the statement returned, or the rows that it is about to write.
+//! Rows that a plan reads and its executor has: what an earlier part of the statement returned, or
+//! the rows that it is about to write.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -51,11 +52,16 @@ fn name_of(node: &LogicalPlan) -> Option<&str> {
 }
 
 /// The plan with the rows themselves in place of what stands for them.
-pub fn fill_in(plan: &LogicalPlan, given: &HashMap<String, Arc<dyn TableSource>>) -> Result<LogicalPlan> {
+pub fn fill_in(
+    plan: &LogicalPlan,
+    given: &HashMap<String, Arc<dyn TableSource>>,
+) -> Result<LogicalPlan> {
     let filled = plan.clone().transform_up_with_subqueries(|node| {
         let found = name_of(&node).and_then(|name| given.get(name));
         Ok(match (found.map(Arc::clone), node) {
-            (Some(source), LogicalPlan::TableScan(scan)) => Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan })),
+            (Some(source), LogicalPlan::TableScan(scan)) => {
+                Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan }))
+            }
             (_, node) => Transformed::no(node),
         })
     })?;

@@ -1,11 +1,14 @@
 //! Definitions that mean the same to every session.
 //!
-//! A view, a default or a condition is kept as text, and bound again by sessions with other settings. So whatever settings make something else of is written
-//! down in a form that they cannot touch: what users made is named by oid ([`common::ids::Oid::reference`]), which also outlives new names, and constants
-//! are written as the default settings write them. Who binds such a text does so with [`SessionSettings::for_definition`], where a bare name is one of the server's own.
+//! A view, a default or a condition is kept as text, and bound again by sessions with other
+//! settings. So whatever settings make something else of is written down in a form that they cannot
+//! touch: what users made is named by oid ([`common::ids::Oid::reference`]), which also outlives
+//! new names, and constants are written as the default settings write them. Who binds such a text
+//! does so with [`SessionSettings::for_definition`], where a bare name is one of the server's own.
 //!
-//! What a part means is for the binder to say. So each part that may be concerned is tried in its other forms, and has the one with which the whole is still
-//! bound to the same ([`pinned`]); `'01/02/2024'` stays a text where it is compared with one.
+//! What a part means is for the binder to say. So each part that may be concerned is tried in its
+//! other forms, and has the one with which the whole is still bound to the same ([`pinned`]);
+//! `'01/02/2024'` stays a text where it is compared with one.
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
@@ -17,8 +20,8 @@ use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, ObjectName, Query, TableFactor, TypedString, Value, ValueWithSpan, VisitMut,
-    VisitorMut,
+    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, ObjectName, Query, TableFactor,
+    TypedString, Value, ValueWithSpan, VisitMut, VisitorMut,
 };
 use syntax::operator::{OperatorName, prefixed};
 use syntax::references::split_at_references;
@@ -42,8 +45,8 @@ const READ_BY_SETTINGS: &[Scalar] = &[
     Scalar::Multirange(RangeKind::Date),
 ];
 
-/// The tree in a form that means to every session what it means to this one; `meaning` tells what a tree is bound to with some settings, `None` when it is
-/// refused.
+/// The tree in a form that means to every session what it means to this one; `meaning` tells what a
+/// tree is bound to with some settings, `None` when it is refused.
 ///
 /// All places are tried at once, and halves of them where that means something else.
 ///
@@ -64,8 +67,11 @@ pub fn pinned<T: Clone + VisitMut, M: PartialEq>(
     }
     let Some(meant) = meaning(original, settings) else { return Ok(tree) };
     let reader = settings.for_definition();
-    let is_it = |tree: &T, settings: &SessionSettings| meaning(tree, settings).is_some_and(|new| new == meant);
-    // The last places come first: one that has its form is a place no longer, and those before it keep their numbers.
+    let is_it = |tree: &T, settings: &SessionSettings| {
+        meaning(tree, settings).is_some_and(|new| new == meant)
+    };
+    // The last places come first: one that has its form is a place no longer, and those before it
+    // keep their numbers.
     let mut open = vec![(0..places, 0)];
     for _ in 0..TRIALS_MAX {
         let Some((range, form)) = open.pop() else { break };
@@ -84,7 +90,9 @@ pub fn pinned<T: Clone + VisitMut, M: PartialEq>(
     }
     match is_it(&tree, &reader) {
         true => Ok(tree),
-        false => Err(Report::unsupported("a definition whose meaning depends on the session's settings")),
+        false => {
+            Err(Report::unsupported("a definition whose meaning depends on the session's settings"))
+        }
     }
 }
 
@@ -108,7 +116,12 @@ pub fn pinned_text<M: PartialEq>(
 /// # Errors
 ///
 /// As [`pinned`].
-pub fn pinned_view(query: &Query, view: &ViewInfo, catalog: &dyn CatalogView, settings: &SessionSettings) -> Result<Query, Report> {
+pub fn pinned_view(
+    query: &Query,
+    view: &ViewInfo,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<Query, Report> {
     pinned(query, settings, |query, settings| {
         let view = Arc::new(ViewInfo { query: query.to_string(), ..view.clone() });
         crate::view::bind_view(&view, catalog, settings).ok()
@@ -120,8 +133,13 @@ pub fn pinned_view(query: &Query, view: &ViewInfo, catalog: &dyn CatalogView, se
 /// # Errors
 ///
 /// Whatever keeps its query from being bound.
-pub fn columns_used(view: ViewInfo, catalog: &dyn CatalogView, settings: &SessionSettings) -> Result<BTreeSet<(Oid, i16)>, Report> {
-    crate::context::Binder::columns_used(view, catalog, &settings.for_definition()).map_err(|error| error.report())
+pub fn columns_used(
+    view: ViewInfo,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<BTreeSet<(Oid, i16)>, Report> {
+    crate::context::Binder::columns_used(view, catalog, &settings.for_definition())
+        .map_err(|error| error.report())
 }
 
 /// A type in the text of a definition.
@@ -132,7 +150,8 @@ pub fn type_name(ty: SqlType) -> String {
     }
 }
 
-/// Whether the text of a definition names something that a user made: a function, an operator, a type.
+/// Whether the text of a definition names something that a user made: a function, an operator, a
+/// type.
 pub fn uses(text: &str, object: Oid) -> bool {
     text.contains(&format!("\"{}\".", object.reference())) && used(text).any(|oid| oid == object)
 }
@@ -140,10 +159,14 @@ pub fn uses(text: &str, object: Oid) -> bool {
 /// What a user made of what the text of a definition names, as often as it names it.
 pub fn used(text: &str) -> impl Iterator<Item = Oid> {
     // Relations stand by themselves, and others before a name.
-    split_at_references(text).into_iter().skip(1).filter_map(|behind| behind.split_once("\".")?.0.parse().ok().map(Oid))
+    split_at_references(text)
+        .into_iter()
+        .skip(1)
+        .filter_map(|behind| behind.split_once("\".")?.0.parse().ok().map(Oid))
 }
 
-/// The text with names in the places of references, as far as it can be shown without being understood.
+/// The text with names in the places of references, as far as it can be shown without being
+/// understood.
 pub fn readable(text: &str, settings: &SessionSettings) -> String {
     let mut parts = split_at_references(text).into_iter();
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -154,8 +177,15 @@ pub fn readable(text: &str, settings: &SessionSettings) -> String {
             Some((schema, Some(name))) => {
                 // The name that was written may have been another one.
                 let written = rest.strip_prefix('"').and_then(|quoted| Some(quoted.find('"')? + 2));
-                let end = written.or_else(|| rest.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == '$'))).unwrap_or(rest.len());
-                out.push_str(&format!("{}.{}{}", quote_ident(&schema), quote_ident(&name), &rest[end..]));
+                let end = written
+                    .or_else(|| rest.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == '$')))
+                    .unwrap_or(rest.len());
+                out.push_str(&format!(
+                    "{}.{}{}",
+                    quote_ident(&schema),
+                    quote_ident(&name),
+                    &rest[end..]
+                ));
             }
             Some((schema, None)) => out.push_str(&format!("{}.{rest}", quote_ident(&schema))),
             None => out.push_str(rest),
@@ -164,7 +194,8 @@ pub fn readable(text: &str, settings: &SessionSettings) -> String {
     out
 }
 
-/// The schema of something that a user made, and its name; an operator's is its symbol, which stays.
+/// The schema of something that a user made, and its name; an operator's is its symbol, which
+/// stays.
 fn object_name(oid: Oid, settings: &SessionSettings) -> Option<(String, Option<String>)> {
     let routines = settings.routines.named(&[], Some(&oid.reference()), "");
     if let Some(routine) = routines.first() {
@@ -172,7 +203,10 @@ fn object_name(oid: Oid, settings: &SessionSettings) -> Option<(String, Option<S
     }
     if let Some((ty, is_array)) = settings.types.by_either_oid(oid) {
         let (schema, name) = settings.types.name_of(ty.oid)?;
-        return Some((schema.to_owned(), Some(if is_array { format!("_{name}") } else { name.to_owned() })));
+        return Some((
+            schema.to_owned(),
+            Some(if is_array { format!("_{name}") } else { name.to_owned() }),
+        ));
     }
     settings.routines.operator(oid).map(|operator| (operator.signature.schema.clone(), None))
 }
@@ -186,10 +220,19 @@ struct Names<'s> {
 impl Names<'_> {
     fn pin(&mut self, ty: &mut DataType) {
         match ty {
-            DataType::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::AngleBracket(element)) => self.pin(element),
+            DataType::Array(
+                ArrayElemTypeDef::SquareBracket(element, _)
+                | ArrayElemTypeDef::AngleBracket(element),
+            ) => self.pin(element),
             DataType::Custom(name, _) => {
-                let Some(written) = name.0.last().and_then(|part| part.as_ident()).map(syntax::ident::ident_name) else { return };
-                let Some(oid) = crate::expr::type_name::made_type(name, self.settings) else { return };
+                let Some(written) =
+                    name.0.last().and_then(|part| part.as_ident()).map(syntax::ident::ident_name)
+                else {
+                    return;
+                };
+                let Some(oid) = crate::expr::type_name::made_type(name, self.settings) else {
+                    return;
+                };
                 *name = qualified(&oid.reference(), &written);
                 self.has_changed = true;
             }
@@ -199,7 +242,9 @@ impl Names<'_> {
 
     fn pin_collation(&mut self, name: &mut ObjectName) {
         let Some(only) = single(name) else { return };
-        let has_it = |schema: &&String| self.settings.types.collation(self.settings.schema_meant(schema), &only).is_some();
+        let has_it = |schema: &&String| {
+            self.settings.types.collation(self.settings.schema_meant(schema), &only).is_some()
+        };
         if common::collations::built_in_named(&only).is_none()
             && let Some(schema) = self.settings.search_path.iter().find(has_it)
         {
@@ -246,7 +291,12 @@ struct Attempt<'s> {
 }
 
 impl<'s> Attempt<'s> {
-    fn of<T: VisitMut>(tree: &mut T, settings: &'s SessionSettings, changed: Range<usize>, form: usize) -> Self {
+    fn of<T: VisitMut>(
+        tree: &mut T,
+        settings: &'s SessionSettings,
+        changed: Range<usize>,
+        form: usize,
+    ) -> Self {
         let mut attempt = Self { settings, changed, form, places: 0, has_changed: false };
         let _ = tree.visit(&mut attempt);
         attempt
@@ -279,14 +329,21 @@ impl<'s> Attempt<'s> {
         found.iter().map(|routine| qualified(&routine.oid.reference(), &only)).collect()
     }
 
-    /// An operator's name as that of each operator that it may mean, in the parts of which [`BinaryOperator::PGCustomBinaryOperator`] has them.
+    /// An operator's name as that of each operator that it may mean, in the parts of which
+    /// [`BinaryOperator::PGCustomBinaryOperator`] has them.
     fn operator_names(&self, name: &OperatorName) -> Vec<Vec<String>> {
         if name.schema.as_deref().and_then(Oid::of_reference).is_some() {
             return Vec::new();
         }
         let schema = name.schema.as_deref().map(|schema| self.settings.schema_meant(schema));
-        let found = self.settings.routines.operators(&self.settings.search_path, schema, &name.symbol);
-        found.iter().map(|operator| vec![quote_ident(&operator.signature.oid.reference()), name.symbol.clone()]).collect()
+        let found =
+            self.settings.routines.operators(&self.settings.search_path, schema, &name.symbol);
+        found
+            .iter()
+            .map(|operator| {
+                vec![quote_ident(&operator.signature.oid.reference()), name.symbol.clone()]
+            })
+            .collect()
     }
 
     fn operations(&self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Vec<Expr> {
@@ -299,7 +356,11 @@ impl<'s> Attempt<'s> {
         };
         let operation = |name| {
             let op = BinaryOperator::PGCustomBinaryOperator(name);
-            Expr::Nested(Box::new(Expr::BinaryOp { left: operand(left), op, right: operand(right) }))
+            Expr::Nested(Box::new(Expr::BinaryOp {
+                left: operand(left),
+                op,
+                right: operand(right),
+            }))
         };
         self.operator_names(&OperatorName::of_binary(op)).into_iter().map(operation).collect()
     }
@@ -311,7 +372,8 @@ impl<'s> Attempt<'s> {
         names.map(|name| Expr::Nested(Box::new(prefixed(&name, operand.clone())))).collect()
     }
 
-    /// What a constant is written as by default, when its own text means something else to others, or may later: labels get other names.
+    /// What a constant is written as by default, when its own text means something else to others,
+    /// or may later: labels get other names.
     fn constants(&self, text: &str) -> Vec<String> {
         if Oid::of_reference(text).is_some() {
             return Vec::new();
@@ -319,15 +381,28 @@ impl<'s> Attempt<'s> {
         let usual = FormatSettings::default();
         let as_type = |ty: SqlType| {
             let value = types::value::text_input::parse(text, ty, &self.settings.format).ok()?;
-            let is_same = types::value::text_input::parse(text, ty, &usual).is_ok_and(|read| read == value);
+            let is_same =
+                types::value::text_input::parse(text, ty, &usual).is_ok_and(|read| read == value);
             (!is_same).then(|| types::value::text_output::to_text(&value, ty, &usual))
         };
-        let types = READ_BY_SETTINGS.iter().flat_map(|scalar| [SqlType::from(*scalar), SqlType::array_of((*scalar).into())]);
-        let mut forms: Vec<String> = self.settings.types.labels_named(text).map(Oid::reference).collect();
-        let searched =
-            [Scalar::Regconfig, Scalar::Regdictionary].into_iter().filter(|_| self.settings.types.search_objects().next().is_some());
-        let searched = searched.filter_map(|kind| functions::resolve::search_object_named(self.settings, kind, text).ok());
-        forms.extend(searched.filter(|oid| self.settings.types.search_objects().any(|(_, object)| object.oid == *oid)).map(Oid::reference));
+        let types = READ_BY_SETTINGS
+            .iter()
+            .flat_map(|scalar| [SqlType::from(*scalar), SqlType::array_of((*scalar).into())]);
+        let mut forms: Vec<String> =
+            self.settings.types.labels_named(text).map(Oid::reference).collect();
+        let searched = [Scalar::Regconfig, Scalar::Regdictionary]
+            .into_iter()
+            .filter(|_| self.settings.types.search_objects().next().is_some());
+        let searched = searched.filter_map(|kind| {
+            functions::resolve::search_object_named(self.settings, kind, text).ok()
+        });
+        forms.extend(
+            searched
+                .filter(|oid| {
+                    self.settings.types.search_objects().any(|(_, object)| object.oid == *oid)
+                })
+                .map(Oid::reference),
+        );
         for form in types.filter_map(as_type) {
             if form != text && !forms.contains(&form) {
                 forms.push(form);
@@ -341,7 +416,9 @@ impl VisitorMut for Attempt<'_> {
     type Break = ();
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
-        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
+        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } =
+            factor
+        {
             let forms = self.function_names(name);
             self.attempt(name, forms);
         }
@@ -368,7 +445,10 @@ impl VisitorMut for Attempt<'_> {
                 self.attempt(expr, forms);
             }
             Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. })
-            | Expr::TypedString(TypedString { value: ValueWithSpan { value: Value::SingleQuotedString(text), .. }, .. }) => {
+            | Expr::TypedString(TypedString {
+                value: ValueWithSpan { value: Value::SingleQuotedString(text), .. },
+                ..
+            }) => {
                 let forms = self.constants(text);
                 self.attempt(text, forms);
             }
@@ -380,7 +460,11 @@ impl VisitorMut for Attempt<'_> {
 
 /// The only part of a name.
 fn single(name: &ObjectName) -> Option<String> {
-    if let [part] = name.0.as_slice() { part.as_ident().map(syntax::ident::ident_name) } else { None }
+    if let [part] = name.0.as_slice() {
+        part.as_ident().map(syntax::ident::ident_name)
+    } else {
+        None
+    }
 }
 
 fn qualified(schema: &str, name: &str) -> ObjectName {

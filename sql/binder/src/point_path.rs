@@ -1,10 +1,13 @@
-//! Statements over one table whose condition and values look at nothing but the row: what the point path may take. Their columns become `t.<i>`.
+//! Statements over one table whose condition and values look at nothing but the row: what the point
+//! path may take. Their columns become `t.<i>`.
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::Expr;
 use functions::resolve;
-use sqlparser::ast::{Assignment, Distinct, Expr as Tree, GroupByExpr, Query, Select, SetExpr, TableFactor};
+use sqlparser::ast::{
+    Assignment, Distinct, Expr as Tree, GroupByExpr, Query, Select, SetExpr, TableFactor,
+};
 
 use crate::bound::{SimpleChange, SimpleSelect};
 use crate::context::Binder;
@@ -24,13 +27,19 @@ impl Binder<'_> {
             return Ok(None);
         }
         let [item] = select.from.as_slice() else { return Ok(None) };
-        let TableFactor::Table { name, args: None, sample: None, alias, .. } = &item.relation else { return Ok(None) };
+        let TableFactor::Table { name, args: None, sample: None, alias, .. } = &item.relation
+        else {
+            return Ok(None);
+        };
         if !item.joins.is_empty() || alias.as_ref().is_some_and(|a| !a.columns.is_empty()) {
             return Ok(None);
         }
         // What is wrong is told by the general way.
         let Ok(info) = self.relation(name) else { return Ok(None) };
-        if info.kind != RelationKind::Table || (info.tree.is_some() && !info.is_divided) || self.is_secured(&info)? {
+        if info.kind != RelationKind::Table
+            || (info.tree.is_some() && !info.is_divided)
+            || self.is_secured(&info)?
+        {
             return Ok(None);
         }
         let source = self.sources(&select.from, None, None)?;
@@ -39,14 +48,22 @@ impl Binder<'_> {
         let Ok(outputs) = self.select_list(&select.projection, &env) else { return Ok(None) };
         let mut values = Vec::with_capacity(outputs.len());
         for output in &outputs {
-            let Some(value) = simple(resolve::settle_unknown(&self.cx(), output.value.clone())?.expr, table)? else { return Ok(None) };
+            let Some(value) =
+                simple(resolve::settle_unknown(&self.cx(), output.value.clone())?.expr, table)?
+            else {
+                return Ok(None);
+            };
             values.push(value);
         }
-        let Some(filter) = self.simple_condition(select.selection.as_ref(), &source.scope)? else { return Ok(None) };
+        let Some(filter) = self.simple_condition(select.selection.as_ref(), &source.scope)? else {
+            return Ok(None);
+        };
         let mut order_by = Vec::new();
         if let Some(order) = &query.order_by {
             for item in order_expressions(order)? {
-                let Some(at) = self.sorted_column(&item.expr, &outputs, &env) else { return Ok(None) };
+                let Some(at) = self.sorted_column(&item.expr, &outputs, &env) else {
+                    return Ok(None);
+                };
                 let (descending, nulls_first) = direction(item)?;
                 order_by.push((at, descending, nulls_first));
             }
@@ -54,11 +71,26 @@ impl Binder<'_> {
         let Ok([offset, limit]) = self.row_counts(query, &env) else { return Ok(None) };
         let in_partitions = info.tree.is_some();
         let is_locking = !query.locks.is_empty();
-        Ok(Some(SimpleSelect { relation: info.oid, in_partitions, is_locking, filter, outputs: values, order_by, limit, offset }))
+        Ok(Some(SimpleSelect {
+            relation: info.oid,
+            in_partitions,
+            is_locking,
+            filter,
+            outputs: values,
+            order_by,
+            limit,
+            offset,
+        }))
     }
 
-    /// The place of the table's column that a name in ORDER BY means, if that sorts as its bytes in a key do: no locale has a say in it or in its fields.
-    fn sorted_column(&self, tree: &Tree, outputs: &[Output], env: &Environment<'_>) -> Option<usize> {
+    /// The place of the table's column that a name in ORDER BY means, if that sorts as its bytes in
+    /// a key do: no locale has a say in it or in its fields.
+    fn sorted_column(
+        &self,
+        tree: &Tree,
+        outputs: &[Output],
+        env: &Environment<'_>,
+    ) -> Option<usize> {
         let Tree::Identifier(_) = tree else { return None };
         let value = match self.output_meant(tree, "ORDER BY", outputs).ok()? {
             Some(at) => outputs[at].value.clone(),
@@ -69,11 +101,17 @@ impl Binder<'_> {
     }
 
     /// `None`: not simple. `Some(None)`: no condition.
-    fn simple_condition(&self, condition: Option<&Tree>, scope: &Scope) -> Result<Option<Option<Expr>>> {
+    fn simple_condition(
+        &self,
+        condition: Option<&Tree>,
+        scope: &Scope,
+    ) -> Result<Option<Option<Expr>>> {
         let Some(tree) = condition else { return Ok(Some(None)) };
         let env = Environment::new(scope, None, None, "WHERE").filtering();
         let Ok(bound) = self.expression(tree, &env) else { return Ok(None) };
-        let Ok(predicate) = resolve::to_boolean(&self.cx(), bound, "WHERE") else { return Ok(None) };
+        let Ok(predicate) = resolve::to_boolean(&self.cx(), bound, "WHERE") else {
+            return Ok(None);
+        };
         Ok(simple(predicate.expr, &scope.tables[0])?.map(Some))
     }
 
@@ -120,7 +158,11 @@ fn simple(expr: Expr, table: &ScopeTable) -> Result<Option<Expr>> {
         match table.columns.iter().position(|c| c.value.expr == e) {
             Some(at) => {
                 let column = Column::new(Some(TableReference::bare("t")), at.to_string());
-                Ok(Transformed::new(Expr::Column(column), true, datafusion::common::tree_node::TreeNodeRecursion::Jump))
+                Ok(Transformed::new(
+                    Expr::Column(column),
+                    true,
+                    datafusion::common::tree_node::TreeNodeRecursion::Jump,
+                ))
             }
             None => {
                 foreign = true;

@@ -37,14 +37,15 @@ use datafusion::common::DFSchema;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScanBuilder, Values, WindowFrame,
+    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScanBuilder, Values,
+    WindowFrame,
 };
 use functions::context::CastContext;
 use functions::resolve::{self, AggregateCall, SortKey, WindowCall};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    Expr as Tree, LimitClause, OrderBy, OrderByKind, Parens, Query, SetExpr, SetOperator, SetQuantifier, UnaryOperator, Value,
-    Values as ValuesTree,
+    Expr as Tree, LimitClause, OrderBy, OrderByKind, Parens, Query, SetExpr, SetOperator,
+    SetQuantifier, UnaryOperator, Value, Values as ValuesTree,
 };
 use syntax::ident::ident_name;
 
@@ -57,12 +58,18 @@ use crate::context::sort_keys::{direction, sorted_by};
 use crate::error::{BindError, Result};
 use crate::expr::unnested;
 
-/// WITH queries and views are bound again for each reference, so a short text can stand for a huge plan. This limits the memory of that plan.
+/// WITH queries and views are bound again for each reference, so a short text can stand for a huge
+/// plan. This limits the memory of that plan.
 const EXPANSIONS_MAX: usize = 20_000;
 
 impl Binder<'_> {
     /// Binds a query that stands in `outer`.
-    pub(crate) fn query(&self, query: &Query, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Relation> {
+    pub(crate) fn query(
+        &self,
+        query: &Query,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
         interrupt::check();
         if !self.views.borrow().is_empty() {
             self.count_expansion()?;
@@ -79,20 +86,28 @@ impl Binder<'_> {
     fn count_expansion(&self) -> Result<()> {
         self.expansions.set(self.expansions.get() + 1);
         if self.expansions.get() > EXPANSIONS_MAX + self.source.len() {
-            let message = "the statement is too complex: its views and WITH queries expand to too many queries";
+            let message = "the statement is too complex: its views and WITH queries expand to too \
+                           many queries";
             return Err(BindError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
         Ok(())
     }
 
     /// A query but for its WITH clause.
-    pub(crate) fn query_body(&self, query: &Query, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Relation> {
+    pub(crate) fn query_body(
+        &self,
+        query: &Query,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
         if !query.locks.is_empty() {
             // What its WITH clause names stands in `ctes`.
             let alone = Query { with: None, ..query.clone() };
             return self.locking_query(&alone, outer, ctes);
         }
-        let has_comma = |query: &Query| matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. }));
+        let has_comma = |query: &Query| {
+            matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. }))
+        };
         if let SetExpr::Query(inner) = query.body.as_ref()
             && !has_comma(query)
             && !has_comma(inner)
@@ -101,12 +116,19 @@ impl Binder<'_> {
         }
         let no_scope = Scope::default();
         let env = Environment::new(&no_scope, outer, ctes, "LIMIT");
-        if let (Some(_), Some(LimitClause::LimitOffset { limit: Some(_), .. })) = (&query.fetch, &query.limit_clause) {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "multiple LIMIT clauses not allowed"));
+        if let (Some(_), Some(LimitClause::LimitOffset { limit: Some(_), .. })) =
+            (&query.fetch, &query.limit_clause)
+        {
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "multiple LIMIT clauses not allowed",
+            ));
         }
         let relation = match query.body.as_ref() {
             SetExpr::Select(select) => self.select(select, Some(query), outer, ctes)?,
-            SetExpr::Values(values) => self.order_values(self.values(values, outer, ctes)?, query.order_by.as_ref(), &env)?,
+            SetExpr::Values(values) => {
+                self.order_values(self.values(values, outer, ctes)?, query.order_by.as_ref(), &env)?
+            }
             body => {
                 let relation = self.set_expression(body, outer, ctes)?;
                 self.order_output(relation, query.order_by.as_ref())?
@@ -120,8 +142,12 @@ impl Binder<'_> {
         self.check_names(with)?;
         match with.cte_tables.iter().find(|cte| materialized_ctes::is_change(cte)) {
             Some(cte) => {
-                let message = "WITH clause containing a data-modifying statement must be at the top level";
-                Err(self.error_at(&cte.alias.name, BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)))
+                let message =
+                    "WITH clause containing a data-modifying statement must be at the top level";
+                Err(self.error_at(
+                    &cte.alias.name,
+                    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message),
+                ))
             }
             None => Ok(()),
         }
@@ -131,14 +157,22 @@ impl Binder<'_> {
         for (at, cte) in with.cte_tables.iter().enumerate() {
             let name = ident_name(&cte.alias.name);
             if with.cte_tables[..at].iter().any(|c| ident_name(&c.alias.name) == name) {
-                let error = BindError::new(SqlState::DUPLICATE_ALIAS, format!("WITH query name \"{name}\" specified more than once"));
+                let error = BindError::new(
+                    SqlState::DUPLICATE_ALIAS,
+                    format!("WITH query name \"{name}\" specified more than once"),
+                );
                 return Err(self.error_at(&cte.alias.name, error));
             }
         }
         self.check_recursion(with)
     }
 
-    pub(crate) fn set_expression(&self, body: &SetExpr, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Relation> {
+    pub(crate) fn set_expression(
+        &self,
+        body: &SetExpr,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
         match body {
             SetExpr::Select(select) => self.select(select, None, outer, ctes),
             SetExpr::Query(query) => self.query(query, outer, ctes),
@@ -147,7 +181,9 @@ impl Binder<'_> {
                 let all = match set_quantifier {
                     SetQuantifier::All => true,
                     SetQuantifier::None | SetQuantifier::Distinct => false,
-                    SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName => {
+                    SetQuantifier::ByName
+                    | SetQuantifier::AllByName
+                    | SetQuantifier::DistinctByName => {
                         return Err(BindError::unsupported("UNION BY NAME"));
                     }
                 };
@@ -171,21 +207,37 @@ impl Binder<'_> {
         let mut outputs = Vec::with_capacity(types.len());
         for (column, ty) in relation.columns.into_iter().zip(types) {
             let same = column.value.ty == *ty && ty.scalar != Scalar::Numeric;
-            let value = if same { column.value } else { resolve::cast(&self.cx(), column.value, *ty, CastContext::Implicit)? };
+            let value = if same {
+                column.value
+            } else {
+                resolve::cast(&self.cx(), column.value, *ty, CastContext::Implicit)?
+            };
             outputs.push(Output { value: TypedExpr { ty: *ty, ..value }, origin: None, ..column });
         }
         self.project(relation.plan, outputs)
     }
 
     /// `row_number() OVER (PARTITION BY … ORDER BY …)`.
-    pub(crate) fn row_number(&self, partition_by: Vec<Expr>, order_by: Vec<SortKey>) -> Result<TypedExpr> {
+    pub(crate) fn row_number(
+        &self,
+        partition_by: Vec<Expr>,
+        order_by: Vec<SortKey>,
+    ) -> Result<TypedExpr> {
         self.ranking("row_number", partition_by, order_by)
     }
 
-    pub(crate) fn ranking(&self, name: &str, partition_by: Vec<Expr>, order_by: Vec<SortKey>) -> Result<TypedExpr> {
+    pub(crate) fn ranking(
+        &self,
+        name: &str,
+        partition_by: Vec<Expr>,
+        order_by: Vec<SortKey>,
+    ) -> Result<TypedExpr> {
         let function = AggregateCall::plain(name, Vec::new());
         let frame = WindowFrame::new((!order_by.is_empty()).then_some(false));
-        Ok(resolve::window(&self.cx(), WindowCall { function, partition_by, order_by, frame, sought: None, exclusion: None })?)
+        Ok(resolve::window(
+            &self.cx(),
+            WindowCall { function, partition_by, order_by, frame, sought: None, exclusion: None },
+        )?)
     }
 
     /// The relation with the window function's result as one more column.
@@ -195,7 +247,11 @@ impl Binder<'_> {
         let plan = select::window_plan(relation.plan, vec![window.expr])?;
         let mut outputs = relation.columns;
         let expr = Expr::Column(column);
-        outputs.push(Output { name: "row_number".into(), value: TypedExpr::new(expr, ty), origin: None });
+        outputs.push(Output {
+            name: "row_number".into(),
+            value: TypedExpr::new(expr, ty),
+            origin: None,
+        });
         self.project(plan, outputs)
     }
 
@@ -210,7 +266,12 @@ impl Binder<'_> {
     }
 
     /// VALUES as a query of its own.
-    pub(crate) fn values(&self, values: &ValuesTree, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Relation> {
+    pub(crate) fn values(
+        &self,
+        values: &ValuesTree,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
         let scope = Scope::default();
         let env = Environment::new(&scope, outer, ctes, "VALUES");
         let mut rows = Vec::with_capacity(values.rows.len());
@@ -225,26 +286,35 @@ impl Binder<'_> {
         let (mut types, mut collations) = (Vec::with_capacity(width), Vec::with_capacity(width));
         for at in 0..width {
             let column: Vec<TypedExpr> = rows.iter().map(|row| row[at].clone()).collect();
-            let trees: Vec<&Tree> = values.rows.iter().filter_map(|row| row.content.get(at).or(row.content.last())).collect();
+            let trees: Vec<&Tree> = values
+                .rows
+                .iter()
+                .filter_map(|row| row.content.get(at).or(row.content.last()))
+                .collect();
             collations.push(functions::collation::common_collation(&column)?);
             types.push(self.common_type(&trees, &column, "VALUES")?);
         }
         let mut exprs = Vec::with_capacity(rows.len());
         for row in rows {
-            let cast = row.into_iter().zip(&types).map(|(value, ty)| Ok(resolve::cast(&cx, value, *ty, CastContext::Implicit)?.expr));
+            let cast = row
+                .into_iter()
+                .zip(&types)
+                .map(|(value, ty)| Ok(resolve::cast(&cx, value, *ty, CastContext::Implicit)?.expr));
             exprs.push(cast.collect::<Result<Vec<Expr>>>()?);
         }
         let plan = self.rows_plan(exprs, &types)?;
         let named = types.iter().enumerate().map(|(at, ty)| Output {
             name: format!("column{}", at + 1),
-            value: TypedExpr::new(Expr::Literal(datafusion::common::ScalarValue::Null, None), *ty).collated(collations[at]),
+            value: TypedExpr::new(Expr::Literal(datafusion::common::ScalarValue::Null, None), *ty)
+                .collated(collations[at]),
             origin: None,
         });
         self.renamed(plan, named.collect())
     }
 
     pub(crate) fn of_other_length(&self, row: &Parens<Vec<Tree>>) -> BindError {
-        let error = BindError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
+        let error =
+            BindError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
         row.content.first().into_iter().fold(error, |error, tree| self.at_beginning(tree, error))
     }
 
@@ -252,15 +322,32 @@ impl Binder<'_> {
     pub(crate) fn rows_plan(&self, rows: Vec<Vec<Expr>>, types: &[SqlType]) -> Result<LogicalPlan> {
         let outputs = |row: Vec<Expr>| -> Vec<Output> {
             let values = row.into_iter().zip(types);
-            values.map(|(expr, ty)| Output { name: String::new(), value: TypedExpr::new(expr, *ty), origin: None }).collect()
+            values
+                .map(|(expr, ty)| Output {
+                    name: String::new(),
+                    value: TypedExpr::new(expr, *ty),
+                    origin: None,
+                })
+                .collect()
         };
-        let is_plain = |row: &Vec<Expr>| !row.iter().any(|e| crate::context::needs_plan(e) || e.contains_outer());
+        let is_plain = |row: &Vec<Expr>| {
+            !row.iter().any(|e| crate::context::needs_plan(e) || e.contains_outer())
+        };
         if rows.len() > 1 && rows.iter().all(is_plain) {
             // The names that the node has when it is built anew, for its parameters' values.
             let fields = types.iter().enumerate();
-            let fields =
-                fields.map(|(at, ty)| (None, Arc::new(arrow::datatypes::Field::new(format!("column{}", at + 1), ty.arrow(), true))));
-            let schema = DFSchema::new_with_metadata(fields.collect(), std::collections::HashMap::new())?;
+            let fields = fields.map(|(at, ty)| {
+                (
+                    None,
+                    Arc::new(arrow::datatypes::Field::new(
+                        format!("column{}", at + 1),
+                        ty.arrow(),
+                        true,
+                    )),
+                )
+            });
+            let schema =
+                DFSchema::new_with_metadata(fields.collect(), std::collections::HashMap::new())?;
             return Ok(LogicalPlan::Values(Values { schema: Arc::new(schema), values: rows }));
         }
         let mut plans = Vec::with_capacity(rows.len());
@@ -273,16 +360,29 @@ impl Binder<'_> {
     }
 
     /// ORDER BY behind VALUES: any expressions over its columns.
-    fn order_values(&self, relation: Relation, order: Option<&OrderBy>, env: &Environment<'_>) -> Result<Relation> {
+    fn order_values(
+        &self,
+        relation: Relation,
+        order: Option<&OrderBy>,
+        env: &Environment<'_>,
+    ) -> Result<Relation> {
         let Some(order) = order else { return Ok(relation) };
         let columns = from_clause::scope_columns(&relation)?;
-        let scope =
-            Scope { tables: vec![crate::context::scope::ScopeTable { name: "*VALUES*".to_owned(), columns, ..Default::default() }] };
+        let scope = Scope {
+            tables: vec![crate::context::scope::ScopeTable {
+                name: "*VALUES*".to_owned(),
+                columns,
+                ..Default::default()
+            }],
+        };
         let mut keys = Vec::new();
         for item in order_expressions(order)? {
             let value = match self.output_meant(&item.expr, "ORDER BY", &relation.columns)? {
                 Some(at) => relation.columns[at].value.clone(),
-                None => self.expression(&item.expr, &Environment::new(&scope, env.outer, env.ctes, "ORDER BY"))?,
+                None => self.expression(
+                    &item.expr,
+                    &Environment::new(&scope, env.outer, env.ctes, "ORDER BY"),
+                )?,
             };
             keys.push(self.sort_expr(value, item)?);
         }
@@ -294,14 +394,22 @@ impl Binder<'_> {
         let Some(order) = order else { return Ok(relation) };
         let mut keys = Vec::new();
         for item in order_expressions(order)? {
-            let column = match (self.output_meant(&item.expr, "ORDER BY", &relation.columns)?, unnested(&item.expr)) {
+            let column = match (
+                self.output_meant(&item.expr, "ORDER BY", &relation.columns)?,
+                unnested(&item.expr),
+            ) {
                 (Some(at), _) => &relation.columns[at],
                 (None, Tree::Identifier(ident)) => {
                     let message = format!("column \"{}\" does not exist", ident_name(ident));
-                    return Err(self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message)));
+                    return Err(
+                        self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message))
+                    );
                 }
                 (None, Tree::CompoundIdentifier(parts)) if parts.len() == 2 => {
-                    return Err(self.error_at(&parts[0], crate::context::scope::missing_from(&ident_name(&parts[0]))));
+                    return Err(self.error_at(
+                        &parts[0],
+                        crate::context::scope::missing_from(&ident_name(&parts[0])),
+                    ));
                 }
                 (None, tree) => return Err(self.at_beginning(tree, invalid_set_order())),
             };
@@ -311,7 +419,11 @@ impl Binder<'_> {
     }
 
     /// The key of one ORDER BY item.
-    pub(crate) fn sort_expr(&self, value: TypedExpr, item: &sqlparser::ast::OrderByExpr) -> Result<SortExpr> {
+    pub(crate) fn sort_expr(
+        &self,
+        value: TypedExpr,
+        item: &sqlparser::ast::OrderByExpr,
+    ) -> Result<SortExpr> {
         let (descending, nulls_first) = direction(item)?;
         let key = resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?;
         Ok(SortExpr { expr: key.expr, asc: !descending, nulls_first })
@@ -325,35 +437,51 @@ impl Binder<'_> {
             CteBody::Kept(array) => self.kept_relation(array)?,
             CteBody::Part { rows, columns } => self.part_relation(rows, columns)?,
             CteBody::Silent => {
-                let message = format!("WITH query \"{}\" does not have a RETURNING clause", cte.name);
+                let message =
+                    format!("WITH query \"{}\" does not have a RETURNING clause", cte.name);
                 return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             CteBody::WorkTable { table, schema, columns } => {
-                let source = provider_as_source(Arc::new(CteWorkTable::new(table, Arc::clone(schema))));
-                let scan = LogicalPlan::TableScan(TableScanBuilder::new(table.as_str(), source).build()?);
+                let source =
+                    provider_as_source(Arc::new(CteWorkTable::new(table, Arc::clone(schema))));
+                let scan =
+                    LogicalPlan::TableScan(TableScanBuilder::new(table.as_str(), source).build()?);
                 self.renamed(scan, columns.clone())?
             }
             CteBody::Query { query, recursive: true } => match query.body.as_ref() {
-                SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } if names(right.as_ref(), &cte.name) => {
+                SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right }
+                    if names(right.as_ref(), &cte.name) =>
+                {
                     let all = matches!(set_quantifier, SetQuantifier::All);
-                    let own = query.with.as_ref().map(|with| Ctes::of_clause(with, Some(seen), around));
-                    self.recursive_cte(cte, own.as_ref().unwrap_or(seen), around, (left, right), all)?
+                    let own =
+                        query.with.as_ref().map(|with| Ctes::of_clause(with, Some(seen), around));
+                    self.recursive_cte(
+                        cte,
+                        own.as_ref().unwrap_or(seen),
+                        around,
+                        (left, right),
+                        all,
+                    )?
                 }
                 _ => self.query(query, around, Some(seen))?,
             },
             CteBody::Query { query, recursive: false } => self.query(query, around, Some(seen))?,
         };
-        from_clause::rename_columns(&mut relation.columns, cte.alias).map_err(|error| self.error_at(&cte.alias.name, error))?;
+        from_clause::rename_columns(&mut relation.columns, cte.alias)
+            .map_err(|error| self.error_at(&cte.alias.name, error))?;
         Ok(relation)
     }
 
-    /// The optimiser may make an expression of one that is never NULL of which it does not know that, and the two parts of a recursive query must agree with what
-    /// was known at first: what may be NULL may be either.
+    /// The optimiser may make an expression of one that is never NULL of which it does not know
+    /// that, and the two parts of a recursive query must agree with what was known at first: what
+    /// may be NULL may be either.
     fn with_nulls(&self, relation: Relation) -> Result<Relation> {
         let schema = Arc::clone(relation.plan.schema());
-        let outputs = relation.columns.into_iter().map(|column| match column.value.expr.nullable(schema.as_ref()) {
-            Ok(true) | Err(_) => column,
-            Ok(false) => Output { value: resolve::possibly_null(column.value), ..column },
+        let outputs = relation.columns.into_iter().map(|column| {
+            match column.value.expr.nullable(schema.as_ref()) {
+                Ok(true) | Err(_) => column,
+                Ok(false) => Output { value: resolve::possibly_null(column.value), ..column },
+            }
         });
         let outputs = outputs.collect();
         self.project(relation.plan, outputs)
@@ -369,7 +497,9 @@ impl Binder<'_> {
     ) -> Result<Relation> {
         let cx = self.cx();
         let mut start = self.set_expression(left, around, Some(seen))?;
-        let settled = start.columns.iter().map(|c| Ok(Output { value: resolve::settle_unknown(&cx, c.value.clone())?, ..c.clone() }));
+        let settled = start.columns.iter().map(|c| {
+            Ok(Output { value: resolve::settle_unknown(&cx, c.value.clone())?, ..c.clone() })
+        });
         let settled = settled.collect::<Result<Vec<_>>>()?;
         // Numbers in the form that the type itself says: the step may compute them in another one.
         let types: Vec<SqlType> = settled.iter().map(|c| c.value.ty).collect();
@@ -377,54 +507,81 @@ impl Binder<'_> {
         from_clause::rename_columns(&mut start.columns, cte.alias)?;
         let table = self.unique("work");
         // The working table's columns go by their place.
-        let fields: Vec<_> = start.plan.schema().fields().iter().map(|f| f.as_ref().clone().with_nullable(true)).collect();
+        let fields: Vec<_> = start
+            .plan
+            .schema()
+            .fields()
+            .iter()
+            .map(|f| f.as_ref().clone().with_nullable(true))
+            .collect();
         let schema = Arc::new(arrow::datatypes::Schema::new(fields));
-        let body = CteBody::WorkTable { table: table.clone(), schema, columns: start.columns.clone() };
+        let body =
+            CteBody::WorkTable { table: table.clone(), schema, columns: start.columns.clone() };
         let inside = seen.with(Cte { name: cte.name.clone(), alias: cte.alias, body });
         self.keeps_open.set(true);
         let step = self.set_expression(right, around, Some(&inside))?;
         self.keeps_open.set(false);
         let step = self.with_open_literals(step);
         if step.columns.len() != start.columns.len() {
-            let error = BindError::new(SqlState::SYNTAX_ERROR, "each UNION query must have the same number of columns");
+            let error = BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "each UNION query must have the same number of columns",
+            );
             return Err(self.at_column(right, 0, error));
         }
         for (at, (first, next)) in start.columns.iter().zip(&step.columns).enumerate() {
-            let common = resolve::common_type(&cx, &[first.value.clone(), next.value.clone()], "UNION");
+            let common =
+                resolve::common_type(&cx, &[first.value.clone(), next.value.clone()], "UNION");
             let common = common.map_err(|error| self.at_column(right, at, error.into()))?;
-            refuse_other_collation(&cte.name, at, &first.value, &next.value).map_err(|error| self.at_column(left, at, error))?;
+            refuse_other_collation(&cte.name, at, &first.value, &next.value)
+                .map_err(|error| self.at_column(left, at, error))?;
             let (ty, next) = (first.value.ty, next.value.ty);
             let (common, is_limited) = (common.without_typmod(), ty != ty.without_typmod());
             if common != ty.without_typmod() || is_limited && next != ty {
                 let message = format!(
-                    "recursive query \"{}\" column {} has type {} in non-recursive term but type {} overall",
+                    "recursive query \"{}\" column {} has type {} in non-recursive term but type \
+                     {} overall",
                     cte.name,
                     at + 1,
                     ty,
                     common
                 );
                 let report = Report::new(SqlState::DATATYPE_MISMATCH, message);
-                let report = report.with_hint("Cast the output of the non-recursive term to the correct type.");
+                let report = report
+                    .with_hint("Cast the output of the non-recursive term to the correct type.");
                 return Err(self.at_column(left, at, report.into()));
             }
         }
         let step = self.with_nulls(self.cast_columns(step, &types)?)?;
         let columns = start.columns.clone();
         let term = |mut term: Relation| {
-            term.columns.iter_mut().zip(&columns).for_each(|(column, first)| column.value.collation = first.value.collation);
+            term.columns
+                .iter_mut()
+                .zip(&columns)
+                .for_each(|(column, first)| column.value.collation = first.value.collation);
             if all { Ok(term.plan) } else { self.with_keys(term, false).map(|(plan, _)| plan) }
         };
-        let plan = LogicalPlanBuilder::from(term(start)?).to_recursive_query(table, term(step)?, !all)?.build()?;
+        let plan = LogicalPlanBuilder::from(term(start)?)
+            .to_recursive_query(table, term(step)?, !all)?
+            .build()?;
         self.renamed(plan, columns)
     }
 }
 
 /// A column of a recursive query has the collation that its first term gives it.
-fn refuse_other_collation(query: &str, at: usize, first: &TypedExpr, next: &TypedExpr) -> Result<()> {
-    let (None, Some(overall)) = (first.collation.collation(), next.collation.collation()) else { return Ok(()) };
+fn refuse_other_collation(
+    query: &str,
+    at: usize,
+    first: &TypedExpr,
+    next: &TypedExpr,
+) -> Result<()> {
+    let (None, Some(overall)) = (first.collation.collation(), next.collation.collation()) else {
+        return Ok(());
+    };
     let (place, overall) = (at + 1, &overall.definition().name);
     let message = format!(
-        "recursive query \"{query}\" column {place} has collation \"default\" in non-recursive term but collation \"{overall}\" overall"
+        "recursive query \"{query}\" column {place} has collation \"default\" in non-recursive \
+         term but collation \"{overall}\" overall"
     );
     let hint = "Use the COLLATE clause to set the collation of the non-recursive term.";
     Err(Report::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint).into())
@@ -432,7 +589,11 @@ fn refuse_other_collation(query: &str, at: usize, first: &TypedExpr, next: &Type
 
 /// A sort on a plan, unless there is nothing to sort by.
 pub(crate) fn sorted(plan: LogicalPlan, keys: Vec<SortExpr>) -> LogicalPlan {
-    if keys.is_empty() { plan } else { LogicalPlan::Sort(Sort { expr: keys, input: Arc::new(plan), fetch: None }) }
+    if keys.is_empty() {
+        plan
+    } else {
+        LogicalPlan::Sort(Sort { expr: keys, input: Arc::new(plan), fetch: None })
+    }
 }
 
 /// The items of an ORDER BY.
@@ -443,12 +604,17 @@ pub(crate) fn order_expressions(order: &OrderBy) -> Result<&[sqlparser::ast::Ord
     }
 }
 
-/// An item of ORDER BY or GROUP BY that is a constant, as it is written: a minus belongs to it. A parameter is none.
+/// An item of ORDER BY or GROUP BY that is a constant, as it is written: a minus belongs to it. A
+/// parameter is none.
 pub(crate) fn constant(tree: &Tree) -> Option<String> {
     match tree {
-        Tree::Value(value) if !matches!(value.value, Value::Placeholder(_)) => Some(value.to_string()),
+        Tree::Value(value) if !matches!(value.value, Value::Placeholder(_)) => {
+            Some(value.to_string())
+        }
         Tree::UnaryOp { op: UnaryOperator::Minus, expr } => match unnested(expr) {
-            Tree::Value(value) if matches!(value.value, Value::Number(..)) => Some(format!("-{value}")),
+            Tree::Value(value) if matches!(value.value, Value::Number(..)) => {
+                Some(format!("-{value}"))
+            }
             _ => None,
         },
         _ => None,
@@ -458,7 +624,10 @@ pub(crate) fn constant(tree: &Tree) -> Option<String> {
 /// A query in parentheses with the clauses that stand behind these: they are its own.
 pub(crate) fn with_clauses_behind(inner: &Query, around: &Query) -> Result<Query> {
     let once = |is_twice: bool, clause: &str| match is_twice {
-        true => Err(BindError::new(SqlState::SYNTAX_ERROR, format!("multiple {clause} clauses not allowed"))),
+        true => Err(BindError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("multiple {clause} clauses not allowed"),
+        )),
         false => Ok(()),
     };
     let counts = |query: &Query| match query.limit_clause.clone() {
@@ -468,12 +637,20 @@ pub(crate) fn with_clauses_behind(inner: &Query, around: &Query) -> Result<Query
     let ((limit, offset), (limit_behind, offset_behind)) = (counts(inner), counts(around));
     once(inner.order_by.is_some() && around.order_by.is_some(), "ORDER BY")?;
     once(offset.is_some() && offset_behind.is_some(), "OFFSET")?;
-    once((limit.is_some() || inner.fetch.is_some()) && (limit_behind.is_some() || around.fetch.is_some()), "LIMIT")?;
+    once(
+        (limit.is_some() || inner.fetch.is_some())
+            && (limit_behind.is_some() || around.fetch.is_some()),
+        "LIMIT",
+    )?;
     once(inner.with.is_some() && around.with.is_some(), "WITH")?;
     let (limit, offset) = (limit.or(limit_behind), offset.or(offset_behind));
     Ok(Query {
         order_by: inner.order_by.clone().or_else(|| around.order_by.clone()),
-        limit_clause: (limit.is_some() || offset.is_some()).then(|| LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() }),
+        limit_clause: (limit.is_some() || offset.is_some()).then(|| LimitClause::LimitOffset {
+            limit,
+            offset,
+            limit_by: Vec::new(),
+        }),
         fetch: inner.fetch.clone().or_else(|| around.fetch.clone()),
         locks: [inner.locks.as_slice(), &around.locks].concat(),
         ..inner.clone()
@@ -483,6 +660,8 @@ pub(crate) fn with_clauses_behind(inner: &Query, around: &Query) -> Result<Query
 fn invalid_set_order() -> BindError {
     Report::new(SqlState::FEATURE_NOT_SUPPORTED, "invalid UNION/INTERSECT/EXCEPT ORDER BY clause")
         .with_detail("Only result column names can be used, not expressions or functions.")
-        .with_hint("Add the expression/function to every SELECT, or move the UNION into a FROM clause.")
+        .with_hint(
+            "Add the expression/function to every SELECT, or move the UNION into a FROM clause.",
+        )
         .into()
 }

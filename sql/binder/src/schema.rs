@@ -38,7 +38,8 @@ pub enum Generated {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RelationKind {
     Table,
-    /// Rows come from somewhere else (pg_catalog, information_schema, partita); it cannot be written.
+    /// Rows come from somewhere else (pg_catalog, information_schema, partita); it cannot be
+    /// written.
     SystemView,
     /// The one row that tells where a sequence stands.
     Sequence,
@@ -122,13 +123,14 @@ pub struct RelationInfo {
     pub checks: Vec<(String, String)>,
     /// Of a view, materialized or not.
     pub view: Option<Arc<ViewInfo>>,
-    /// The provider of its rows and of those of the tables that inherit from it, which its name means then: as [`Self::source`], with [`TABLE_OID`] at the
-    /// end.
+    /// The provider of its rows and of those of the tables that inherit from it, which its name
+    /// means then: as [`Self::source`], with [`TABLE_OID`] at the end.
     pub tree: Option<Arc<dyn TableSource>>,
     /// Its rows are in partitions, which inherit from it.
     pub is_divided: bool,
-    /// The provider. Its schema has the visible columns under their names, in order; a table's has three more at the end:
-    /// [`ROW_KEY`] (Binary: the row's encoded key), [`ROW_VERSION`] (UInt64: the commit timestamp that wrote it) and [`ROW_XMIN`] (UInt32); a system view's has
+    /// The provider. Its schema has the visible columns under their names, in order; a table's has
+    /// three more at the end: [`ROW_KEY`] (Binary: the row's encoded key), [`ROW_VERSION`] (UInt64:
+    /// the commit timestamp that wrote it) and [`ROW_XMIN`] (UInt32); a system view's has
     /// [`TABLE_OID`] (UInt32).
     pub source: Arc<dyn TableSource>,
 }
@@ -158,9 +160,14 @@ pub struct RowPolicy {
 pub trait CatalogView: Send + Sync {
     /// The relation of that name in that schema.
     fn relation(&self, schema: &str, name: &str) -> Option<Arc<RelationInfo>>;
-    /// The policies of a table that count for the current user, or for the owner of the view through which it is read; `None` where none does. 42501 when they
-    /// are not to be applied.
-    fn row_security(&self, _table: Oid, _through: Option<Oid>, _settings: &SessionSettings) -> Result<Option<Arc<RowSecurity>>, Report> {
+    /// The policies of a table that count for the current user, or for the owner of the view
+    /// through which it is read; `None` where none does. 42501 when they are not to be applied.
+    fn row_security(
+        &self,
+        _table: Oid,
+        _through: Option<Oid>,
+        _settings: &SessionSettings,
+    ) -> Result<Option<Arc<RowSecurity>>, Report> {
         Ok(None)
     }
     /// False for expressions that are bound by themselves, as those of a table's definition are.

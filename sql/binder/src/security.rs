@@ -2,7 +2,8 @@
 //!
 //! - `privileges` records the relations and columns that a statement uses. The caller checks them.
 //! - `row_security` turns policies into conditions on the rows that are read and written.
-//! - `barriers` keeps functions that could leak a value away from rows that a policy or a view hides.
+//! - `barriers` keeps functions that could leak a value away from rows that a policy or a view
+//!   hides.
 
 pub(crate) mod barriers;
 pub(crate) mod privileges;

@@ -16,7 +16,8 @@ use crate::context::scope::MissingRows;
 use crate::error::{BindError, Result};
 use crate::schema::CatalogView;
 
-/// Binds a statement; `declared` are the parameter types that the client gave, `None` where it left them open.
+/// Binds a statement; `declared` are the parameter types that the client gave, `None` where it left
+/// them open.
 pub fn bind(
     statement: &ParsedStatement,
     view: &dyn CatalogView,
@@ -34,8 +35,14 @@ fn bind_with(
     missing_rows: MissingRows,
 ) -> Result<Bound> {
     let parameters = ParameterTypes::new(declared.clone());
-    let (names, is_own, missing_rows) = (statement.names.as_deref(), statement.is_own, Cell::new(missing_rows));
-    let binder = Binder { names, is_own, missing_rows, ..Binder::new(view, settings, &parameters, statement.source()) };
+    let (names, is_own, missing_rows) =
+        (statement.names.as_deref(), statement.is_own, Cell::new(missing_rows));
+    let binder = Binder {
+        names,
+        is_own,
+        missing_rows,
+        ..Binder::new(view, settings, &parameters, statement.source())
+    };
     let mut bound = match &statement.syntax {
         Syntax::Empty => BoundStatement::Empty,
         Syntax::Maintenance(tag) => BoundStatement::Maintenance(tag),
@@ -69,20 +76,36 @@ impl Binder<'_> {
     pub(crate) fn statement(&self, tree: &Statement) -> Result<BoundStatement> {
         Ok(match tree {
             Statement::Query(query) => self.query_statement(query)?,
-            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => self.change(tree, None)?,
+            Statement::Insert(_)
+            | Statement::Update(_)
+            | Statement::Delete(_)
+            | Statement::Merge(_) => self.change(tree, None)?,
             Statement::Explain { analyze, verbose, statement, options, .. } => {
-                let (analyze, verbose, format) = explain_options(*analyze, *verbose, options.as_deref().unwrap_or_default())?;
-                BoundStatement::Explain { analyze, verbose, format, statement: Box::new(self.statement(statement)?) }
+                let (analyze, verbose, format) =
+                    explain_options(*analyze, *verbose, options.as_deref().unwrap_or_default())?;
+                BoundStatement::Explain {
+                    analyze,
+                    verbose,
+                    format,
+                    statement: Box::new(self.statement(statement)?),
+                }
             }
             other => BoundStatement::Utility(Box::new(other.clone())),
         })
     }
 }
 
-fn explain_options(mut analyze: bool, mut verbose: bool, options: &[sqlparser::ast::UtilityOption]) -> Result<(bool, bool, ExplainFormat)> {
+fn explain_options(
+    mut analyze: bool,
+    mut verbose: bool,
+    options: &[sqlparser::ast::UtilityOption],
+) -> Result<(bool, bool, ExplainFormat)> {
     let mut format = ExplainFormat::Text;
     for option in options {
-        let on = !matches!(option.arg.as_ref().map(ToString::to_string).as_deref(), Some("false" | "off" | "0" | "FALSE" | "OFF"));
+        let on = !matches!(
+            option.arg.as_ref().map(ToString::to_string).as_deref(),
+            Some("false" | "off" | "0" | "FALSE" | "OFF")
+        );
         match option.name.value.to_ascii_lowercase().as_str() {
             "analyze" => analyze = on,
             "verbose" => verbose = on,
@@ -99,13 +122,18 @@ fn explain_options(mut analyze: bool, mut verbose: bool, options: &[sqlparser::a
 
 fn explain_format(given: Option<&sqlparser::ast::Expr>) -> Result<ExplainFormat> {
     let invalid = |code, message: String| Err(BindError::new(code, message));
-    let Some(given) = given else { return invalid(SqlState::SYNTAX_ERROR, "format requires a parameter".to_owned()) };
+    let Some(given) = given else {
+        return invalid(SqlState::SYNTAX_ERROR, "format requires a parameter".to_owned());
+    };
     let word = given.to_string().trim_matches('\'').to_ascii_lowercase();
     match word.as_str() {
         "text" => Ok(ExplainFormat::Text),
         "json" => Ok(ExplainFormat::Json),
         "yaml" => Ok(ExplainFormat::Yaml),
         "xml" => Ok(ExplainFormat::Xml),
-        _ => invalid(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized value for EXPLAIN option \"format\": \"{word}\"")),
+        _ => invalid(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("unrecognized value for EXPLAIN option \"format\": \"{word}\""),
+        ),
     }
 }

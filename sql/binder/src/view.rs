@@ -1,4 +1,5 @@
-//! Views. In FROM, the view's query is bound in place of its name. [`updatable`] handles views as targets of DML.
+//! Views. In FROM, the view's query is bound in place of its name. [`updatable`] handles views as
+//! targets of DML.
 
 pub(crate) mod updatable;
 
@@ -27,19 +28,29 @@ const NESTING_MAX: usize = 64;
 
 impl Binder<'_> {
     /// The view's rows, and the names of its columns.
-    pub(crate) fn view(&self, info: &RelationInfo, view: &Arc<ViewInfo>) -> Result<(LogicalPlan, ScopeTable)> {
+    pub(crate) fn view(
+        &self,
+        info: &RelationInfo,
+        view: &Arc<ViewInfo>,
+    ) -> Result<(LogicalPlan, ScopeTable)> {
         if self.views.borrow().len() >= NESTING_MAX {
-            return Err(BindError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+            return Err(BindError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "stack depth limit exceeded",
+            ));
         }
         let query = query_of(view)?;
         self.views.borrow_mut().push(Arc::clone(view));
         self.owners.borrow_mut().push(info.oid);
-        let bound = self.in_definition(|| self.query(&query, None, None).and_then(|relation| self.settled(relation)));
+        let bound = self.in_definition(|| {
+            self.query(&query, None, None).and_then(|relation| self.settled(relation))
+        });
         self.views.borrow_mut().pop();
         self.owners.borrow_mut().pop();
         let relation = bound?;
         let named = relation.columns.iter().zip(&info.columns);
-        let outputs = named.map(|(column, shown)| Output { name: shown.name.clone(), ..column.clone() });
+        let outputs =
+            named.map(|(column, shown)| Output { name: shown.name.clone(), ..column.clone() });
         let relation = self.project(relation.plan, outputs.collect())?;
         let mut columns = Vec::with_capacity(relation.columns.len());
         for (column, shown) in relation.columns.iter().zip(&info.columns) {
@@ -52,18 +63,33 @@ impl Binder<'_> {
             });
         }
         let row_type = Some(self.row_type(info));
-        let table = ScopeTable { schema: Some(info.schema.clone()), name: info.name.clone(), columns, row_type, ..ScopeTable::default() };
+        let table = ScopeTable {
+            schema: Some(info.schema.clone()),
+            name: info.name.clone(),
+            columns,
+            row_type,
+            ..ScopeTable::default()
+        };
         let plan = if view.is_barrier { self.fence(relation.plan)? } else { relation.plan };
         Ok((plan, table))
     }
 
     /// Gives a relation that a view's text names the names that it had when the view was made.
-    pub(crate) fn named_as_in_view(&self, name: &ObjectName, info: &RelationInfo, table: &mut ScopeTable) -> Result<()> {
+    pub(crate) fn named_as_in_view(
+        &self,
+        name: &ObjectName,
+        info: &RelationInfo,
+        table: &mut ScopeTable,
+    ) -> Result<()> {
         if referenced(name)?.is_none() {
             return Ok(());
         }
         let views = self.views.borrow();
-        let Some(used) = views.last().and_then(|view| view.uses.iter().find(|u| u.relation == info.oid)) else { return Ok(()) };
+        let Some(used) =
+            views.last().and_then(|view| view.uses.iter().find(|u| u.relation == info.oid))
+        else {
+            return Ok(());
+        };
         table.name.clone_from(&used.name);
         let mut columns = Vec::with_capacity(used.columns.len());
         for (attnum, name) in &used.columns {
@@ -72,44 +98,84 @@ impl Binder<'_> {
                 columns.push(ScopeColumn { name: name.clone(), ..table.columns[at].clone() });
             }
         }
-        let place = |at: &usize| used.columns.iter().position(|(attnum, _)| info.columns[*at].attnum == *attnum);
+        let place = |at: &usize| {
+            used.columns.iter().position(|(attnum, _)| info.columns[*at].attnum == *attnum)
+        };
         table.primary_key = table.primary_key.iter().filter_map(place).collect();
         if table.row_type.is_some() {
             let all = info.columns.iter().zip(&table.columns);
-            let later = all.filter(|(known, _)| used.columns.iter().all(|(attnum, _)| *attnum != known.attnum));
-            table.system.extend(later.map(|(_, column)| ScopeColumn { name: ADDED_LATER.to_owned(), ..column.clone() }));
+            let later = all.filter(|(known, _)| {
+                used.columns.iter().all(|(attnum, _)| *attnum != known.attnum)
+            });
+            table.system.extend(
+                later.map(|(_, column)| ScopeColumn {
+                    name: ADDED_LATER.to_owned(),
+                    ..column.clone()
+                }),
+            );
         }
         table.columns = columns;
         Ok(())
     }
 
-    /// A relation's row with the fields that it had when the view was created, if it has others now.
+    /// A relation's row with the fields that it had when the view was created, if it has others
+    /// now.
     pub(crate) fn row_as_in_view(&self, row: &TypedExpr) -> Option<TypedExpr> {
         let (views, definition) = (self.views.borrow(), row.ty.row_definition()?);
-        let is_of_type = |relation: Oid| self.settings.types.of_relation(relation).is_some_and(|ty| ty.oid == definition.oid);
+        let is_of_type = |relation: Oid| {
+            self.settings.types.of_relation(relation).is_some_and(|ty| ty.oid == definition.oid)
+        };
         let used = views.last()?.uses.iter().find(|used| is_of_type(used.relation))?;
-        if definition.visible().map(|(_, field)| &field.name).eq(used.columns.iter().map(|(_, name)| name)) {
+        if definition
+            .visible()
+            .map(|(_, field)| &field.name)
+            .eq(used.columns.iter().map(|(_, name)| name))
+        {
             return None;
         }
         let field = |(attnum, name): &(i16, String)| {
-            let present = definition.attributes.get(usize::try_from(attnum - 1).ok()?).filter(|field| !field.dropped)?;
+            let present = definition
+                .attributes
+                .get(usize::try_from(attnum - 1).ok()?)
+                .filter(|field| !field.dropped)?;
             Some((name.clone(), resolve::row_field(row, &present.name)?))
         };
         Some(resolve::row_value(used.columns.iter().filter_map(field).collect(), None, false))
     }
 
-    /// A relation's alias without the names of columns that were dropped after the view was created.
-    pub(crate) fn alias_in_view<'t>(&self, info: &RelationInfo, alias: &'t TableAlias) -> Cow<'t, TableAlias> {
+    /// A relation's alias without the names of columns that were dropped after the view was
+    /// created.
+    pub(crate) fn alias_in_view<'t>(
+        &self,
+        info: &RelationInfo,
+        alias: &'t TableAlias,
+    ) -> Cow<'t, TableAlias> {
         let views = self.views.borrow();
-        let used = views.last().filter(|_| !alias.columns.is_empty()).and_then(|view| view.uses.iter().find(|u| u.relation == info.oid));
+        let used = views
+            .last()
+            .filter(|_| !alias.columns.is_empty())
+            .and_then(|view| view.uses.iter().find(|u| u.relation == info.oid));
         let Some(used) = used else { return Cow::Borrowed(alias) };
-        let is_dropped = |at: usize| used.columns.get(at).is_some_and(|(attnum, _)| info.columns.iter().all(|c| c.attnum != *attnum));
-        let columns = alias.columns.iter().enumerate().filter(|(at, _)| !is_dropped(*at)).map(|(_, column)| column.clone());
+        let is_dropped = |at: usize| {
+            used.columns
+                .get(at)
+                .is_some_and(|(attnum, _)| info.columns.iter().all(|c| c.attnum != *attnum))
+        };
+        let columns = alias
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| !is_dropped(*at))
+            .map(|(_, column)| column.clone());
         Cow::Owned(TableAlias { columns: columns.collect(), ..alias.clone() })
     }
 
     /// See [`crate::pinning::columns_used`].
-    pub(crate) fn columns_used(view: ViewInfo, catalog: &dyn CatalogView, settings: &SessionSettings) -> Result<BTreeSet<(Oid, i16)>> {
+    pub(crate) fn columns_used(
+        view: ViewInfo,
+        catalog: &dyn CatalogView,
+        settings: &SessionSettings,
+    ) -> Result<BTreeSet<(Oid, i16)>> {
         let query = query_of(&view)?;
         let parameters = ParameterTypes::default();
         let binder = Binder::new(catalog, settings, &parameters, "");
@@ -146,7 +212,11 @@ pub(crate) fn referenced(name: &ObjectName) -> Result<Option<Oid>> {
 }
 
 /// Binds the query of a view, whose text names relations by oid.
-pub(crate) fn bind_view(view: &Arc<ViewInfo>, catalog: &dyn CatalogView, settings: &SessionSettings) -> Result<LogicalPlan> {
+pub(crate) fn bind_view(
+    view: &Arc<ViewInfo>,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<LogicalPlan> {
     let query = query_of(view)?;
     let parameters = ParameterTypes::default();
     let binder = Binder::new(catalog, settings, &parameters, "");

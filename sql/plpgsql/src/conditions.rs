@@ -4,7 +4,10 @@ use common::sqlstate::SqlState;
 
 /// The codes that a condition name stands for; none when there is no such condition.
 pub fn named(name: &str) -> impl Iterator<Item = SqlState> {
-    CONDITIONS.iter().filter(move |(known, _)| *known == name).map(|(_, code)| SqlState::parse(code))
+    CONDITIONS
+        .iter()
+        .filter(move |(known, _)| *known == name)
+        .map(|(_, code)| SqlState::parse(code))
 }
 
 /// The code of a condition name, or of what is a code already.

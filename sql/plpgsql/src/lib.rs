@@ -1,7 +1,8 @@
 //! PL/pgSQL: from a function's text to a tree. Knows no catalog and runs nothing.
 //!
 //! - [`parse`]: the text to a [`tree::Program`], with PostgreSQL's syntax errors.
-//! - [`tree`]: statements, declarations, targets. SQL stays text: a [`tree::Fragment`] with the names that it may use.
+//! - [`tree`]: statements, declarations, targets. SQL stays text: a [`tree::Fragment`] with the
+//!   names that it may use.
 //! - [`scope`]: what a name means at one place of the text.
 //! - [`conditions`]: names of errors, as `EXCEPTION WHEN` and `RAISE` take them.
 //!

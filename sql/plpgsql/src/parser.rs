@@ -23,7 +23,9 @@ use common::sqlstate::SqlState;
 use crate::conditions;
 use crate::scope::{LevelKind, Scope};
 use crate::tokens::{Kind, Token, position, string_value, tokenize};
-use crate::tree::{Block, Condition, Conflict, DeclaredType, Fragment, Handler, Program, Variable, VariableId};
+use crate::tree::{
+    Block, Condition, Conflict, DeclaredType, Fragment, Handler, Program, Variable, VariableId,
+};
 
 /// How deep statements may nest.
 const NESTING_MAX: usize = 150;
@@ -32,8 +34,9 @@ const STACK_LEAST: usize = 256 * 1024;
 const STACK_BYTES: usize = 4 * 1024 * 1024;
 /// PL/pgSQL's reserved words, which name nothing unless they are quoted.
 const RESERVED: [&str; 24] = [
-    "all", "begin", "by", "case", "declare", "else", "end", "execute", "for", "foreach", "from", "if", "in", "into", "loop", "not", "null",
-    "or", "strict", "then", "to", "using", "when", "while",
+    "all", "begin", "by", "case", "declare", "else", "end", "execute", "for", "foreach", "from",
+    "if", "in", "into", "loop", "not", "null", "or", "strict", "then", "to", "using", "when",
+    "while",
 ];
 
 type Parsed<T> = Result<T, Report>;
@@ -71,7 +74,10 @@ pub fn parse(text: &str, signature: &Signature<'_>) -> Result<Program, Report> {
         Ok(body) => body,
         Err(error) if error.position.is_some() => return Err(error),
         Err(error) => {
-            let context = format!("compilation of PL/pgSQL function \"{}\" near line {}", signature.name, parser.counted.1);
+            let context = format!(
+                "compilation of PL/pgSQL function \"{}\" near line {}",
+                signature.name, parser.counted.1
+            );
             return Err(Report { context: Some(context), ..error });
         }
     };
@@ -82,12 +88,31 @@ pub fn parse(text: &str, signature: &Signature<'_>) -> Result<Program, Report> {
     Ok(Program { body, variables: parser.variables, fragments: parser.fragments, conflict })
 }
 
-/// A body in SQL: its statements, which see the function's arguments. The program has no statements of its own.
-pub fn sql_body(statements: impl IntoIterator<Item = String>, signature: &Signature<'_>) -> Result<(Program, Vec<Fragment>), Report> {
+/// A body in SQL: its statements, which see the function's arguments. The program has no statements
+/// of its own.
+pub fn sql_body(
+    statements: impl IntoIterator<Item = String>,
+    signature: &Signature<'_>,
+) -> Result<(Program, Vec<Fragment>), Report> {
     let mut parser = Parser::new("", signature)?;
-    let fragments: Vec<Fragment> = statements.into_iter().map(|text| parser.fragment(text)).collect();
-    let body = Block { label: None, declares: Vec::new(), statements: Vec::new(), handlers: Vec::new(), error: None };
-    Ok((Program { body, variables: parser.variables, fragments: parser.fragments, conflict: Conflict::UseColumn }, fragments))
+    let fragments: Vec<Fragment> =
+        statements.into_iter().map(|text| parser.fragment(text)).collect();
+    let body = Block {
+        label: None,
+        declares: Vec::new(),
+        statements: Vec::new(),
+        handlers: Vec::new(),
+        error: None,
+    };
+    Ok((
+        Program {
+            body,
+            variables: parser.variables,
+            fragments: parser.fragments,
+            conflict: Conflict::UseColumn,
+        },
+        fragments,
+    ))
 }
 
 struct Parser<'a> {
@@ -224,7 +249,8 @@ impl<'a> Parser<'a> {
     /// The label behind an END, which must be the one before.
     fn end_label(&mut self, label: Option<&str>) -> Parsed<()> {
         let token = self.peek();
-        let is_reserved = token.kind == Kind::Word && RESERVED.contains(&self.text_of(token).to_lowercase().as_str());
+        let is_reserved = token.kind == Kind::Word
+            && RESERVED.contains(&self.text_of(token).to_lowercase().as_str());
         let Some(name) = self.name_of(token).filter(|_| !is_reserved) else { return Ok(()) };
         self.at += 1;
         let message = match label {
@@ -296,7 +322,8 @@ impl<'a> Parser<'a> {
         let statements = self.deeper(Self::statements)?;
         let mut block = Block { label, declares, statements, handlers: Vec::new(), error: None };
         if self.accepts("exception") {
-            let variables = ["sqlstate", "sqlerrm"].map(|name| self.declare(name, DeclaredType::Given));
+            let variables =
+                ["sqlstate", "sqlerrm"].map(|name| self.declare(name, DeclaredType::Given));
             for id in variables {
                 self.variables[id.0].is_constant = true;
             }

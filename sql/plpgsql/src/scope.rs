@@ -1,4 +1,5 @@
-//! What a name means: blocks, loops and functions are levels with a label each, and every declaration is seen from behind itself on.
+//! What a name means: blocks, loops and functions are levels with a label each, and every
+//! declaration is seen from behind itself on.
 
 use std::sync::Arc;
 
@@ -53,14 +54,19 @@ impl Scope {
         })
     }
 
-    /// The variable that a name of one or several parts begins with, and how many parts name it: `x`, `label.x`, and what follows are parts of its value.
+    /// The variable that a name of one or several parts begins with, and how many parts name it:
+    /// `x`, `label.x`, and what follows are parts of its value.
     pub fn find(&self, parts: &[String]) -> Option<(VariableId, usize)> {
         let first = parts.first()?;
         let mut qualified = None;
         for entry in self.entries() {
             match entry {
                 Entry::Variable { name, id } if name == first => return Some((*id, 1)),
-                Entry::Variable { name, id } if qualified.is_none() && parts.get(1) == Some(name) => qualified = Some((*id, 2)),
+                Entry::Variable { name, id }
+                    if qualified.is_none() && parts.get(1) == Some(name) =>
+                {
+                    qualified = Some((*id, 2))
+                }
                 Entry::Variable { .. } => {}
                 Entry::Level { label, .. } => {
                     if qualified.is_some() && label.as_ref() == Some(first) {
@@ -99,7 +105,10 @@ mod tests {
 
     #[test]
     fn names_are_found_from_the_inside_out_and_by_label() {
-        let scope = Scope::default().level(Some("f".into()), LevelKind::Block).variable("x", VariableId(0)).variable("y", VariableId(1));
+        let scope = Scope::default()
+            .level(Some("f".into()), LevelKind::Block)
+            .variable("x", VariableId(0))
+            .variable("y", VariableId(1));
         let scope = scope.level(Some("l".into()), LevelKind::Loop).variable("x", VariableId(2));
         let find = |name: &str| scope.find(&name.split('.').map(str::to_owned).collect::<Vec<_>>());
         assert_eq!(find("x"), Some((VariableId(2), 1)));

@@ -58,24 +58,35 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<Token>, Report> {
 
 fn token(text: &str, at: usize, first: char) -> Result<(Kind, usize), Report> {
     let rest = &text[at..];
-    let prefixed = |prefix: char| first.eq_ignore_ascii_case(&prefix) && rest[1..].starts_with('\'');
+    let prefixed =
+        |prefix: char| first.eq_ignore_ascii_case(&prefix) && rest[1..].starts_with('\'');
     if prefixed('e') {
-        let length = quoted(&rest[1..], '\'', true).ok_or_else(|| unterminated(text, at, "quoted string"))?;
+        let length = quoted(&rest[1..], '\'', true)
+            .ok_or_else(|| unterminated(text, at, "quoted string"))?;
         return Ok((Kind::Text, length + 1));
     }
     if prefixed('b') || prefixed('x') || prefixed('n') {
-        let length = quoted(&rest[1..], '\'', false).ok_or_else(|| unterminated(text, at, "quoted string"))?;
+        let length = quoted(&rest[1..], '\'', false)
+            .ok_or_else(|| unterminated(text, at, "quoted string"))?;
         return Ok((Kind::Text, length + 1));
     }
     if first.is_alphabetic() || first == '_' {
         return Ok((Kind::Word, run(rest, |c| c.is_alphanumeric() || c == '_' || c == '$')));
     }
     match first {
-        '\'' => quoted(rest, '\'', false).map(|length| (Kind::Text, length)).ok_or_else(|| unterminated(text, at, "quoted string")),
-        '"' => quoted(rest, '"', false).map(|length| (Kind::Quoted, length)).ok_or_else(|| unterminated(text, at, "quoted identifier")),
+        '\'' => quoted(rest, '\'', false)
+            .map(|length| (Kind::Text, length))
+            .ok_or_else(|| unterminated(text, at, "quoted string")),
+        '"' => quoted(rest, '"', false)
+            .map(|length| (Kind::Quoted, length))
+            .ok_or_else(|| unterminated(text, at, "quoted identifier")),
         '0'..='9' => Ok((Kind::Number, number(rest))),
-        '.' if rest[1..].starts_with(|c: char| c.is_ascii_digit()) => Ok((Kind::Number, number(rest))),
-        '$' if rest[1..].starts_with(|c: char| c.is_ascii_digit()) => Ok((Kind::Parameter, 1 + run(&rest[1..], |c| c.is_ascii_digit()))),
+        '.' if rest[1..].starts_with(|c: char| c.is_ascii_digit()) => {
+            Ok((Kind::Number, number(rest)))
+        }
+        '$' if rest[1..].starts_with(|c: char| c.is_ascii_digit()) => {
+            Ok((Kind::Parameter, 1 + run(&rest[1..], |c| c.is_ascii_digit())))
+        }
         '$' => match dollar(rest) {
             Some(Some(length)) => Ok((Kind::Text, length)),
             Some(None) => Err(unterminated(text, at, "dollar-quoted string")),
@@ -143,7 +154,8 @@ fn comment(text: &str) -> Option<usize> {
     }
 }
 
-/// The length of a string in dollar signs: `None` when none begins here, `Some(None)` when it does not end.
+/// The length of a string in dollar signs: `None` when none begins here, `Some(None)` when it does
+/// not end.
 fn dollar(text: &str) -> Option<Option<usize>> {
     let tag = 1 + run(&text[1..], |c| c.is_alphanumeric() || c == '_');
     if !text[tag..].starts_with('$') {
@@ -189,7 +201,10 @@ fn unescaped(text: &str) -> String {
 }
 
 fn unterminated(text: &str, at: usize, what: &str) -> Report {
-    let report = Report::new(SqlState::SYNTAX_ERROR, format!("unterminated {what} at or near \"{}\"", &text[at..]));
+    let report = Report::new(
+        SqlState::SYNTAX_ERROR,
+        format!("unterminated {what} at or near \"{}\"", &text[at..]),
+    );
     report.at(position(text, at))
 }
 
@@ -210,7 +225,10 @@ mod tests {
     fn texts_are_cut() {
         assert_eq!(cut("x:=1..10;"), ["x", ":=", "1", "..", "10", ";", ""]);
         assert_eq!(cut("a<=b--c\n<<l>> 1.5e-3"), ["a", "<=", "b", "<<", "l", ">>", "1.5e-3", ""]);
-        assert_eq!(cut("'a''b' E'\\'' $x$ ' $x$ $1 /* /* */ */ \"Q\"\"\""), ["'a''b'", "E'\\''", "$x$ ' $x$", "$1", "\"Q\"\"\"", ""]);
+        assert_eq!(
+            cut("'a''b' E'\\'' $x$ ' $x$ $1 /* /* */ */ \"Q\"\"\""),
+            ["'a''b'", "E'\\''", "$x$ ' $x$", "$1", "\"Q\"\"\"", ""]
+        );
         assert_eq!(cut("r%type t.*"), ["r", "%", "type", "t", ".", "*", ""]);
         assert_eq!(tokenize("x 'abc").unwrap_err().position, Some(3));
     }

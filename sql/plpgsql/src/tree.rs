@@ -211,10 +211,27 @@ pub struct Loop {
 pub enum Over {
     Forever,
     While(Fragment),
-    Integers { variable: VariableId, from: Fragment, to: Fragment, by: Option<Fragment>, is_reverse: bool },
-    Rows { into: Targets, query: Query },
-    Cursor { record: VariableId, cursor: VariableId, arguments: Vec<Fragment> },
-    Elements { into: Targets, slice: u32, array: Fragment },
+    Integers {
+        variable: VariableId,
+        from: Fragment,
+        to: Fragment,
+        by: Option<Fragment>,
+        is_reverse: bool,
+    },
+    Rows {
+        into: Targets,
+        query: Query,
+    },
+    Cursor {
+        record: VariableId,
+        cursor: VariableId,
+        arguments: Vec<Fragment>,
+    },
+    Elements {
+        into: Targets,
+        slice: u32,
+        array: Fragment,
+    },
 }
 
 /// What is assigned to.
@@ -325,7 +342,8 @@ pub enum Diagnostic {
     SchemaName,
 }
 
-/// How FETCH and MOVE go through a cursor: the words of SQL's own FETCH, and the number that has to be computed.
+/// How FETCH and MOVE go through a cursor: the words of SQL's own FETCH, and the number that has to
+/// be computed.
 #[derive(Clone, Debug)]
 pub struct Movement {
     pub words: String,
@@ -358,7 +376,14 @@ impl StatementKind {
             Self::Raise(_) => "RAISE",
             Self::Assert { .. } => "ASSERT",
             Self::Perform(_) => "PERFORM",
-            Self::Sql { statement, .. } if statement.text.get(..4).is_some_and(|word| word.eq_ignore_ascii_case("call")) => "CALL",
+            Self::Sql { statement, .. }
+                if statement
+                    .text
+                    .get(..4)
+                    .is_some_and(|word| word.eq_ignore_ascii_case("call")) =>
+            {
+                "CALL"
+            }
             Self::Sql { .. } => "SQL statement",
             Self::Execute { .. } => "EXECUTE",
             Self::Diagnostics { is_stacked: false, .. } => "GET DIAGNOSTICS",

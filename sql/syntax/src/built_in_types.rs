@@ -1,10 +1,13 @@
-//! The built-in type that a type name means, with its modifiers checked. User-defined types are resolved by the binder.
+//! The built-in type that a type name means, with its modifiers checked. User-defined types are
+//! resolved by the binder.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, Shape, SqlType};
 use common::user_types::extensions::Extension;
-use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo, GeometricTypeKind, ObjectName, TimezoneInfo};
+use sqlparser::ast::{
+    CharacterLength, DataType, ExactNumberInfo, GeometricTypeKind, ObjectName, TimezoneInfo,
+};
 
 /// The greatest precision and scale of numeric, and the longest varchar.
 const NUMERIC_PRECISION_MAX: u64 = 1_000;
@@ -19,7 +22,10 @@ pub fn built_in(name: &DataType) -> Result<SqlType, Report> {
     let plain = |scalar: Scalar| Ok(SqlType::from(scalar));
     match name {
         DataType::Bool | DataType::Boolean => plain(Scalar::Bool),
-        DataType::SmallInt(Some(_)) | DataType::Int(Some(_)) | DataType::Integer(Some(_)) | DataType::BigInt(Some(_)) => {
+        DataType::SmallInt(Some(_))
+        | DataType::Int(Some(_))
+        | DataType::Integer(Some(_))
+        | DataType::BigInt(Some(_)) => {
             Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"(\""))
         }
         DataType::Int2(Some(_)) => Err(no_modifier("int2")),
@@ -35,26 +41,39 @@ pub fn built_in(name: &DataType) -> Result<SqlType, Report> {
         DataType::Text => plain(Scalar::Text),
         DataType::TsVector => Ok(Scalar::Tsvector.into()),
         DataType::TsQuery => Ok(Scalar::Tsquery.into()),
-        DataType::Character(length) | DataType::Char(length) => characters(Scalar::Bpchar, length.as_ref(), "char"),
-        DataType::CharacterVarying(length) | DataType::CharVarying(length) | DataType::Varchar(length) => {
-            characters(Scalar::Varchar, length.as_ref(), "varchar")
+        DataType::Character(length) | DataType::Char(length) => {
+            characters(Scalar::Bpchar, length.as_ref(), "char")
         }
+        DataType::CharacterVarying(length)
+        | DataType::CharVarying(length)
+        | DataType::Varchar(length) => characters(Scalar::Varchar, length.as_ref(), "varchar"),
         DataType::Bytea => plain(Scalar::Bytea),
         DataType::Uuid => plain(Scalar::Uuid),
         DataType::Date => plain(Scalar::Date),
-        DataType::Time(precision, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => seconds(Scalar::Time, *precision),
-        DataType::Time(precision, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => seconds(Scalar::Timetz, *precision),
+        DataType::Time(precision, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            seconds(Scalar::Time, *precision)
+        }
+        DataType::Time(precision, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
+            seconds(Scalar::Timetz, *precision)
+        }
         DataType::Bit(length) => bit_string(Scalar::Bit, length.or(Some(1))),
-        DataType::BitVarying(length) | DataType::VarBit(length) => bit_string(Scalar::Varbit, *length),
-        DataType::Timestamp(precision, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => seconds(Scalar::Timestamp, *precision),
-        DataType::Timestamp(precision, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => seconds(Scalar::Timestamptz, *precision),
+        DataType::BitVarying(length) | DataType::VarBit(length) => {
+            bit_string(Scalar::Varbit, *length)
+        }
+        DataType::Timestamp(precision, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            seconds(Scalar::Timestamp, *precision)
+        }
+        DataType::Timestamp(precision, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
+            seconds(Scalar::Timestamptz, *precision)
+        }
         DataType::Interval { fields, precision } => {
             let fields = fields.as_ref().map(|fields| fields.to_string().to_lowercase());
-            let (first, last) = match fields.as_deref().map(|fields| fields.split_once(" to ").ok_or(fields)) {
-                Some(Ok((first, last))) => (Some(first), Some(last)),
-                Some(Err(only)) => (Some(only), None),
-                None => (None, None),
-            };
+            let (first, last) =
+                match fields.as_deref().map(|fields| fields.split_once(" to ").ok_or(fields)) {
+                    Some(Ok((first, last))) => (Some(first), Some(last)),
+                    Some(Err(only)) => (Some(only), None),
+                    None => (None, None),
+                };
             interval(first, last, *precision)
         }
         DataType::JSON => plain(Scalar::Json),
@@ -75,7 +94,11 @@ pub fn built_in(name: &DataType) -> Result<SqlType, Report> {
 }
 
 /// `interval first to last (precision)`; the fields are in lower case.
-pub fn interval(first: Option<&str>, last: Option<&str>, precision: Option<u64>) -> Result<SqlType, Report> {
+pub fn interval(
+    first: Option<&str>,
+    last: Option<&str>,
+    precision: Option<u64>,
+) -> Result<SqlType, Report> {
     /// Digits of a second.
     const PRECISION_MAX: i32 = 6;
     let precision = precision.map(|p| i32::try_from(p).unwrap_or(PRECISION_MAX).min(PRECISION_MAX));
@@ -91,7 +114,8 @@ pub fn interval(first: Option<&str>, last: Option<&str>, precision: Option<u64>)
 /// The error for a name that means no type.
 pub fn unknown(name: &str) -> Report {
     /// Types that PostgreSQL has.
-    const MISSING: [&str; 6] = ["int2vector", "oidvector", "xml", "aclitem", "refcursor", "cstring"];
+    const MISSING: [&str; 6] =
+        ["int2vector", "oidvector", "xml", "aclitem", "refcursor", "cstring"];
     if MISSING.contains(&name) {
         return Report::unsupported(format!("the type {name}"));
     }
@@ -106,18 +130,33 @@ pub fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, Report
         [schema, single] if schema == "pg_catalog" => single.as_str(),
         _ => return Err(unknown(&parts.join("."))),
     };
-    let scalar = |name: &str| SCALARS.iter().find(|row| row.3 == name && Extension::of_type(row.0).is_none()).map(|row| row.0);
+    let scalar = |name: &str| {
+        SCALARS
+            .iter()
+            .find(|row| row.3 == name && Extension::of_type(row.0).is_none())
+            .map(|row| row.0)
+    };
     if let Some(element) = last.strip_prefix('_').filter(|element| scalar(element).is_some()) {
-        return custom(&sqlparser::ast::Ident::new(element).into(), modifiers).map(SqlType::array_of);
+        return custom(&sqlparser::ast::Ident::new(element).into(), modifiers)
+            .map(SqlType::array_of);
     }
     let ty = scalar(last);
     let modifier = modifiers.first().and_then(|m| m.parse::<u64>().ok());
     match (ty, modifier) {
         (Some(Scalar::Varchar | Scalar::Bpchar), Some(n)) => {
             let scalar = ty.unwrap_or(Scalar::Varchar);
-            characters(scalar, Some(&CharacterLength::IntegerLength { length: n, unit: None }), last)
+            characters(
+                scalar,
+                Some(&CharacterLength::IntegerLength { length: n, unit: None }),
+                last,
+            )
         }
-        (Some(scalar @ (Scalar::Timestamp | Scalar::Timestamptz | Scalar::Time | Scalar::Timetz)), precision) => seconds(scalar, precision),
+        (
+            Some(
+                scalar @ (Scalar::Timestamp | Scalar::Timestamptz | Scalar::Time | Scalar::Timetz),
+            ),
+            precision,
+        ) => seconds(scalar, precision),
         (Some(scalar @ (Scalar::Bit | Scalar::Varbit)), length) => bit_string(scalar, length),
         (Some(Scalar::Numeric), Some(p)) => {
             let scale = modifiers.get(1).and_then(|m| m.parse().ok()).unwrap_or(0);
@@ -137,12 +176,16 @@ fn no_modifier(name: &str) -> Report {
 fn float(info: &ExactNumberInfo) -> Result<SqlType, Report> {
     match info {
         ExactNumberInfo::None => Ok(Scalar::Float8.into()),
-        ExactNumberInfo::Precision(0) => {
-            Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "precision for type float must be at least 1 bit"))
-        }
+        ExactNumberInfo::Precision(0) => Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "precision for type float must be at least 1 bit",
+        )),
         ExactNumberInfo::Precision(1..=24) => Ok(Scalar::Float4.into()),
         ExactNumberInfo::Precision(25..=53) => Ok(Scalar::Float8.into()),
-        _ => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "precision for type float must be less than 54 bits")),
+        _ => Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "precision for type float must be less than 54 bits",
+        )),
     }
 }
 
@@ -153,28 +196,44 @@ fn numeric(info: &ExactNumberInfo) -> Result<SqlType, Report> {
         ExactNumberInfo::PrecisionAndScale(p, s) => (p, s),
     };
     if precision == 0 || precision > NUMERIC_PRECISION_MAX {
-        let message = format!("NUMERIC precision {precision} must be between 1 and {NUMERIC_PRECISION_MAX}");
+        let message =
+            format!("NUMERIC precision {precision} must be between 1 and {NUMERIC_PRECISION_MAX}");
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     if scale.unsigned_abs() > NUMERIC_PRECISION_MAX {
         let message = format!("NUMERIC scale {scale} must be between -1000 and 1000");
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    Ok(SqlType::numeric(u16::try_from(precision).unwrap_or(u16::MAX), i16::try_from(scale).unwrap_or(0)))
+    Ok(SqlType::numeric(
+        u16::try_from(precision).unwrap_or(u16::MAX),
+        i16::try_from(scale).unwrap_or(0),
+    ))
 }
 
-fn characters(scalar: Scalar, length: Option<&CharacterLength>, name: &str) -> Result<SqlType, Report> {
+fn characters(
+    scalar: Scalar,
+    length: Option<&CharacterLength>,
+    name: &str,
+) -> Result<SqlType, Report> {
     let length = match length {
         None if scalar == Scalar::Bpchar => 1,
         None => return Ok(scalar.into()),
-        Some(CharacterLength::Max) => return Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"max\"")),
+        Some(CharacterLength::Max) => {
+            return Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"max\""));
+        }
         Some(CharacterLength::IntegerLength { length, .. }) => *length,
     };
     if length == 0 {
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("length for type {name} must be at least 1")));
+        return Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("length for type {name} must be at least 1"),
+        ));
     }
     if length > CHARACTERS_MAX {
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("length for type {name} cannot exceed {CHARACTERS_MAX}")));
+        return Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("length for type {name} cannot exceed {CHARACTERS_MAX}"),
+        ));
     }
     Ok(SqlType::with_typmod(scalar, i32::try_from(length).unwrap_or(i32::MAX - 4) + 4))
 }
@@ -183,10 +242,16 @@ fn bit_string(scalar: Scalar, length: Option<u64>) -> Result<SqlType, Report> {
     let name = if scalar == Scalar::Bit { "bit" } else { "varbit" };
     match length {
         None => Ok(scalar.into()),
-        Some(0) => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("length for type {name} must be at least 1"))),
+        Some(0) => Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("length for type {name} must be at least 1"),
+        )),
         Some(length) => match i32::try_from(length).ok().filter(|n| *n <= BITS_MAX) {
             Some(length) => Ok(SqlType::with_typmod(scalar, length)),
-            None => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("length for type {name} cannot exceed {BITS_MAX}"))),
+            None => Err(Report::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("length for type {name} cannot exceed {BITS_MAX}"),
+            )),
         },
     }
 }

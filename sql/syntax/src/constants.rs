@@ -1,11 +1,14 @@
-//! The text of a statement without its constants, for statistics and logs. It is only shown and compared, never parsed.
+//! The text of a statement without its constants, for statistics and logs. It is only shown and
+//! compared, never parsed.
 
 /// A longer result is cut, so that the cost does not grow with the statement.
 const TEXT_BYTES_MAX: usize = 2 << 10;
 
-/// Replaces numbers and strings by the parameters that follow the statement's own. Comments go, and blanks become one.
+/// Replaces numbers and strings by the parameters that follow the statement's own. Comments go, and
+/// blanks become one.
 pub fn without_constants(text: &str, mut parameters: usize) -> String {
-    let (mut out, mut rest) = (String::new(), text.trim_ascii().trim_end_matches(';').trim_ascii_end());
+    let (mut out, mut rest) =
+        (String::new(), text.trim_ascii().trim_end_matches(';').trim_ascii_end());
     while !rest.is_empty() && out.len() < TEXT_BYTES_MAX {
         let (kind, length) = token(rest);
         match kind {
@@ -35,7 +38,9 @@ fn token(text: &str) -> (Kind, usize) {
     let run = |from: usize, belongs: &dyn Fn(u8) -> bool| {
         bytes[from..].iter().position(|byte| !belongs(*byte)).map_or(bytes.len(), |at| from + at)
     };
-    let behind = |from: usize, end: &str| text[from..].find(end).map_or(text.len(), |at| from + at + end.len());
+    let behind = |from: usize, end: &str| {
+        text[from..].find(end).map_or(text.len(), |at| from + at + end.len())
+    };
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80;
     match bytes {
         [b'-', b'-', ..] => (Kind::Blank, behind(2, "\n")),
@@ -47,16 +52,26 @@ fn token(text: &str) -> (Kind, usize) {
         }
         [b'$', b'0'..=b'9', ..] => (Kind::Other, run(1, &is_letter)),
         [b'$', ..] => match run(1, &is_letter) {
-            end if bytes.get(end) == Some(&b'$') => (Kind::Constant, behind(end + 1, &text[..=end])),
+            end if bytes.get(end) == Some(&b'$') => {
+                (Kind::Constant, behind(end + 1, &text[..=end]))
+            }
             end => (Kind::Other, end),
         },
-        [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => match run(0, &|byte| byte.is_ascii_digit() || byte == b'.') {
-            end if matches!(bytes[end..], [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..]) => {
-                (Kind::Constant, run(end + 2, &|byte| byte.is_ascii_digit()))
+        [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => {
+            match run(0, &|byte| byte.is_ascii_digit() || byte == b'.') {
+                end if matches!(
+                    bytes[end..],
+                    [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..]
+                ) =>
+                {
+                    (Kind::Constant, run(end + 2, &|byte| byte.is_ascii_digit()))
+                }
+                end => (Kind::Constant, end),
             }
-            end => (Kind::Constant, end),
-        },
-        [first, ..] if is_letter(*first) => (Kind::Other, run(0, &|byte| is_letter(byte) || byte == b'$')),
+        }
+        [first, ..] if is_letter(*first) => {
+            (Kind::Other, run(0, &|byte| is_letter(byte) || byte == b'$'))
+        }
         [first, ..] if first.is_ascii_whitespace() => (Kind::Blank, 1),
         _ => (Kind::Other, 1),
     }
@@ -93,8 +108,12 @@ mod tests {
 
     #[test]
     fn constants_of_every_form_go_and_names_stay() {
-        let text = "/* a /* b */ c */ SELECT t1.\"x 'y'\", 1.5e-3, .5, 'it''s', E'\\'é', $$a$b$$, $q$ $$ $q$, x'1f', e1 -- 'no\n  FROM t$1 WHERE é = $1;";
-        assert_eq!(without_constants(text, 1), "SELECT t1.\"x 'y'\", $2, $3, $4, $5, $6, $7, $8, e1 FROM t$1 WHERE é = $1");
+        let text = "/* a /* b */ c */ SELECT t1.\"x 'y'\", 1.5e-3, .5, 'it''s', E'\\'é', $$a$b$$, \
+                    $q$ $$ $q$, x'1f', e1 -- 'no\n  FROM t$1 WHERE é = $1;";
+        assert_eq!(
+            without_constants(text, 1),
+            "SELECT t1.\"x 'y'\", $2, $3, $4, $5, $6, $7, $8, e1 FROM t$1 WHERE é = $1"
+        );
         for unfinished in ["'a", "\"a", "$a$ b", "/* a", "$", "e'\\", "1e", "$é"] {
             assert!(without_constants(unfinished, 0).len() <= unfinished.len() + 1, "{unfinished}");
         }

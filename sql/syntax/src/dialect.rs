@@ -3,8 +3,8 @@
 use std::any::TypeId;
 
 use sqlparser::ast::{
-    BinaryOperator, CastKind, ColumnOption, DataType, Expr, Ident, KeyOrIndexDisplay, NullsDistinctOption, TrimWhereField, TypedString,
-    UnaryOperator, UniqueConstraint,
+    BinaryOperator, CastKind, ColumnOption, DataType, Expr, Ident, KeyOrIndexDisplay,
+    NullsDistinctOption, TrimWhereField, TypedString, UnaryOperator, UniqueConstraint,
 };
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
@@ -14,24 +14,33 @@ use types::text::keywords;
 
 use crate::operator;
 
-/// The keyword before an array that stands for the last arguments of a call: the parser knows it as a prefix of its expression.
+/// The keyword before an array that stands for the last arguments of a call: the parser knows it as
+/// a prefix of its expression.
 pub const VARIADIC: &str = "VARIADIC";
 
 /// How deep expressions and queries may nest.
 const NESTING_MAX: usize = 120;
 
 /// Runs a grammar rule on tokens. Every parser for SQL is created here.
-pub(crate) fn with_parser<T>(tokens: Vec<TokenWithSpan>, rule: impl FnOnce(&mut Parser<'_>) -> T) -> T {
+pub(crate) fn with_parser<T>(
+    tokens: Vec<TokenWithSpan>,
+    rule: impl FnOnce(&mut Parser<'_>) -> T,
+) -> T {
     let dialect = PartitaDialect::of(&tokens);
-    rule(&mut Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens))
+    rule(
+        &mut Parser::new(&dialect)
+            .with_recursion_limit(NESTING_MAX)
+            .with_tokens_with_locations(tokens),
+    )
 }
 
 /// PostgreSQL's syntax.
 #[derive(Debug, Default)]
 pub(crate) struct PartitaDialect {
     base: PostgreSqlDialect,
-    /// Where brackets open around a query that begins with a bracket of its own, as in `((SELECT 1) UNION SELECT 2)`: as an expression begins, the parser
-    /// would take the inner one for all of it.
+    /// Where brackets open around a query that begins with a bracket of its own, as in
+    /// `((SELECT 1) UNION SELECT 2)`: as an expression begins, the parser would take the inner one
+    /// for all of it.
     query_brackets: Vec<Location>,
     /// Where they open around values of which the first begins with a subquery.
     list_brackets: Vec<Location>,
@@ -41,18 +50,24 @@ impl PartitaDialect {
     /// For these tokens.
     fn of(tokens: &[TokenWithSpan]) -> Self {
         let (mut query_brackets, mut list_brackets) = (Vec::new(), Vec::new());
-        // Of each open bracket: where it is, whether another stands before it, and whether a query begins in it.
+        // Of each open bracket: where it is, whether another stands before it, and whether a query
+        // begins in it.
         let mut open: Vec<(Location, bool, bool)> = Vec::new();
         let mut before = None;
         let mut closed = None;
         for token in tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))) {
-            let keyword = if let Token::Word(word) = &token.token { word.keyword } else { Keyword::NoKeyword };
+            let keyword = if let Token::Word(word) = &token.token {
+                word.keyword
+            } else {
+                Keyword::NoKeyword
+            };
             let is_bracketed = before == Some(&Token::LParen);
             if let (Some((_, true, true)), Some((around, ..))) = (closed.take(), open.last())
                 && token.token != Token::RParen
                 && keyword != Keyword::FOR
             {
-                if continues_query(keyword) { &mut query_brackets } else { &mut list_brackets }.push(*around);
+                if continues_query(keyword) { &mut query_brackets } else { &mut list_brackets }
+                    .push(*around);
             }
             match token.token {
                 Token::LParen => open.push((token.span.start, is_bracketed, false)),
@@ -63,7 +78,9 @@ impl PartitaDialect {
                         around.2 = true;
                     }
                 }
-                _ if is_bracketed && matches!(keyword, Keyword::SELECT | Keyword::VALUES | Keyword::WITH) => {
+                _ if is_bracketed
+                    && matches!(keyword, Keyword::SELECT | Keyword::VALUES | Keyword::WITH) =>
+                {
                     if let Some(around) = open.last_mut() {
                         around.2 = true;
                     }
@@ -102,12 +119,15 @@ impl Dialect for PartitaDialect {
 
     // SET is the clause of an UPDATE, the others are of an INSERT.
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        !matches!(keyword, Keyword::SET | Keyword::VALUES) && !keywords::is_reserved(&parser.get_current_token().to_string())
+        !matches!(keyword, Keyword::SET | Keyword::VALUES)
+            && !keywords::is_reserved(&parser.get_current_token().to_string())
     }
 
-    // Where a form that begins with one of these has a fault, the parser would try the word as a name, and tell of another place.
+    // Where a form that begins with one of these has a fault, the parser would try the word as a
+    // name, and tell of another place.
     fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
-        matches!(keyword, Keyword::CASE | Keyword::CAST | Keyword::ARRAY | Keyword::NOT) || self.base.is_reserved_for_identifier(keyword)
+        matches!(keyword, Keyword::CASE | Keyword::CAST | Keyword::ARRAY | Keyword::NOT)
+            || self.base.is_reserved_for_identifier(keyword)
     }
 
     fn supports_select_wildcard_with_alias(&self) -> bool {
@@ -167,9 +187,14 @@ impl Dialect for PartitaDialect {
     }
 
     /// `EXPLAIN (query)`: the parser would read a list of options.
-    fn parse_statement(&self, parser: &mut Parser<'_>) -> Option<Result<sqlparser::ast::Statement, ParserError>> {
+    fn parse_statement(
+        &self,
+        parser: &mut Parser<'_>,
+    ) -> Option<Result<sqlparser::ast::Statement, ParserError>> {
         let begins_query = |token: &Token| match token {
-            Token::Word(word) => matches!(word.keyword, Keyword::SELECT | Keyword::WITH | Keyword::VALUES),
+            Token::Word(word) => {
+                matches!(word.keyword, Keyword::SELECT | Keyword::WITH | Keyword::VALUES)
+            }
             other => *other == Token::LParen,
         };
         if !parser.peek_keyword(Keyword::EXPLAIN)
@@ -191,15 +216,21 @@ impl Dialect for PartitaDialect {
         }))
     }
 
-    fn parse_column_option(&self, parser: &mut Parser<'_>) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
-        let option = unique_option(parser).or_else(|| crate::sequence_options::identity_option(parser));
+    fn parse_column_option(
+        &self,
+        parser: &mut Parser<'_>,
+    ) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
+        let option =
+            unique_option(parser).or_else(|| crate::sequence_options::identity_option(parser));
         Ok(option.map(|option| option.map(Some)))
     }
 
     // The parser knows COLLATE behind the first part of an expression only.
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
         // Labels, which the parser would take for operators.
-        if is_keyword(parser, 0, Keyword::MATCH) || is_keyword(parser, 0, Keyword::OPERATOR) && !operator::is_ahead(parser) {
+        if is_keyword(parser, 0, Keyword::MATCH)
+            || is_keyword(parser, 0, Keyword::OPERATOR) && !operator::is_ahead(parser)
+        {
             return Some(Ok(0));
         }
         if is_keyword(parser, 0, Keyword::COLLATE) {
@@ -211,7 +242,12 @@ impl Dialect for PartitaDialect {
         self.base.get_next_precedence(parser)
     }
 
-    fn parse_infix(&self, parser: &mut Parser<'_>, expr: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+    fn parse_infix(
+        &self,
+        parser: &mut Parser<'_>,
+        expr: &Expr,
+        precedence: u8,
+    ) -> Option<Result<Expr, ParserError>> {
         if parser.parse_keyword(Keyword::COLLATE) {
             let collated = |collation| Expr::Collate { expr: Box::new(expr.clone()), collation };
             return Some(parser.parse_object_name(false).map(collated));
@@ -219,11 +255,19 @@ impl Dialect for PartitaDialect {
         // The parser would take a list that begins with a subquery for that subquery.
         let negated = is_keyword(parser, 0, Keyword::NOT);
         if is_keyword(parser, negated.into(), Keyword::IN)
-            && self.list_brackets.contains(&parser.peek_nth_token_ref(usize::from(negated) + 1).span.start)
+            && self
+                .list_brackets
+                .contains(&parser.peek_nth_token_ref(usize::from(negated) + 1).span.start)
         {
             while parser.next_token().token != Token::LParen {}
-            let list = parser.parse_comma_separated(Parser::parse_expr).and_then(|list| parser.expect_token(&Token::RParen).map(|_| list));
-            return Some(list.map(|list| Expr::InList { expr: Box::new(expr.clone()), list, negated }));
+            let list = parser
+                .parse_comma_separated(Parser::parse_expr)
+                .and_then(|list| parser.expect_token(&Token::RParen).map(|_| list));
+            return Some(list.map(|list| Expr::InList {
+                expr: Box::new(expr.clone()),
+                list,
+                negated,
+            }));
         }
         if let Some(between) = between_symmetric(parser, expr) {
             return Some(between);
@@ -239,9 +283,10 @@ impl Dialect for PartitaDialect {
         let rank = match expr {
             Expr::BinaryOp { op, .. } if is_comparison(op) => Precedence::Eq,
             Expr::IsDistinctFrom(..) | Expr::IsNotDistinctFrom(..) => Precedence::Is,
-            Expr::Like { any: false, .. } | Expr::ILike { any: false, .. } | Expr::SimilarTo { .. } | Expr::Between { .. } => {
-                Precedence::Like
-            }
+            Expr::Like { any: false, .. }
+            | Expr::ILike { any: false, .. }
+            | Expr::SimilarTo { .. }
+            | Expr::Between { .. } => Precedence::Like,
             _ => return None,
         };
         let chained = precedence == self.prec_value(rank);
@@ -254,18 +299,31 @@ impl Dialect for PartitaDialect {
         let op = match &parser.peek_token_ref().token {
             Token::Minus => UnaryOperator::Minus,
             Token::Plus => UnaryOperator::Plus,
-            Token::Word(word) if word.keyword == Keyword::TRIM && word.quote_style.is_none() => return Some(trim(parser)),
-            Token::Word(word) if is_column_name(word.keyword, &parser.peek_nth_token_ref(1).token) => {
+            Token::Word(word) if word.keyword == Keyword::TRIM && word.quote_style.is_none() => {
+                return Some(trim(parser));
+            }
+            Token::Word(word)
+                if is_column_name(word.keyword, &parser.peek_nth_token_ref(1).token) =>
+            {
                 return Some(parser.parse_identifier().map(Expr::Identifier));
             }
             Token::Word(word) if word.quote_style.is_none() && begins_nothing(word.keyword) => {
                 return Some(parser.expected("an expression", parser.peek_token()));
             }
-            Token::Word(word) if word.keyword == Keyword::INTERVAL && word.quote_style.is_none() => return interval_of_precision(parser),
-            Token::Word(word) if word.keyword == Keyword::VARIADIC && word.quote_style.is_none() => {
+            Token::Word(word)
+                if word.keyword == Keyword::INTERVAL && word.quote_style.is_none() =>
+            {
+                return interval_of_precision(parser);
+            }
+            Token::Word(word)
+                if word.keyword == Keyword::VARIADIC && word.quote_style.is_none() =>
+            {
                 parser.next_token();
                 let value = parser.parse_expr();
-                return Some(value.map(|value| Expr::Prefixed { prefix: Ident::new(VARIADIC), value: Box::new(value) }));
+                return Some(value.map(|value| Expr::Prefixed {
+                    prefix: Ident::new(VARIADIC),
+                    value: Box::new(value),
+                }));
             }
             Token::Word(word)
                 if word.quote_style.is_some()
@@ -277,17 +335,24 @@ impl Dialect for PartitaDialect {
             }
             Token::LParen if is_item_star(parser) => {
                 parser.next_token();
-                let item = parser.parse_identifier().and_then(|item| parser.expect_token(&Token::RParen).map(|_| item));
+                let item = parser
+                    .parse_identifier()
+                    .and_then(|item| parser.expect_token(&Token::RParen).map(|_| item));
                 return Some(item.map(Expr::Identifier));
             }
             Token::LParen
-                if is_keyword(parser, 1, Keyword::VALUES) || self.query_brackets.contains(&parser.peek_token_ref().span.start) =>
+                if is_keyword(parser, 1, Keyword::VALUES)
+                    || self.query_brackets.contains(&parser.peek_token_ref().span.start) =>
             {
                 parser.next_token();
-                let query = parser.parse_query().and_then(|query| parser.expect_token(&Token::RParen).map(|_| query));
+                let query = parser
+                    .parse_query()
+                    .and_then(|query| parser.expect_token(&Token::RParen).map(|_| query));
                 return Some(query.map(Expr::Subquery));
             }
-            _ if operator::is_ahead(parser) => return Some(operator::prefix(parser, self.prec_value(Precedence::PgOther))),
+            _ if operator::is_ahead(parser) => {
+                return Some(operator::prefix(parser, self.prec_value(Precedence::PgOther)));
+            }
             _ => return None,
         };
         parser.next_token();
@@ -300,7 +365,8 @@ fn is_keyword(parser: &Parser<'_>, n: usize, keyword: Keyword) -> bool {
     matches!(&parser.peek_nth_token_ref(n).token, Token::Word(word) if word.keyword == keyword && word.quote_style.is_none())
 }
 
-/// Reserved keywords with which no expression begins; the parser would take them for names. ON is a setting's value, DEFAULT a column's.
+/// Reserved keywords with which no expression begins; the parser would take them for names. ON is a
+/// setting's value, DEFAULT a column's.
 fn begins_nothing(keyword: Keyword) -> bool {
     use Keyword as K;
     matches!(
@@ -349,14 +415,22 @@ fn begins_nothing(keyword: Keyword) -> bool {
 /// Whether a word that begins a form of its own is a column's name before that token.
 fn is_column_name(keyword: Keyword, next: &Token) -> bool {
     matches!(keyword, Keyword::INTERVAL | Keyword::EXISTS)
-        && !matches!(next, Token::LParen | Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_) | Token::DollarQuotedString(_))
+        && !matches!(
+            next,
+            Token::LParen
+                | Token::SingleQuotedString(_)
+                | Token::EscapedStringLiteral(_)
+                | Token::DollarQuotedString(_)
+        )
 }
 
 /// `interval(2) '1.234 s'`.
 fn interval_of_precision(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
     let token = |n: usize| &parser.peek_nth_token_ref(n).token;
     let precision = match (token(1), token(2), token(3), token(4)) {
-        (Token::LParen, Token::Number(digits, _), Token::RParen, Token::SingleQuotedString(_)) => digits.parse().ok(),
+        (Token::LParen, Token::Number(digits, _), Token::RParen, Token::SingleQuotedString(_)) => {
+            digits.parse().ok()
+        }
         _ => return None,
     };
     for _ in 0..4 {
@@ -382,13 +456,24 @@ fn typed_literal(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
     if !modifiers.is_empty() {
         literal += (*token(literal) == Token::RParen).then_some(1)?;
     }
-    if !matches!(token(literal), Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_) | Token::DollarQuotedString(_)) {
+    if !matches!(
+        token(literal),
+        Token::SingleQuotedString(_)
+            | Token::EscapedStringLiteral(_)
+            | Token::DollarQuotedString(_)
+    ) {
         return None;
     }
     let typed = parser.parse_object_name(false).and_then(|name| {
-        while !modifiers.is_empty() && !matches!(parser.next_token().token, Token::RParen | Token::EOF) {}
+        while !modifiers.is_empty()
+            && !matches!(parser.next_token().token, Token::RParen | Token::EOF)
+        {}
         let value = parser.parse_value()?;
-        Ok(Expr::TypedString(TypedString { data_type: DataType::Custom(name, modifiers), value, uses_odbc_syntax: false }))
+        Ok(Expr::TypedString(TypedString {
+            data_type: DataType::Custom(name, modifiers),
+            value,
+            uses_odbc_syntax: false,
+        }))
     });
     Some(typed)
 }
@@ -396,10 +481,14 @@ fn typed_literal(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
 /// `(t).*`, which is `t.*`.
 fn is_item_star(parser: &Parser<'_>) -> bool {
     let token = |n: usize| &parser.peek_nth_token_ref(n).token;
-    matches!(token(1), Token::Word(_)) && *token(2) == Token::RParen && *token(3) == Token::Period && *token(4) == Token::Mul
+    matches!(token(1), Token::Word(_))
+        && *token(2) == Token::RParen
+        && *token(3) == Token::Period
+        && *token(4) == Token::Mul
 }
 
-/// `x BETWEEN SYMMETRIC a AND b` is `(x BETWEEN a AND b OR x BETWEEN b AND a)`; ASYMMETRIC says nothing.
+/// `x BETWEEN SYMMETRIC a AND b` is `(x BETWEEN a AND b OR x BETWEEN b AND a)`; ASYMMETRIC says
+/// nothing.
 fn between_symmetric(parser: &mut Parser<'_>, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     let negated = is_keyword(parser, 0, Keyword::NOT);
     let between = usize::from(negated);
@@ -413,38 +502,60 @@ fn between_symmetric(parser: &mut Parser<'_>, expr: &Expr) -> Option<Result<Expr
     }
     let parsed = match parser.parse_between(expr.clone(), false) {
         Ok(Expr::Between { expr, low, high, .. }) if is_symmetric => {
-            let swapped = Expr::Between { expr: expr.clone(), negated: false, low: high.clone(), high: low.clone() };
+            let swapped = Expr::Between {
+                expr: expr.clone(),
+                negated: false,
+                low: high.clone(),
+                high: low.clone(),
+            };
             let straight = Expr::Between { expr, negated: false, low, high };
-            let either = Expr::BinaryOp { left: Box::new(straight), op: BinaryOperator::Or, right: Box::new(swapped) };
+            let either = Expr::BinaryOp {
+                left: Box::new(straight),
+                op: BinaryOperator::Or,
+                right: Box::new(swapped),
+            };
             Ok(Expr::Nested(Box::new(either)))
         }
         other => other,
     };
-    Some(parsed.map(|expr| if negated { Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(expr) } } else { expr }))
+    Some(parsed.map(|expr| {
+        if negated { Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(expr) } } else { expr }
+    }))
 }
 
-/// `TRIM([BOTH | LEADING | TRAILING] [[characters] FROM] text [, characters])`; the parser knows some of these forms.
+/// `TRIM([BOTH | LEADING | TRAILING] [[characters] FROM] text [, characters])`; the parser knows
+/// some of these forms.
 fn trim(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
     parser.next_token();
     parser.expect_token(&Token::LParen)?;
-    let trim_where = parser.parse_one_of_keywords(&[Keyword::BOTH, Keyword::LEADING, Keyword::TRAILING]).map(|side| match side {
-        Keyword::LEADING => TrimWhereField::Leading,
-        Keyword::TRAILING => TrimWhereField::Trailing,
-        _ => TrimWhereField::Both,
-    });
+    let trim_where = parser
+        .parse_one_of_keywords(&[Keyword::BOTH, Keyword::LEADING, Keyword::TRAILING])
+        .map(|side| match side {
+            Keyword::LEADING => TrimWhereField::Leading,
+            Keyword::TRAILING => TrimWhereField::Trailing,
+            _ => TrimWhereField::Both,
+        });
     let has_from = parser.parse_keyword(Keyword::FROM);
     let (mut expr, mut trim_what) = (Box::new(parser.parse_expr()?), None);
     if !has_from && parser.parse_keyword(Keyword::FROM) {
         trim_what = Some(std::mem::replace(&mut expr, Box::new(parser.parse_expr()?)));
     }
-    let trim_characters = parser.consume_token(&Token::Comma).then(|| parser.parse_comma_separated(Parser::parse_expr)).transpose()?;
+    let trim_characters = parser
+        .consume_token(&Token::Comma)
+        .then(|| parser.parse_comma_separated(Parser::parse_expr))
+        .transpose()?;
     parser.expect_token(&Token::RParen)?;
     Ok(Expr::Trim { expr, trim_where, trim_what, trim_characters })
 }
 
 /// The uniqueness of a column that says what NULLs are; `None` for any other option.
 fn unique_option(parser: &mut Parser<'_>) -> Option<Result<ColumnOption, ParserError>> {
-    let nulls_distinct = if parser.parse_keywords(&[Keyword::UNIQUE, Keyword::NULLS, Keyword::NOT, Keyword::DISTINCT]) {
+    let nulls_distinct = if parser.parse_keywords(&[
+        Keyword::UNIQUE,
+        Keyword::NULLS,
+        Keyword::NOT,
+        Keyword::DISTINCT,
+    ]) {
         NullsDistinctOption::NotDistinct
     } else if parser.parse_keywords(&[Keyword::UNIQUE, Keyword::NULLS, Keyword::DISTINCT]) {
         NullsDistinctOption::Distinct

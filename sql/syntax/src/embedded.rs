@@ -1,4 +1,5 @@
-//! Expressions that a token rewrite has embedded as text in a name or a string, parsed when the binder asks for them.
+//! Expressions that a token rewrite has embedded as text in a name or a string, parsed when the
+//! binder asks for them.
 
 use std::borrow::Cow;
 
@@ -26,12 +27,17 @@ pub fn inferred(names: &[Ident]) -> Result<Option<Inferred>, Report> {
         Some((list, condition)) => (list, Some(parse_expression(condition)?)),
         None => (text, None),
     };
-    Ok(Some(Inferred { elements: list.split(ELEMENT).map(parse_expression).collect::<Result<_, _>>()?, condition }))
+    Ok(Some(Inferred {
+        elements: list.split(ELEMENT).map(parse_expression).collect::<Result<_, _>>()?,
+        condition,
+    }))
 }
 
 /// How many rows are fetched: one, when nothing is said.
 pub fn quantity(fetch: &Fetch) -> Result<Cow<'_, Expr>, Report> {
-    let Some(quantity) = &fetch.quantity else { return Ok(Cow::Owned(Expr::value(Value::Number("1".into(), false)))) };
+    let Some(quantity) = &fetch.quantity else {
+        return Ok(Cow::Owned(Expr::value(Value::Number("1".into(), false))));
+    };
     let text = match quantity {
         Expr::Value(value) => {
             if let Value::SingleQuotedString(text) = &value.value {
@@ -56,26 +62,39 @@ pub enum Step {
 
 /// A target's column, and the steps from there.
 pub fn assignment_target(name: &ObjectName) -> Result<(ObjectName, Vec<Step>), Report> {
-    let Some((column, behind)) = name.0.split_first() else { return Ok((name.clone(), Vec::new())) };
+    let Some((column, behind)) = name.0.split_first() else {
+        return Ok((name.clone(), Vec::new()));
+    };
     let column = ObjectName(vec![column.clone()]);
     let hidden = |ident: &Ident| ident.value.strip_prefix(SUBSCRIPT_MARK).map(str::to_owned);
     if let [only] = behind
         && let Some(text) = only.as_ident().and_then(hidden)
     {
         let tree = parse_expression(&format!("x{text}"))?;
-        let Expr::CompoundFieldAccess { access_chain, .. } = tree else { return Ok((name.clone(), Vec::new())) };
+        let Expr::CompoundFieldAccess { access_chain, .. } = tree else {
+            return Ok((name.clone(), Vec::new()));
+        };
         let mut steps = Vec::new();
         for access in access_chain {
             match (access, steps.last_mut()) {
-                (AccessExpr::Subscript(subscript), Some(Step::Elements(before))) => before.push(subscript),
-                (AccessExpr::Subscript(subscript), _) => steps.push(Step::Elements(vec![subscript])),
-                (AccessExpr::Dot(Expr::Identifier(field)), _) => steps.push(Step::Field(ident_name(&field))),
+                (AccessExpr::Subscript(subscript), Some(Step::Elements(before))) => {
+                    before.push(subscript)
+                }
+                (AccessExpr::Subscript(subscript), _) => {
+                    steps.push(Step::Elements(vec![subscript]))
+                }
+                (AccessExpr::Dot(Expr::Identifier(field)), _) => {
+                    steps.push(Step::Field(ident_name(&field)))
+                }
                 (AccessExpr::Dot(_), _) => return Ok((name.clone(), Vec::new())),
             }
         }
         return Ok((column, steps));
     }
-    let fields = behind.iter().filter_map(|part| part.as_ident()).map(|ident| Step::Field(ident_name(ident)));
+    let fields = behind
+        .iter()
+        .filter_map(|part| part.as_ident())
+        .map(|ident| Step::Field(ident_name(ident)));
     Ok((column, fields.collect()))
 }
 
@@ -85,9 +104,13 @@ mod tests {
 
     fn target(text: &str) -> Option<Inferred> {
         let statements = crate::parse::parse_statements(text).unwrap();
-        let crate::parse::Syntax::Statement(tree) = &statements[0].syntax else { panic!("no statement") };
+        let crate::parse::Syntax::Statement(tree) = &statements[0].syntax else {
+            panic!("no statement")
+        };
         let sqlparser::ast::Statement::Insert(insert) = tree.as_ref() else { panic!("no INSERT") };
-        let Some(sqlparser::ast::OnInsert::OnConflict(conflict)) = &insert.on else { panic!("no ON CONFLICT") };
+        let Some(sqlparser::ast::OnInsert::OnConflict(conflict)) = &insert.on else {
+            panic!("no ON CONFLICT")
+        };
         match conflict.conflict_target.as_ref().unwrap() {
             sqlparser::ast::ConflictTarget::Columns(names) => inferred(names).unwrap(),
             sqlparser::ast::ConflictTarget::OnConstraint(_) => None,
@@ -97,8 +120,10 @@ mod tests {
     #[test]
     fn elements_and_conditions() {
         assert_eq!(target("INSERT INTO t VALUES (1) ON CONFLICT (a, b) DO NOTHING"), None);
-        let found =
-            target("INSERT INTO t VALUES (1) ON CONFLICT (lower(a), b text_pattern_ops) WHERE c > 'x' DO UPDATE SET a = 1 WHERE t.b = 2");
+        let found = target(
+            "INSERT INTO t VALUES (1) ON CONFLICT (lower(a), b text_pattern_ops) WHERE c > 'x' DO \
+             UPDATE SET a = 1 WHERE t.b = 2",
+        );
         let found = found.unwrap();
         let shown: Vec<String> = found.elements.iter().map(ToString::to_string).collect();
         assert_eq!(shown, ["lower(a)", "b"]);

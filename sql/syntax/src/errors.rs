@@ -12,7 +12,9 @@ use crate::position::{at_end, near, position_of};
 /// An error with a code and words of its own at a token: a parser's errors are texts.
 pub(crate) fn refusal(sqlstate: SqlState, message: &str, token: &TokenWithSpan) -> ParserError {
     let Location { line, column } = token.span.start;
-    ParserError::ParserError(format!("{REFUSAL}{sqlstate}{message} at Line: {line}, Column: {column}"))
+    ParserError::ParserError(format!(
+        "{REFUSAL}{sqlstate}{message} at Line: {line}, Column: {column}"
+    ))
 }
 
 /// Begins the text of a [`refusal`].
@@ -24,7 +26,8 @@ fn refused(text: &str, source: &str) -> Option<Report> {
     let (line, column) = place.split_once(", Column: ")?;
     let mut report = Report::new(SqlState::parse(message.get(..5)?), message.get(5..)?);
     if report.message.starts_with("unrecognized row security option") {
-        report = report.with_hint("Only PERMISSIVE or RESTRICTIVE policies are supported currently.");
+        report =
+            report.with_hint("Only PERMISSIVE or RESTRICTIVE policies are supported currently.");
     }
     let location = Location::new(line.parse().ok()?, column.parse().ok()?);
     Some(match position_of(location, source) {
@@ -56,7 +59,10 @@ fn syntax_error(error: ParserError, source: &str) -> Report {
         Some(Location::new(line.trim().parse().ok()?, column.trim().parse().ok()?))
     });
     let Some(location) = place else {
-        return Report::new(SqlState::SYNTAX_ERROR, format!("syntax error: {}", message.trim_start_matches("sql parser error: ")));
+        return Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("syntax error: {}", message.trim_start_matches("sql parser error: ")),
+        );
     };
     let at_location = |token: &TokenWithSpan| token.span.start == location;
     match tokenize(source).ok().and_then(|tokens| tokens.into_iter().find(at_location)) {
@@ -67,7 +73,9 @@ fn syntax_error(error: ParserError, source: &str) -> Report {
 
 /// The error of a statement at which a parser has failed, or stopped too early.
 pub(crate) fn error_of(error: Option<ParserError>, parser: &Parser<'_>, source: &str) -> Report {
-    let told = error.map(|error| syntax_error(error, source)).filter(|report| !report.message.starts_with("syntax error: "));
+    let told = error
+        .map(|error| syntax_error(error, source))
+        .filter(|report| !report.message.starts_with("syntax error: "));
     told.unwrap_or_else(|| near(parser.peek_token_ref(), source))
 }
 

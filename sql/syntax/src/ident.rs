@@ -9,7 +9,11 @@ use sqlparser::parser::Parser;
 /// An identifier as PostgreSQL folds it: lower case unless quoted, 63 bytes at most.
 pub fn ident_name(ident: &sqlparser::ast::Ident) -> String {
     const NAME_BYTES_MAX: usize = 63;
-    let mut name = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() };
+    let mut name = if ident.quote_style.is_some() {
+        ident.value.clone()
+    } else {
+        ident.value.to_ascii_lowercase()
+    };
     if name.len() > NAME_BYTES_MAX {
         let cut = (0..=NAME_BYTES_MAX).rev().find(|&at| name.is_char_boundary(at)).unwrap_or(0);
         name.truncate(cut);
@@ -57,8 +61,11 @@ pub fn is_bare_function(name: &str) -> bool {
     )
 }
 
-/// Parses the dotted name in a value such as `'public.t'::regclass`. This is the input syntax of a type, not SQL, so no word is reserved.
+/// Parses the dotted name in a value such as `'public.t'::regclass`. This is the input syntax of a
+/// type, not SQL, so no word is reserved.
 pub fn parse_name(text: &str) -> Result<ObjectName, Report> {
-    let name = Parser::new(&PostgreSqlDialect {}).try_with_sql(text).and_then(|mut parser| parser.parse_object_name(false));
+    let name = Parser::new(&PostgreSqlDialect {})
+        .try_with_sql(text)
+        .and_then(|mut parser| parser.parse_object_name(false));
     name.map_err(|_| Report::new(SqlState::INVALID_NAME, "invalid name syntax"))
 }

@@ -24,7 +24,8 @@ use crate::dialect::PartitaDialect;
 use crate::position::{Places, char_position, near, position_of};
 use crate::tokens::significant;
 
-/// Comments of a text that may begin right behind an operator which `sqlparser` takes them for a part of.
+/// Comments of a text that may begin right behind an operator which `sqlparser` takes them for a
+/// part of.
 const COMMENTS_MAX: usize = 100;
 
 /// The most bytes of a name.
@@ -45,7 +46,10 @@ pub(crate) fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<
         }
         let Token::Word(word) = &mut token.token else { continue };
         if word.value.is_empty() && word.quote_style == Some('"') {
-            let report = Report::new(SqlState::SYNTAX_ERROR, "zero-length delimited identifier at or near \"\"\"\"");
+            let report = Report::new(
+                SqlState::SYNTAX_ERROR,
+                "zero-length delimited identifier at or near \"\"\"\"",
+            );
             return Err(report.at(char_position(text, Places::new(text).offset(token.span.start))));
         }
         notices.extend(cut_name(&mut word.value));
@@ -59,30 +63,34 @@ pub(crate) fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<
 fn raw_tokens(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
     let dialect = PartitaDialect::default();
     let (plain, values) = escape_strings::without_values(text)?;
-    let mut tokens = Tokenizer::new(&dialect, &plain).tokenize_with_location().map_err(|error| {
-        let mut offset = Places::new(text).offset(error.location);
-        let is_dollar = error.message.contains("dollar");
-        if error.message.contains("comment") {
-            offset = text.rfind("/*").unwrap_or(offset);
-        } else if is_dollar && !text[offset..].starts_with('$') {
-            // The quote that opens stands last.
-            let behind = text.rfind('$').unwrap_or(offset);
-            offset = text[..behind].rfind('$').unwrap_or(offset);
-        }
-        let rest = &text[offset..];
-        let what = if error.message.contains("comment") {
-            "unterminated /* comment"
-        } else if rest.starts_with('"') {
-            "unterminated quoted identifier"
-        } else if is_dollar || rest.starts_with('$') {
-            "unterminated dollar-quoted string"
-        } else if error.message.contains("nterminated") || error.message.contains("Expected close delimiter") {
-            "unterminated quoted string"
-        } else {
-            "syntax error"
-        };
-        Report::new(SqlState::SYNTAX_ERROR, format!("{what} at or near \"{rest}\"")).at(char_position(text, offset))
-    })?;
+    let mut tokens =
+        Tokenizer::new(&dialect, &plain).tokenize_with_location().map_err(|error| {
+            let mut offset = Places::new(text).offset(error.location);
+            let is_dollar = error.message.contains("dollar");
+            if error.message.contains("comment") {
+                offset = text.rfind("/*").unwrap_or(offset);
+            } else if is_dollar && !text[offset..].starts_with('$') {
+                // The quote that opens stands last.
+                let behind = text.rfind('$').unwrap_or(offset);
+                offset = text[..behind].rfind('$').unwrap_or(offset);
+            }
+            let rest = &text[offset..];
+            let what = if error.message.contains("comment") {
+                "unterminated /* comment"
+            } else if rest.starts_with('"') {
+                "unterminated quoted identifier"
+            } else if is_dollar || rest.starts_with('$') {
+                "unterminated dollar-quoted string"
+            } else if error.message.contains("nterminated")
+                || error.message.contains("Expected close delimiter")
+            {
+                "unterminated quoted string"
+            } else {
+                "syntax error"
+            };
+            Report::new(SqlState::SYNTAX_ERROR, format!("{what} at or near \"{rest}\""))
+                .at(char_position(text, offset))
+        })?;
     escape_strings::fill(&mut tokens, values);
     Ok(tokens)
 }
@@ -99,7 +107,10 @@ fn with_operators(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
             line => Location::new(comment.line + line - 1, place.column),
         };
         let rest = raw_tokens(&text[Places::new(text).offset(comment)..])?;
-        tokens.extend(rest.into_iter().map(|t| TokenWithSpan { span: Span::new(placed(t.span.start), placed(t.span.end)), ..t }));
+        tokens.extend(rest.into_iter().map(|t| TokenWithSpan {
+            span: Span::new(placed(t.span.start), placed(t.span.end)),
+            ..t
+        }));
     }
     Ok(tokens)
 }
@@ -111,16 +122,23 @@ fn cut_name(name: &mut String) -> Option<Report> {
     }
     let whole = name.clone();
     name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
-    Some(Report::new(SqlState::NAME_TOO_LONG, format!("identifier \"{whole}\" will be truncated to \"{name}\"")))
+    Some(Report::new(
+        SqlState::NAME_TOO_LONG,
+        format!("identifier \"{whole}\" will be truncated to \"{name}\""),
+    ))
 }
 
 /// Strings that only blanks with a line break separate are one string.
 fn join_adjacent_strings(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    use Token::{EscapedStringLiteral, HexStringLiteral, NationalStringLiteral, SingleQuotedByteStringLiteral, SingleQuotedString};
+    use Token::{
+        EscapedStringLiteral, HexStringLiteral, NationalStringLiteral,
+        SingleQuotedByteStringLiteral, SingleQuotedString,
+    };
     let mut joined: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     let (mut last, mut has_break) = (0, false);
     for token in tokens {
-        if let (SingleQuotedString(more), true, Some(before)) = (&token.token, has_break, joined.get_mut(last))
+        if let (SingleQuotedString(more), true, Some(before)) =
+            (&token.token, has_break, joined.get_mut(last))
             && let SingleQuotedString(text)
             | EscapedStringLiteral(text)
             | NationalStringLiteral(text)
@@ -133,7 +151,9 @@ fn join_adjacent_strings(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             continue;
         }
         match &token.token {
-            Token::Whitespace(Whitespace::Newline | Whitespace::SingleLineComment { .. }) => has_break = true,
+            Token::Whitespace(Whitespace::Newline | Whitespace::SingleLineComment { .. }) => {
+                has_break = true
+            }
             Token::Whitespace(Whitespace::Space | Whitespace::Tab) => {}
             _ => (last, has_break) = (joined.len(), false),
         }
@@ -148,22 +168,44 @@ pub(crate) fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Resul
 
     for token in tokens {
         match (before.map(|t| &t.token), &token.token) {
-            (Some(Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_)), Token::SingleQuotedString(_)) => {
+            (
+                Some(Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_)),
+                Token::SingleQuotedString(_),
+            ) => {
                 return Err(near(token, source));
             }
-            (Some(Token::Number(digits, _)), Token::Word(word)) if before.is_some_and(|t| t.span.end == token.span.start) => {
-                return Err(junk(&format!("{digits}{}", word.value), before.unwrap_or(token), source));
-            }
-            (_, Token::Number(digits, true)) => return Err(junk(&format!("{digits}L"), token, source)),
-            (_, Token::Placeholder(name))
-                if name.get(1..).is_some_and(|n| n.starts_with(|c: char| c.is_ascii_digit()) && n.contains(char::is_alphabetic)) =>
+            (Some(Token::Number(digits, _)), Token::Word(word))
+                if before.is_some_and(|t| t.span.end == token.span.start) =>
             {
-                return Err(Report { message: format!("trailing junk after parameter at or near \"{name}\""), ..near(token, source) });
+                return Err(junk(
+                    &format!("{digits}{}", word.value),
+                    before.unwrap_or(token),
+                    source,
+                ));
+            }
+            (_, Token::Number(digits, true)) => {
+                return Err(junk(&format!("{digits}L"), token, source));
+            }
+            (_, Token::Placeholder(name))
+                if name.get(1..).is_some_and(|n| {
+                    n.starts_with(|c: char| c.is_ascii_digit()) && n.contains(char::is_alphabetic)
+                }) =>
+            {
+                return Err(Report {
+                    message: format!("trailing junk after parameter at or near \"{name}\""),
+                    ..near(token, source)
+                });
             }
             (_, Token::HexStringLiteral(_)) => {
                 let rest = &source[Places::new(source).offset(token.span.start)..];
                 if rest.starts_with('0') {
-                    return Err(junk(rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or(rest), token, source));
+                    return Err(junk(
+                        rest.split(|c: char| !c.is_alphanumeric() && c != '_')
+                            .next()
+                            .unwrap_or(rest),
+                        token,
+                        source,
+                    ));
                 }
             }
             _ => {}
@@ -176,7 +218,10 @@ pub(crate) fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Resul
 }
 
 fn junk(what: &str, token: &TokenWithSpan, source: &str) -> Report {
-    let report = Report::new(SqlState::SYNTAX_ERROR, format!("trailing junk after numeric literal at or near \"{what}\""));
+    let report = Report::new(
+        SqlState::SYNTAX_ERROR,
+        format!("trailing junk after numeric literal at or near \"{what}\""),
+    );
     match position_of(token.span.start, source) {
         Some(position) => report.at(position),
         None => report,
@@ -188,26 +233,53 @@ fn free_names(tokens: &mut [TokenWithSpan]) {
     let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
     for (place, &at) in places.iter().enumerate() {
         let token = |place: usize| places.get(place).map_or(&Token::EOF, |at| &tokens[*at].token);
-        let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { K::NoKeyword };
+        let keyword =
+            |token: &Token| if let Token::Word(word) = token { word.keyword } else { K::NoKeyword };
         let (before, next) = (token(place.wrapping_sub(1)), token(place + 1));
-        let ends_item = matches!(next, Token::EOF | Token::SemiColon | Token::Comma | Token::RParen) || keyword(next) == K::FROM;
+        let ends_item =
+            matches!(next, Token::EOF | Token::SemiColon | Token::Comma | Token::RParen)
+                || keyword(next) == K::FROM;
         let is_name = match keyword(token(place)) {
             K::NoKeyword => false,
             _ if *before == Token::Period => true,
-            _ if (keyword(token(place.wrapping_sub(2))), keyword(before)) == (K::INSERT, K::INTO) => true,
+            _ if (keyword(token(place.wrapping_sub(2))), keyword(before))
+                == (K::INSERT, K::INTO) =>
+            {
+                true
+            }
             K::REPLACE => keyword(before) == K::UPDATE,
             // Of other databases.
-            K::TOP | K::DIV | K::GLOB | K::MEMBER | K::MINUS | K::REGEXP | K::RLIKE | K::XOR | K::UNSIGNED | K::SIGNED => true,
+            K::TOP
+            | K::DIV
+            | K::GLOB
+            | K::MEMBER
+            | K::MINUS
+            | K::REGEXP
+            | K::RLIKE
+            | K::XOR
+            | K::UNSIGNED
+            | K::SIGNED => true,
             K::PIVOT | K::UNPIVOT | K::TRY_CAST | K::SAFE_CAST | K::TRY_CONVERT => true,
             // Functions like others.
             K::CEIL | K::FLOOR | K::SUBSTR | K::CONVERT => true,
             K::CUBE | K::ROLLUP | K::TRIM | K::UNNEST => *next != Token::LParen,
             // A label.
             K::TABLE | K::SELECT if keyword(before) == K::AS => {
-                matches!(next, Token::EOF | Token::Comma | Token::RParen) || keyword(token(place)) == K::TABLE && keyword(next) == K::FROM
+                matches!(next, Token::EOF | Token::Comma | Token::RParen)
+                    || keyword(token(place)) == K::TABLE && keyword(next) == K::FROM
             }
-            K::AND | K::OR | K::IS | K::IN | K::BETWEEN | K::LIKE | K::ILIKE | K::SIMILAR | K::COLLATE => ends_item,
-            K::TABLE | K::SELECT => ends_item && matches!(before, Token::Number(..) | Token::SingleQuotedString(_)),
+            K::AND
+            | K::OR
+            | K::IS
+            | K::IN
+            | K::BETWEEN
+            | K::LIKE
+            | K::ILIKE
+            | K::SIMILAR
+            | K::COLLATE => ends_item,
+            K::TABLE | K::SELECT => {
+                ends_item && matches!(before, Token::Number(..) | Token::SingleQuotedString(_))
+            }
             _ => false,
         };
         if let (true, Token::Word(word)) = (is_name, &mut tokens[at].token) {
@@ -216,8 +288,9 @@ fn free_names(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// `sqlparser`'s visitors move to a new stack when less than a minimum is left. Its default is smaller than one of their frames in an unoptimised build
-/// (200 kB). Every tree begins as tokens, so the minimum is raised here.
+/// `sqlparser`'s visitors move to a new stack when less than a minimum is left. Its default is
+/// smaller than one of their frames in an unoptimised build (200 kB). Every tree begins as tokens,
+/// so the minimum is raised here.
 fn reserve_stack_for_visitors() {
     static RAISED: std::sync::Once = std::sync::Once::new();
     RAISED.call_once(|| recursive::set_minimum_stack_size(512 << 10));

@@ -1,8 +1,10 @@
-//! SQL text to syntax trees, with PostgreSQL's syntax errors. This is the only crate that sees SQL tokens. It knows no catalog, functions or plans.
+//! SQL text to syntax trees, with PostgreSQL's syntax errors. This is the only crate that sees SQL
+//! tokens. It knows no catalog, functions or plans.
 //!
-//! The trees are `sqlparser`'s, or our own for statements that `sqlparser` lacks. `sqlparser` also accepts the syntax of other databases, and reports an
-//! error where its last attempt failed. So a recogniser for PostgreSQL's grammar decides whether a query is valid and where its error is, and `sqlparser`
-//! only builds the tree.
+//! The trees are `sqlparser`'s, or our own for statements that `sqlparser` lacks. `sqlparser` also
+//! accepts the syntax of other databases, and reports an error where its last attempt failed. So a
+//! recogniser for PostgreSQL's grammar decides whether a query is valid and where its error is, and
+//! `sqlparser` only builds the tree.
 //!
 //! | module | subject |
 //! | --- | --- |

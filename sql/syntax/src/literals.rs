@@ -1,21 +1,27 @@
-//! Lifting literals out of a text, so that statements that differ in them alone share what was bound for one of them.
+//! Lifting literals out of a text, so that statements that differ in them alone share what was
+//! bound for one of them.
 //!
-//! `SELECT v FROM t WHERE id = 17 AND k = 'x'` becomes `SELECT v FROM t WHERE id = $1 AND k = $2` with the values 17 and `x`. An integer is a
-//! parameter of the type that the literal has; a plain string is one of unknown type, which is resolved as an unknown literal is.
+//! `SELECT v FROM t WHERE id = 17 AND k = 'x'` becomes `SELECT v FROM t WHERE id = $1 AND k = $2`
+//! with the values 17 and `x`. An integer is a parameter of the type that the literal has; a plain
+//! string is one of unknown type, which is resolved as an unknown literal is.
 //!
-//! This is done on words, not on syntax, and so the template may mean something else, or nothing: `ORDER BY $1` orders by a value, `numeric($1)` is
-//! no type. A template is therefore tried only for statements that begin and look like the simplest ones (see [`lift`]), and who uses it must hold to two
-//! rules: it serves only where it binds to a read or a change of rows by key, and whenever anything is wrong with it the text itself is taken.
+//! This is done on words, not on syntax, and so the template may mean something else, or nothing:
+//! `ORDER BY $1` orders by a value, `numeric($1)` is no type. A template is therefore tried only
+//! for statements that begin and look like the simplest ones (see [`lift`]), and who uses it must
+//! hold to two rules: it serves only where it binds to a read or a change of rows by key, and
+//! whenever anything is wrong with it the text itself is taken.
 //!
-//! Literals that are only compared keep their meaning as parameters, and hide no indexed expression. Such a template may serve any statement that looks rows up.
+//! Literals that are only compared keep their meaning as parameters, and hide no indexed
+//! expression. Such a template may serve any statement that looks rows up.
 
 /// Texts that are longer are not worth it.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Literals of one text.
 const LITERALS_MAX: usize = 64;
-/// Words after which a number does not stand for its value, a literal is not an expression, or a parameter would mean something else: `cidr('…')` reads
-/// the text, `cidr($1)` cuts an address.
-const POSITIONAL: [&str; 10] = ["cidr", "order", "group", "limit", "offset", "fetch", "interval", "returning", "over", "for"];
+/// Words after which a number does not stand for its value, a literal is not an expression, or a
+/// parameter would mean something else: `cidr('…')` reads the text, `cidr($1)` cuts an address.
+const POSITIONAL: [&str; 10] =
+    ["cidr", "order", "group", "limit", "offset", "fetch", "interval", "returning", "over", "for"];
 
 /// A literal that was lifted out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +49,8 @@ pub struct Lifted {
 pub enum Which {
     /// All. There must be no clause in which a number is a position.
     All,
-    /// Those that are by themselves the right side of a comparison, a bound of BETWEEN, or an element of IN.
+    /// Those that are by themselves the right side of a comparison, a bound of BETWEEN, or an
+    /// element of IN.
     Compared,
 }
 
@@ -57,7 +64,8 @@ enum Place {
     AfterIn,
     Element,
     AfterElement,
-    /// Between SET and WHERE, where `=` assigns: a constant that does not fit its column is an error even if no row matches.
+    /// Between SET and WHERE, where `=` assigns: a constant that does not fit its column is an
+    /// error even if no row matches.
     Assignments,
 }
 
@@ -84,18 +92,24 @@ impl Place {
     /// Whether a literal here is compared, with this text behind it.
     fn compares(self, literal: &Literal, behind: &str) -> bool {
         let next = behind.trim_ascii_start().bytes().next();
-        let goes_on = next.is_some_and(|byte| is_of_operator(byte) || (byte == b':' && !matches!(literal, Literal::Unknown(_))));
+        let goes_on = next.is_some_and(|byte| {
+            is_of_operator(byte) || (byte == b':' && !matches!(literal, Literal::Unknown(_)))
+        });
         matches!(self, Self::Operand | Self::LowerBound | Self::Element) && !goes_on
     }
 }
 
-/// Lifts literals out of one statement; `None` when it has none, or is not of the simplest kind: SELECT, INSERT, UPDATE or DELETE without comments, parameters
-/// and escapes.
+/// Lifts literals out of one statement; `None` when it has none, or is not of the simplest kind:
+/// SELECT, INSERT, UPDATE or DELETE without comments, parameters and escapes.
 pub fn lift(text: &str, which: Which) -> Option<Lifted> {
     if text.len() > TEXT_BYTES_MAX || !begins_simply(text) {
         return None;
     }
-    let mut lifted = Lifted { template: String::with_capacity(text.len() + 8), literals: Vec::new(), are_compared: true };
+    let mut lifted = Lifted {
+        template: String::with_capacity(text.len() + 8),
+        literals: Vec::new(),
+        are_compared: true,
+    };
     let (mut at, mut place) = (0, Place::Other);
     while at < text.len() {
         let (literal, end) = token(text, at)?;
@@ -103,7 +117,8 @@ pub fn lift(text: &str, which: Which) -> Option<Lifted> {
         if which == Which::All && POSITIONAL.iter().any(|word| word.eq_ignore_ascii_case(token)) {
             return None;
         }
-        let is_compared = literal.as_ref().is_some_and(|literal| place.compares(literal, &text[end..]));
+        let is_compared =
+            literal.as_ref().is_some_and(|literal| place.compares(literal, &text[end..]));
         match literal.filter(|_| is_compared || which == Which::All) {
             Some(literal) => {
                 lifted.push(literal)?;
@@ -116,7 +131,8 @@ pub fn lift(text: &str, which: Which) -> Option<Lifted> {
     (!lifted.literals.is_empty()).then_some(lifted)
 }
 
-/// Where the token that begins at a place ends, with its value if it is a literal. `None`: the text is not simple.
+/// Where the token that begins at a place ends, with its value if it is a literal. `None`: the text
+/// is not simple.
 fn token(text: &str, at: usize) -> Option<(Option<Literal>, usize)> {
     let bytes = text.as_bytes();
     let end = match bytes[at] {
@@ -126,8 +142,11 @@ fn token(text: &str, at: usize) -> Option<(Option<Literal>, usize)> {
             return Some((integer(&text[at..end]), end));
         }
         b'a'..=b'z' | b'A'..=b'Z' | b'_' | 0x80.. => {
-            let end = run(bytes, at, |b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'$') || b >= 0x80);
-            let is_prefix = bytes.get(end) == Some(&b'\'') || (bytes.get(end) == Some(&b'&') && end - at == 1);
+            let end = run(bytes, at, |b| {
+                b.is_ascii_alphanumeric() || matches!(b, b'_' | b'$') || b >= 0x80
+            });
+            let is_prefix =
+                bytes.get(end) == Some(&b'\'') || (bytes.get(end) == Some(&b'&') && end - at == 1);
             (!is_prefix).then_some(end)?
         }
         b'"' => at + 2 + text[at + 1..].find('"')?,
@@ -162,7 +181,8 @@ fn run(bytes: &[u8], from: usize, belongs: impl Fn(u8) -> bool) -> usize {
 
 fn integer(digits: &str) -> Option<Literal> {
     // Behind a minus, the least integer has another type than its digits.
-    if !digits.bytes().all(|b| b.is_ascii_digit()) || digits.parse() == Ok(i32::MIN.unsigned_abs()) {
+    if !digits.bytes().all(|b| b.is_ascii_digit()) || digits.parse() == Ok(i32::MIN.unsigned_abs())
+    {
         return None;
     }
     digits.parse().map(Literal::Int4).or_else(|_| digits.parse().map(Literal::Int8)).ok()
@@ -190,7 +210,8 @@ impl Lifted {
             return None;
         }
         // A literal that touches a word would make the parameter part of it.
-        if self.template.bytes().next_back().is_some_and(|b| b.is_ascii_alphanumeric() || b == b'_') {
+        if self.template.bytes().next_back().is_some_and(|b| b.is_ascii_alphanumeric() || b == b'_')
+        {
             return None;
         }
         self.literals.push(literal);
@@ -215,7 +236,11 @@ mod tests {
 
     #[test]
     fn literals_become_parameters() {
-        check("SELECT v FROM t WHERE id = 17;", "SELECT v FROM t WHERE id = $1;", &[Literal::Int4(17)]);
+        check(
+            "SELECT v FROM t WHERE id = 17;",
+            "SELECT v FROM t WHERE id = $1;",
+            &[Literal::Int4(17)],
+        );
         check(
             "select 'it''s', é1 from t1 where a=3000000000",
             "select $1, é1 from t1 where a=$2",
@@ -235,13 +260,27 @@ mod tests {
 
     #[test]
     fn compared_literals_are_told_from_others() {
-        let text = "select 1, d->>'k' from t where d->>'k' = 'x' and a in (2, 3) and b between 4 and 5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
-        let template = "select 1, d->>'k' from t where d->>'k' = $1 and a in ($2, $3) and b between $4 and $5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
-        assert_eq!(lift(text, Which::Compared).map(|lifted| lifted.template).as_deref(), Some(template));
-        assert!(lift("select a from t where b = 1", Which::All).is_some_and(|lifted| lifted.are_compared));
+        let text = "select 1, d->>'k' from t where d->>'k' = 'x' and a in (2, 3) and b between 4 \
+                    and 5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
+        let template = "select 1, d->>'k' from t where d->>'k' = $1 and a in ($2, $3) and b \
+                        between $4 and $5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
+        assert_eq!(
+            lift(text, Which::Compared).map(|lifted| lifted.template).as_deref(),
+            Some(template)
+        );
+        assert!(
+            lift("select a from t where b = 1", Which::All)
+                .is_some_and(|lifted| lifted.are_compared)
+        );
         let update = lift("update t set a = 'x' where b = 1", Which::Compared);
-        assert_eq!(update.map(|lifted| lifted.template).as_deref(), Some("update t set a = 'x' where b = $1"));
-        assert!(lift("select a + 1 from t where b = 1", Which::All).is_some_and(|lifted| !lifted.are_compared));
+        assert_eq!(
+            update.map(|lifted| lifted.template).as_deref(),
+            Some("update t set a = 'x' where b = $1")
+        );
+        assert!(
+            lift("select a + 1 from t where b = 1", Which::All)
+                .is_some_and(|lifted| !lifted.are_compared)
+        );
     }
 
     #[test]

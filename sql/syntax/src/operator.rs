@@ -1,4 +1,5 @@
-//! Operators in expressions: any symbol that PostgreSQL takes, before or between operands, by itself or as `OPERATOR(schema.symbol)`.
+//! Operators in expressions: any symbol that PostgreSQL takes, before or between operands, by
+//! itself or as `OPERATOR(schema.symbol)`.
 
 use sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator};
 use sqlparser::keywords::Keyword;
@@ -73,12 +74,20 @@ pub(crate) fn is_ahead(parser: &Parser<'_>) -> bool {
 
 /// Whether any operator comes next with ANY, SOME or ALL behind it.
 pub(crate) fn is_quantified_ahead(parser: &Parser<'_>) -> bool {
-    let length = like_ahead(parser).map(|(_, words)| words).or(is_part(&parser.peek_token_ref().token).then_some(1));
-    length.is_some_and(|length| matches!(keyword_ahead(parser, length), Keyword::ANY | Keyword::SOME | Keyword::ALL))
+    let length = like_ahead(parser)
+        .map(|(_, words)| words)
+        .or(is_part(&parser.peek_token_ref().token).then_some(1));
+    length.is_some_and(|length| {
+        matches!(keyword_ahead(parser, length), Keyword::ANY | Keyword::SOME | Keyword::ALL)
+    })
 }
 
 fn keyword_ahead(parser: &Parser<'_>, n: usize) -> Keyword {
-    if let Token::Word(word) = &parser.peek_nth_token_ref(n).token { word.keyword } else { Keyword::NoKeyword }
+    if let Token::Word(word) = &parser.peek_nth_token_ref(n).token {
+        word.keyword
+    } else {
+        Keyword::NoKeyword
+    }
 }
 
 /// The symbol of a LIKE or ILIKE that comes next, and how many words say it.
@@ -98,7 +107,11 @@ fn is_named_ahead(parser: &Parser<'_>) -> bool {
 }
 
 /// An operator and its right operand.
-pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Result<Expr, ParserError> {
+pub(crate) fn infix(
+    parser: &mut Parser<'_>,
+    left: &Expr,
+    precedence: u8,
+) -> Result<Expr, ParserError> {
     let op = if is_named_ahead(parser) {
         BinaryOperator::PGCustomBinaryOperator(named(parser)?)
     } else if let Some((symbol, words)) = like_ahead(parser) {
@@ -132,7 +145,11 @@ pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Res
 
 /// An operator and its only operand.
 pub(crate) fn prefix(parser: &mut Parser<'_>, precedence: u8) -> Result<Expr, ParserError> {
-    let name = if is_named_ahead(parser) { named(parser)?.join(".") } else { parser.next_token().token.to_string() };
+    let name = if is_named_ahead(parser) {
+        named(parser)?.join(".")
+    } else {
+        parser.next_token().token.to_string()
+    };
     let operand = parser.parse_subexpr(precedence)?;
     let known = match name.as_str() {
         "~" => UnaryOperator::BitwiseNot,
@@ -144,19 +161,27 @@ pub(crate) fn prefix(parser: &mut Parser<'_>, precedence: u8) -> Result<Expr, Pa
     Ok(unary(known, operand))
 }
 
-/// An operator before its operand, which is in brackets if it begins with another: trees are kept as text, where the two would be one, and `--` a comment.
+/// An operator before its operand, which is in brackets if it begins with another: trees are kept
+/// as text, where the two would be one, and `--` a comment.
 pub(crate) fn unary(op: UnaryOperator, operand: Expr) -> Expr {
     let mut first = &operand;
     while let Expr::BinaryOp { left, .. } = first {
         first = left;
     }
-    let operand = if matches!(first, Expr::UnaryOp { .. }) { Expr::Nested(Box::new(operand)) } else { operand };
+    let operand = if matches!(first, Expr::UnaryOp { .. }) {
+        Expr::Nested(Box::new(operand))
+    } else {
+        operand
+    };
     Expr::UnaryOp { op, expr: Box::new(operand) }
 }
 
 /// An operator by its name, in parts, before its only operand.
 pub fn prefixed(name: &[String], operand: Expr) -> Expr {
-    Expr::Prefixed { prefix: Ident::new(format!("{}{}{}", NAMED.0, name.join("."), NAMED.1)), value: Box::new(operand) }
+    Expr::Prefixed {
+        prefix: Ident::new(format!("{}{}{}", NAMED.0, name.join("."), NAMED.1)),
+        value: Box::new(operand),
+    }
 }
 
 /// `OPERATOR(schema.symbol)`, in parts as they are written.
@@ -235,7 +260,8 @@ pub(crate) fn is_part(token: &Token) -> bool {
     ) && !matches!(token, T::Char(c) if !OWN.contains(c))
 }
 
-/// Whether it is an operator without a rank of its own: that is between the arithmetic ones and LIKE.
+/// Whether it is an operator without a rank of its own: that is between the arithmetic ones and
+/// LIKE.
 pub(crate) fn has_no_rank(token: &Token) -> bool {
     let has_rank = matches!(
         token,
@@ -276,15 +302,22 @@ mod tests {
 
     #[test]
     fn their_rank_is_below_arithmetic_and_above_comparison() {
-        let Expr::BinaryOp { op, .. } = parse_expression("a |&| b + 1 = c").unwrap() else { panic!("an operator") };
+        let Expr::BinaryOp { op, .. } = parse_expression("a |&| b + 1 = c").unwrap() else {
+            panic!("an operator")
+        };
         assert_eq!(op, BinaryOperator::Eq);
-        let Expr::BinaryOp { op, .. } = parse_expression("a ~ b || c").unwrap() else { panic!("an operator") };
+        let Expr::BinaryOp { op, .. } = parse_expression("a ~ b || c").unwrap() else {
+            panic!("an operator")
+        };
         assert_eq!(op.to_string(), "||");
     }
 
     #[test]
     fn names_are_read_back() {
         let prefix = Ident::new("OPERATOR(\"A\"\"b\".!!)");
-        assert_eq!(OperatorName::of_prefix(&prefix), Some(OperatorName { schema: Some("A\"b".into()), symbol: "!!".into() }));
+        assert_eq!(
+            OperatorName::of_prefix(&prefix),
+            Some(OperatorName { schema: Some("A\"b".into()), symbol: "!!".into() })
+        );
     }
 }

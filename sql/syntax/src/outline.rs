@@ -1,6 +1,7 @@
 //! Searches a statement's text by word, for callers that have a name but no tree to find it in.
 //!
-//! DDL is checked on texts derived from the statement, so its errors have no position. The caller finds one here, from what the error names.
+//! DDL is checked on texts derived from the statement, so its errors have no position. The caller
+//! finds one here, from what the error names.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -49,12 +50,16 @@ impl<'a> Outline<'a> {
 
     /// The first token that is no word and is spelled like this.
     pub fn symbol(&self, symbol: &str) -> Option<usize> {
-        self.tokens.iter().position(|token| !is_word(&token.token) && token.token.to_string() == symbol)
+        self.tokens
+            .iter()
+            .position(|token| !is_word(&token.token) && token.token.to_string() == symbol)
     }
 
     /// The first string constant with this value.
     pub fn string(&self, value: &str) -> Option<usize> {
-        self.tokens.iter().position(|token| matches!(&token.token, Token::SingleQuotedString(text) if text == value))
+        self.tokens.iter().position(
+            |token| matches!(&token.token, Token::SingleQuotedString(text) if text == value),
+        )
     }
 
     /// The first call of a function whose lower-case name is accepted.
@@ -65,12 +70,15 @@ impl<'a> Outline<'a> {
         })
     }
 
-    /// In a table definition, the first use of a name, including its schema. The table's own name and the definition of a column do not count.
+    /// In a table definition, the first use of a name, including its schema. The table's own name
+    /// and the definition of a column do not count.
     pub fn first_use(&self, name: &str) -> Option<usize> {
         /// The tokens of `CREATE TABLE name`.
         const HEAD: usize = 3;
         let last = name.rsplit('.').next().unwrap_or(name);
-        let found = (HEAD..self.tokens.len()).find(|at| name_of(&self.tokens[*at]).is_some_and(|n| n == last) && !self.starts_element(*at));
+        let found = (HEAD..self.tokens.len()).find(|at| {
+            name_of(&self.tokens[*at]).is_some_and(|n| n == last) && !self.starts_element(*at)
+        });
         found.map(|at| if *self.token(at - 1) == Token::Period { at - 2 } else { at })
     }
 
@@ -89,19 +97,28 @@ impl<'a> Outline<'a> {
         at
     }
 
-    /// From the definition of a column on, the second occurrence of any of the words. NOT NULL counts once.
+    /// From the definition of a column on, the second occurrence of any of the words. NOT NULL
+    /// counts once.
     pub fn second_of(&self, column: &str, words: &[&str]) -> Option<usize> {
-        let is_column = |at: usize| self.token(at).to_string().trim_matches('"').to_lowercase() == column;
+        let is_column =
+            |at: usize| self.token(at).to_string().trim_matches('"').to_lowercase() == column;
         let start = (0..self.tokens.len()).find(|at| self.starts_element(*at) && is_column(*at))?;
-        let is_one = |at: &usize| words.iter().any(|word| self.is(*at, word)) && !(self.is(*at, "null") && self.is(at - 1, "not"));
+        let is_one = |at: &usize| {
+            words.iter().any(|word| self.is(*at, word))
+                && !(self.is(*at, "null") && self.is(at - 1, "not"))
+        };
         (start + 1..self.tokens.len()).filter(is_one).nth(1)
     }
 
     /// Whether a column or a constraint of a table definition starts at a token.
     fn starts_element(&self, at: usize) -> bool {
-        let step = |token: &TokenWithSpan| i32::from(token.token == Token::LParen) - i32::from(token.token == Token::RParen);
+        let step = |token: &TokenWithSpan| {
+            i32::from(token.token == Token::LParen) - i32::from(token.token == Token::RParen)
+        };
         let depth: i32 = self.tokens[..at].iter().map(step).sum();
-        depth == 1 && matches!(self.token(at - 1), Token::LParen | Token::Comma) && is_word(self.token(at + 1))
+        depth == 1
+            && matches!(self.token(at - 1), Token::LParen | Token::Comma)
+            && is_word(self.token(at + 1))
     }
 
     fn token(&self, at: usize) -> &Token {
@@ -115,5 +132,9 @@ fn is_word(token: &Token) -> bool {
 
 fn name_of(token: &TokenWithSpan) -> Option<String> {
     let Token::Word(word) = &token.token else { return None };
-    Some(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() })
+    Some(if word.quote_style.is_some() {
+        word.value.clone()
+    } else {
+        word.value.to_ascii_lowercase()
+    })
 }

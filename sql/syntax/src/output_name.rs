@@ -1,8 +1,8 @@
 //! The names that PostgreSQL gives to output columns without an alias.
 
 use sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, SelectItem,
-    SetExpr,
+    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
+    FunctionArguments, ObjectName, SelectItem, SetExpr,
 };
 
 use crate::built_in_types::built_in;
@@ -49,7 +49,9 @@ fn strong(expr: &Expr) -> Option<String> {
             };
         }
         // A cast shows what is below it when that has a name of its own.
-        Expr::Cast { expr, .. } | Expr::Case { else_result: Some(expr), .. } => return strong(expr),
+        Expr::Cast { expr, .. } | Expr::Case { else_result: Some(expr), .. } => {
+            return strong(expr);
+        }
         _ => return None,
     })
 }
@@ -74,9 +76,13 @@ fn type_name(data_type: &DataType) -> Option<String> {
     match (built_in(data_type), data_type) {
         (Ok(ty), _) => Some(ty.scalar.internal_name().to_owned()),
         (Err(_), DataType::Custom(name, _)) => name_parts(name).ok()?.pop(),
-        (Err(_), DataType::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _))) => {
-            type_name(element)
-        }
+        (
+            Err(_),
+            DataType::Array(
+                ArrayElemTypeDef::SquareBracket(element, _)
+                | ArrayElemTypeDef::Qualified(element, _),
+            ),
+        ) => type_name(element),
         (Err(_), _) => None,
     }
 }

@@ -1,14 +1,18 @@
 //! The entry points: text to syntax trees, with PostgreSQL's syntax errors.
 //!
-//! Every text passes the same stages, so that an expression or a query has one syntax wherever it appears:
+//! Every text passes the same stages, so that an expression or a query has one syntax wherever it
+//! appears:
 //!
-//! 1. The [`crate::lexer`] produces tokens, which are split at semicolons. A query or DML statement is checked against PostgreSQL's grammar.
-//! 2. The token rewrites run ([`crate::rewrite`]): on the whole statement, or on its expressions if they would misread the rest.
+//! 1. The [`crate::lexer`] produces tokens, which are split at semicolons. A query or DML statement
+//!    is checked against PostgreSQL's grammar.
+//! 2. The token rewrites run ([`crate::rewrite`]): on the whole statement, or on its expressions if
+//!    they would misread the rest.
 //! 3. `sqlparser`, or one of our parsers ([`crate::statement`]), builds the tree.
 //! 4. `finish` expands SEARCH and CYCLE, and rejects the syntax of other databases.
 //!
-//! [`parse_statements`] and [`parse_type`] are for a client's text. [`parse_generated`], [`parse_expression`] and [`parse_query`] are for stored
-//! definitions and printed trees, and accept markers. The rewrites must therefore leave the meaning of their own output unchanged.
+//! [`parse_statements`] and [`parse_type`] are for a client's text. [`parse_generated`],
+//! [`parse_expression`] and [`parse_query`] are for stored definitions and printed trees, and
+//! accept markers. The rewrites must therefore leave the meaning of their own output unchanged.
 
 mod expand;
 mod finish;
@@ -77,7 +81,8 @@ pub struct ParsedStatement {
     pub deferrable: Option<bool>,
     /// The variables of the program that it stands in.
     pub names: Option<Arc<dyn Names>>,
-    /// It is the server's own, and may name relations by their oids ([`common::ids::Oid::reference`]).
+    /// It is the server's own, and may name relations by their oids
+    /// ([`common::ids::Oid::reference`]).
     pub is_own: bool,
     /// The options and the condition of a COPY.
     pub copy: Option<Arc<CopyClauses>>,
@@ -140,14 +145,20 @@ impl ParsedStatement {
         Self { is_own: true, ..self }
     }
 
-    /// The same text context around another statement: for EXECUTE, EXPLAIN, PREPARE, which carry one.
+    /// The same text context around another statement: for EXECUTE, EXPLAIN, PREPARE, which carry
+    /// one.
     #[must_use]
     pub fn with_statement(&self, statement: Statement) -> Self {
-        Self { text: statement.to_string().into(), syntax: Syntax::Statement(Arc::new(statement)), ..self.clone() }
+        Self {
+            text: statement.to_string().into(),
+            syntax: Syntax::Statement(Arc::new(statement)),
+            ..self.clone()
+        }
     }
 }
 
-/// Parses a text of statements, separated by semicolons. Empty statements between semicolons are left out; a text without any statement gives none.
+/// Parses a text of statements, separated by semicolons. Empty statements between semicolons are
+/// left out; a text without any statement gives none.
 pub fn parse_statements(text: &str) -> Result<Vec<ParsedStatement>, Report> {
     statements_of(text, true)
 }
@@ -159,7 +170,10 @@ pub fn parse_generated(text: &str) -> Result<Vec<ParsedStatement>, Report> {
 
 fn statements_of(text: &str, is_from_client: bool) -> Result<Vec<ParsedStatement>, Report> {
     if text.contains('\0') {
-        return Err(Report::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00"));
+        return Err(Report::new(
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+            "invalid byte sequence for encoding \"UTF8\": 0x00",
+        ));
     }
     let source: Arc<str> = text.into();
     let (mut tokens, notices) = tokens_and_notices(text)?;
@@ -174,7 +188,9 @@ fn statements_of(text: &str, is_from_client: bool) -> Result<Vec<ParsedStatement
         let end = places.offset(last.span.end);
         let own = text.get(start..end).unwrap_or(text);
         let faults = [refuse_neighbours(piece, &source), grammar::check(piece, &source)];
-        if let Some(first) = faults.into_iter().filter_map(Result::err).min_by_key(|fault| fault.position) {
+        if let Some(first) =
+            faults.into_iter().filter_map(Result::err).min_by_key(|fault| fault.position)
+        {
             return Err(at_semicolon(first, &source, end));
         }
         nesting::refuse_long_chains(piece)?;
@@ -199,7 +215,8 @@ fn at_semicolon(error: Report, source: &str, end: usize) -> Report {
     if error.message != "syntax error at end of input" || !source[at..].starts_with(';') {
         return error;
     }
-    Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \";\"").at(char_position(source, at))
+    Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \";\"")
+        .at(char_position(source, at))
 }
 
 /// Parses one expression that the server has stored or printed.
@@ -221,8 +238,12 @@ pub fn parse_query(text: &str) -> Result<Query, Report> {
     parse_fragment(text, |parser| parser.parse_query().map(|query| *query))
 }
 
-/// Parses a part of a statement. It was validated with that statement, perhaps by an earlier release, and must not be rejected now.
-fn parse_fragment<T: VisitMut>(text: &str, rule: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<T, Report> {
+/// Parses a part of a statement. It was validated with that statement, perhaps by an earlier
+/// release, and must not be rejected now.
+fn parse_fragment<T: VisitMut>(
+    text: &str,
+    rule: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
+) -> Result<T, Report> {
     let mut tokens = tokenize(text)?;
     rewrite::everywhere(&mut tokens)?;
     let all = 0..tokens.len();
@@ -236,13 +257,22 @@ impl ParsedStatement {
     /// Fills in the statement from its tokens. It ends at the offset `end` of the source.
     fn parse(&mut self, mut tokens: Vec<TokenWithSpan>, end: usize) -> Result<(), Report> {
         let source: &str = &self.source;
-        let finish = Finisher { source, start: tokens.first().map_or(Location::empty(), |token| token.span.start) };
-        let object = |mut statement| finish.object(&mut statement).map(|()| Syntax::Object(Arc::new(statement)));
+        let finish = Finisher {
+            source,
+            start: tokens.first().map_or(Location::empty(), |token| token.span.start),
+        };
+        let object = |mut statement| {
+            finish.object(&mut statement).map(|()| Syntax::Object(Arc::new(statement)))
+        };
         rewrite::everywhere(&mut tokens)?;
         self.deferrable = transaction::take_deferrable(&mut tokens);
         self.copy = copy::take(&mut tokens, source)?.map(Arc::new);
         self.syntax = if extension::begins(&tokens) {
-            object(ObjectStatement::Extension(Box::new(parse_whole(tokens, source, extension::parse)?)))?
+            object(ObjectStatement::Extension(Box::new(parse_whole(
+                tokens,
+                source,
+                extension::parse,
+            )?)))?
         } else if role::begins(&tokens) {
             let conditions = if is_policy(&tokens) { parenthesized(&tokens) } else { Vec::new() };
             rewrite::expressions(&mut tokens, conditions, source);
@@ -250,11 +280,16 @@ impl ParsedStatement {
         } else if statistics::begins(&tokens) {
             let lists = parenthesized(&tokens);
             rewrite::expressions(&mut tokens, lists, source);
-            object(ObjectStatement::Statistics(Box::new(parse_whole(tokens, source, statistics::parse)?)))?
+            object(ObjectStatement::Statistics(Box::new(parse_whole(
+                tokens,
+                source,
+                statistics::parse,
+            )?)))?
         } else if routine::begins(&tokens) {
             let expressions = routine::expressions(&tokens);
             rewrite::expressions(&mut tokens, expressions, source);
-            let mut statement = parse_whole(tokens, source, |parser| routine::parse(parser, &source[..end]))?;
+            let mut statement =
+                parse_whole(tokens, source, |parser| routine::parse(parser, &source[..end]))?;
             finish.routine(&mut statement)?;
             Syntax::Routine(Arc::new(statement))
         } else if maintenance::begins(&tokens) {
@@ -263,7 +298,9 @@ impl ParsedStatement {
         } else if let Some(statement) = transaction::two_phase(&tokens) {
             Syntax::TwoPhase(statement)
         } else if database::begins(&tokens) {
-            Syntax::Database(Arc::new(parse_whole(tokens, source, |parser| database::parse(parser, source))?))
+            Syntax::Database(Arc::new(parse_whole(tokens, source, |parser| {
+                database::parse(parser, source)
+            })?))
         } else {
             other_dialects::refuse_tokens(&tokens, source)?;
             rewrite::statement(&mut tokens, source);
@@ -287,9 +324,14 @@ fn is_policy(tokens: &[TokenWithSpan]) -> bool {
 }
 
 /// Parses a statement for which `sqlparser` has a grammar.
-fn sqlparser_statement(tokens: Vec<TokenWithSpan>, finish: &Finisher<'_>) -> Result<Statement, Report> {
+fn sqlparser_statement(
+    tokens: Vec<TokenWithSpan>,
+    finish: &Finisher<'_>,
+) -> Result<Statement, Report> {
     let mut statement = with_parser(tokens, |parser| match parser.parse_statement() {
-        Ok(statement) if parser.peek_token_ref().token == Token::EOF => Ok(create_table::into_table(statement)),
+        Ok(statement) if parser.peek_token_ref().token == Token::EOF => {
+            Ok(create_table::into_table(statement))
+        }
         ended => Err(error_of(ended.err(), parser, finish.source)),
     })?;
     finish.tree(&mut statement)?;
@@ -309,8 +351,11 @@ mod tests {
 
     #[test]
     fn a_text_is_cut_at_semicolons_outside_of_strings() {
-        let texts: Vec<String> =
-            parse_statements(" select ';' ; ;\n/* ; */ select 2;").unwrap().iter().map(|s| s.text().to_owned()).collect();
+        let texts: Vec<String> = parse_statements(" select ';' ; ;\n/* ; */ select 2;")
+            .unwrap()
+            .iter()
+            .map(|s| s.text().to_owned())
+            .collect();
         assert_eq!(texts, ["select ';'", "select 2"]);
     }
 
@@ -319,8 +364,14 @@ mod tests {
         assert_eq!(refused("selec 1"), ("syntax error at or near \"selec\"".into(), Some(1)));
         assert_eq!(refused("select 1 from"), ("syntax error at end of input".into(), Some(14)));
         assert_eq!(refused("select 1 from ;"), ("syntax error at or near \";\"".into(), Some(15)));
-        assert_eq!(refused("select é from where"), ("syntax error at or near \"where\"".into(), Some(15)));
-        assert_eq!(refused("select 'abc"), ("unterminated quoted string at or near \"'abc\"".into(), Some(8)));
+        assert_eq!(
+            refused("select é from where"),
+            ("syntax error at or near \"where\"".into(), Some(15))
+        );
+        assert_eq!(
+            refused("select 'abc"),
+            ("unterminated quoted string at or near \"'abc\"".into(), Some(8))
+        );
         assert_eq!(refused("select 1 1"), ("syntax error at or near \"1\"".into(), Some(10)));
     }
 

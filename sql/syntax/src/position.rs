@@ -14,8 +14,12 @@ pub(crate) fn near(token: &TokenWithSpan, source: &str) -> Report {
     let mut places = Places::new(source);
     let start = places.offset(token.span.start);
     let end = places.offset(token.span.end).max(start);
-    let shown = source.get(start..end).filter(|s| !s.is_empty()).map_or_else(|| token.to_string(), str::to_owned);
-    Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{shown}\"")).at(char_position(source, start))
+    let shown = source
+        .get(start..end)
+        .filter(|s| !s.is_empty())
+        .map_or_else(|| token.to_string(), str::to_owned);
+    Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{shown}\""))
+        .at(char_position(source, start))
 }
 
 pub(crate) fn at_end(source: &str) -> Report {
@@ -29,7 +33,8 @@ pub fn char_position(text: &str, offset: usize) -> u32 {
     u32::try_from(before + 1).unwrap_or(u32::MAX)
 }
 
-/// The position of a span's start in a text; `None` for the empty span of something that was made up.
+/// The position of a span's start in a text; `None` for the empty span of something that was made
+/// up.
 pub fn position_of(location: Location, text: &str) -> Option<u32> {
     offset_of(location, text).map(|offset| char_position(text, offset))
 }
@@ -39,7 +44,8 @@ pub fn offset_of(location: Location, text: &str) -> Option<usize> {
     (location.line > 0).then(|| Places::new(text).offset(location))
 }
 
-/// Turns the tokenizer's lines and columns (in characters) into byte offsets; cheap when asked in ascending order.
+/// Turns the tokenizer's lines and columns (in characters) into byte offsets; cheap when asked in
+/// ascending order.
 pub(crate) struct Places<'a> {
     text: &'a str,
     at: Location,

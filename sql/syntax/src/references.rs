@@ -1,4 +1,5 @@
-//! Finds the references by oid ([`common::ids::Oid::reference`]) in the text of a stored definition.
+//! Finds the references by oid ([`common::ids::Oid::reference`]) in the text of a stored
+//! definition.
 
 use common::ids::REFERENCE;
 use sqlparser::tokenizer::Token;
@@ -6,11 +7,15 @@ use sqlparser::tokenizer::Token;
 use crate::lexer::tokenize;
 use crate::position::Places;
 
-/// The text before the first reference, and what follows the opening quote and the marker of each. The same characters inside of a string are data.
+/// The text before the first reference, and what follows the opening quote and the marker of each.
+/// The same characters inside of a string are data.
 pub fn split_at_references(text: &str) -> Vec<&str> {
-    let tokens = if text.contains(REFERENCE) { tokenize(text).unwrap_or_default() } else { Vec::new() };
+    let tokens =
+        if text.contains(REFERENCE) { tokenize(text).unwrap_or_default() } else { Vec::new() };
     let (mut places, mut parts, mut from) = (Places::new(text), Vec::new(), 0);
-    for token in tokens.iter().filter(|token| matches!(&token.token, Token::Word(word) if word.value.starts_with(REFERENCE))) {
+    for token in tokens.iter().filter(
+        |token| matches!(&token.token, Token::Word(word) if word.value.starts_with(REFERENCE)),
+    ) {
         let at = places.offset(token.span.start);
         parts.push(text.get(from..at).unwrap_or_default());
         from = at + '"'.len_utf8() + REFERENCE.len_utf8();

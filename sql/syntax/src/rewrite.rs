@@ -1,10 +1,12 @@
 //! Token rewrites: syntax that `sqlparser` lacks is replaced by tokens that it accepts.
 //!
-//! Where no equivalent SQL exists, a rewrite inserts a *marker*: a name or string that begins with U+0001. Clients cannot write one
-//! ([`crate::lexer::markers`]). Markers stay in the tree, where the binder recognises them, and in the text of stored definitions, so their spelling is a
+//! Where no equivalent SQL exists, a rewrite inserts a *marker*: a name or string that begins with
+//! U+0001. Clients cannot write one ([`crate::lexer::markers`]). Markers stay in the tree, where
+//! the binder recognises them, and in the text of stored definitions, so their spelling is a
 //! storage format.
 //!
-//! This file has the small rewrites. Each child module has those for one clause or statement, and the functions that read its markers from a tree.
+//! This file has the small rewrites. Each child module has those for one clause or statement, and
+//! the functions that read its markers from a tree.
 
 pub(crate) mod atomic_bodies;
 pub(crate) mod conflict_target;
@@ -38,7 +40,8 @@ pub(crate) fn everywhere(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> 
     spellings::normalise(tokens)
 }
 
-/// The second stage, for a whole statement. The order matters: a later rewrite sees the output of the earlier ones.
+/// The second stage, for a whole statement. The order matters: a later rewrite sees the output of
+/// the earlier ones.
 pub(crate) fn statement(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     row_lock::normalise(tokens);
     insert::bracketed_source(tokens);
@@ -73,9 +76,11 @@ pub(crate) fn statement(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     current_of::normalise(tokens);
 }
 
-/// The second stage, for ascending ranges of tokens that are expressions or lists of them. Each is rewritten as the statement `SELECT (…)`.
+/// The second stage, for ascending ranges of tokens that are expressions or lists of them. Each is
+/// rewritten as the statement `SELECT (…)`.
 ///
-/// The other tokens stay as they are. The rewrites would misread those of some statements: `FOR UPDATE` in CREATE POLICY is no locking clause.
+/// The other tokens stay as they are. The rewrites would misread those of some statements:
+/// `FOR UPDATE` in CREATE POLICY is no locking clause.
 pub(crate) fn expressions(
     tokens: &mut Vec<TokenWithSpan>,
     ranges: impl IntoIterator<Item = Range<usize>, IntoIter: DoubleEndedIterator>,
@@ -84,7 +89,8 @@ pub(crate) fn expressions(
     for range in ranges.into_iter().rev() {
         let head = [Token::make_keyword("SELECT"), Token::LParen].map(TokenWithSpan::wrap);
         let skipped = head.len();
-        let mut query: Vec<_> = head.into_iter().chain(tokens[range.clone()].iter().cloned()).collect();
+        let mut query: Vec<_> =
+            head.into_iter().chain(tokens[range.clone()].iter().cloned()).collect();
         query.push(TokenWithSpan::wrap(Token::RParen));
         statement(&mut query, source);
         query.pop();
@@ -94,14 +100,18 @@ pub(crate) fn expressions(
 
 /// `SET ROLE TO name`, as any setting is set, and SET LOCAL SESSION AUTHORIZATION.
 fn role_settings(tokens: &mut Vec<TokenWithSpan>) {
-    let places: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |place: usize, keyword| places.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword));
+    let places: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let is = |place: usize, keyword| {
+        places.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    };
     if !is(0, Keyword::SET) {
         return;
     }
     let role = if is(1, Keyword::SESSION) || is(1, Keyword::LOCAL) { 2 } else { 1 };
     let is_equal = places.get(role + 1).is_some_and(|at| tokens[*at].token == Token::Eq);
-    if is(role, Keyword::ROLE) && (is_equal || is(role + 1, Keyword::TO)) && places.len() > role + 2 {
+    if is(role, Keyword::ROLE) && (is_equal || is(role + 1, Keyword::TO)) && places.len() > role + 2
+    {
         tokens.remove(places[role + 1]);
     } else if is(1, Keyword::LOCAL) && is(2, Keyword::SESSION) && is(3, Keyword::AUTHORIZATION) {
         tokens.remove(places[2]);
@@ -113,14 +123,25 @@ pub const EXECUTED: &str = "\u{1}execute ";
 
 /// `CREATE TABLE … AS EXECUTE name(…)`: a query of a function whose name says it.
 fn executed_tables(tokens: &mut Vec<TokenWithSpan>) {
-    let places: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |place: usize, keyword| places.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword));
+    let places: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let is = |place: usize, keyword| {
+        places.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    };
     let makes_table = is(0, Keyword::CREATE) && (1..4).any(|place| is(place, Keyword::TABLE));
-    let found = (1..places.len()).find(|place| is(place - 1, Keyword::AS) && is(*place, Keyword::EXECUTE));
+    let found =
+        (1..places.len()).find(|place| is(place - 1, Keyword::AS) && is(*place, Keyword::EXECUTE));
     let (true, Some(place)) = (makes_table, found) else { return };
-    let (Some(execute), Some(name)) = (places.get(place).copied(), places.get(place + 1).copied()) else { return };
+    let (Some(execute), Some(name)) = (places.get(place).copied(), places.get(place + 1).copied())
+    else {
+        return;
+    };
     let Token::Word(word) = &tokens[name].token else { return };
-    let folded = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() };
+    let folded = if word.quote_style.is_some() {
+        word.value.clone()
+    } else {
+        word.value.to_ascii_lowercase()
+    };
     let has_arguments = places.get(place + 2).is_some_and(|at| tokens[*at].token == Token::LParen);
     let span = tokens[name].span;
     let at = |token| TokenWithSpan { token, span };
@@ -138,17 +159,23 @@ fn executed_tables(tokens: &mut Vec<TokenWithSpan>) {
 
 /// DROP INDEX does not keep others from the table: CONCURRENTLY says nothing new.
 fn concurrent_drops(tokens: &mut Vec<TokenWithSpan>) {
-    let mut words = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)));
-    let [Some(drop), Some(index), Some(at)] = [words.next(), words.next(), words.next()] else { return };
-    let is_it = is_keyword(&tokens[drop], Keyword::DROP) && is_keyword(&tokens[index], Keyword::INDEX);
+    let mut words =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)));
+    let [Some(drop), Some(index), Some(at)] = [words.next(), words.next(), words.next()] else {
+        return;
+    };
+    let is_it =
+        is_keyword(&tokens[drop], Keyword::DROP) && is_keyword(&tokens[index], Keyword::INDEX);
     if is_it && is_keyword(&tokens[at], Keyword::CONCURRENTLY) {
         tokens.remove(at);
     }
 }
 
-/// `FROM f(…) AS (a integer, …)`: the parser wants a name before the columns, which is the function's.
+/// `FROM f(…) AS (a integer, …)`: the parser wants a name before the columns, which is the
+/// function's.
 fn nameless_definitions(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let mut names = Vec::new();
     for window in significant.windows(5) {
         let [before, word, open, column, ty] = [0, 1, 2, 3, 4].map(|at| &tokens[window[at]]);
@@ -171,8 +198,12 @@ fn nameless_definitions(tokens: &mut Vec<TokenWithSpan>) {
             depth == 0
         });
         let first = significant.iter().position(|at| *at == window[0]).unwrap_or(0);
-        let name = opened.and_then(|back| first.checked_sub(back + 1)).map(|at| tokens[significant[at]].clone());
-        names.extend(name.filter(|name| matches!(name.token, Token::Word(_))).map(|name| (window[2], name)));
+        let name = opened
+            .and_then(|back| first.checked_sub(back + 1))
+            .map(|at| tokens[significant[at]].clone());
+        names.extend(
+            name.filter(|name| matches!(name.token, Token::Word(_))).map(|name| (window[2], name)),
+        );
     }
     for (at, name) in names.into_iter().rev() {
         tokens.insert(at, name);
@@ -181,12 +212,16 @@ fn nameless_definitions(tokens: &mut Vec<TokenWithSpan>) {
 
 fn is_query_word(keyword: Keyword) -> bool {
     use Keyword as K;
-    matches!(keyword, K::SELECT | K::WITH | K::VALUES | K::TABLE | K::INSERT | K::UPDATE | K::DELETE | K::MERGE)
+    matches!(
+        keyword,
+        K::SELECT | K::WITH | K::VALUES | K::TABLE | K::INSERT | K::UPDATE | K::DELETE | K::MERGE
+    )
 }
 
 /// `VALUES (a, r.*)`, which the parser does not take, is said as `VALUES (a, (r).*)` is.
 fn value_stars(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let (mut depth, mut values_at) = (0_usize, None);
     let mut stars = Vec::new();
     for (place, at) in significant.iter().enumerate() {
@@ -196,8 +231,12 @@ fn value_stars(tokens: &mut Vec<TokenWithSpan>) {
             Token::Word(word) if word.keyword == Keyword::VALUES => values_at = Some(depth),
             Token::Word(_) if values_at == Some(depth) => values_at = None,
             Token::Mul if place >= 3 && values_at.is_some_and(|values| depth == values + 1) => {
-                let [before, name, point] = [3, 2, 1].map(|back| &tokens[significant[place - back]].token);
-                if matches!((before, name, point), (Token::LParen | Token::Comma, Token::Word(_), Token::Period)) {
+                let [before, name, point] =
+                    [3, 2, 1].map(|back| &tokens[significant[place - back]].token);
+                if matches!(
+                    (before, name, point),
+                    (Token::LParen | Token::Comma, Token::Word(_), Token::Period)
+                ) {
                     stars.push((significant[place - 2], *at));
                 }
             }
@@ -206,20 +245,33 @@ fn value_stars(tokens: &mut Vec<TokenWithSpan>) {
     }
     for (name, star) in stars.into_iter().rev() {
         let span = tokens[name].span;
-        let row = [Token::LParen, tokens[name].token.clone(), Token::RParen, Token::Period, Token::make_word(ROW_STAR, Some('"'))];
+        let row = [
+            Token::LParen,
+            tokens[name].token.clone(),
+            Token::RParen,
+            Token::Period,
+            Token::make_word(ROW_STAR, Some('"')),
+        ];
         tokens.splice(name..=star, row.map(|token| TokenWithSpan { token, span }));
     }
 }
 
-/// A string that begins the distance of a window frame is put in brackets: the parser would take it for an interval's, and nothing behind it.
+/// A string that begins the distance of a window frame is put in brackets: the parser would take it
+/// for an interval's, and nothing behind it.
 fn frame_distances(tokens: &mut Vec<TokenWithSpan>) {
     use Keyword::{AND, BETWEEN, FOLLOWING, GROUPS, PRECEDING, RANGE, ROWS};
-    let is_one_of = |token: &TokenWithSpan, keywords: &[Keyword]| keywords.iter().any(|keyword| is_keyword(token, *keyword));
+    let is_one_of = |token: &TokenWithSpan, keywords: &[Keyword]| {
+        keywords.iter().any(|keyword| is_keyword(token, *keyword))
+    };
     let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
     for found in places.windows(3).rev() {
         let [before, string, behind] = [0, 1, 2].map(|n| &tokens[found[n]]);
-        let is_distance = behind.token == Token::DoubleColon || is_one_of(behind, &[PRECEDING, FOLLOWING]);
-        if is_distance && matches!(string.token, Token::SingleQuotedString(_)) && is_one_of(before, &[AND, BETWEEN, RANGE, ROWS, GROUPS]) {
+        let is_distance =
+            behind.token == Token::DoubleColon || is_one_of(behind, &[PRECEDING, FOLLOWING]);
+        if is_distance
+            && matches!(string.token, Token::SingleQuotedString(_))
+            && is_one_of(before, &[AND, BETWEEN, RANGE, ROWS, GROUPS])
+        {
             let span = string.span;
             tokens.insert(found[1] + 1, TokenWithSpan { token: Token::RParen, span });
             tokens.insert(found[1], TokenWithSpan { token: Token::LParen, span });
@@ -241,8 +293,11 @@ fn similar_substrings(tokens: &mut [TokenWithSpan]) {
             }
             _ => {}
         }
-        let next = tokens[at + 1..].iter().find(|token| !matches!(token.token, Token::Whitespace(_)));
-        if is_keyword(&tokens[at], Keyword::SIMILAR) && !next.is_some_and(|next| is_keyword(next, Keyword::TO)) {
+        let next =
+            tokens[at + 1..].iter().find(|token| !matches!(token.token, Token::Whitespace(_)));
+        if is_keyword(&tokens[at], Keyword::SIMILAR)
+            && !next.is_some_and(|next| is_keyword(next, Keyword::TO))
+        {
             tokens[at].token = Token::make_keyword("FROM");
             open.push(depth);
         } else if is_keyword(&tokens[at], Keyword::ESCAPE) && open.last() == Some(&depth) {
@@ -254,11 +309,22 @@ fn similar_substrings(tokens: &mut [TokenWithSpan]) {
 
 /// `TABLE t` at the beginning of a query is `SELECT * FROM t`.
 fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
-    let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword };
+    let keyword = |token: &Token| {
+        if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
+    };
     let is_blank = |t: &&TokenWithSpan| matches!(t.token, Token::Whitespace(_) | Token::LParen);
     let first = tokens.iter().find(|t| !is_blank(t)).map(|t| keyword(&t.token));
-    let mut is_query =
-        matches!(first, Some(Keyword::TABLE | Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::INSERT | Keyword::MERGE));
+    let mut is_query = matches!(
+        first,
+        Some(
+            Keyword::TABLE
+                | Keyword::SELECT
+                | Keyword::WITH
+                | Keyword::VALUES
+                | Keyword::INSERT
+                | Keyword::MERGE
+        )
+    );
     let holds_query = matches!(
         first,
         Some(
@@ -299,14 +365,23 @@ fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
                 )
             }
         };
-        is_query |= keyword(&token) == Keyword::INTO && before.as_ref().is_some_and(|word| keyword(word) == Keyword::INSERT);
-        // These clauses end with a name, and the query that follows may be a TABLE. An element of CREATE SCHEMA ends the query.
-        is_query |= before == Some(Token::RParen) && matches!(keyword(&token), Keyword::SEARCH | Keyword::CYCLE);
+        is_query |= keyword(&token) == Keyword::INTO
+            && before.as_ref().is_some_and(|word| keyword(word) == Keyword::INSERT);
+        // These clauses end with a name, and the query that follows may be a TABLE. An element of
+        // CREATE SCHEMA ends the query.
+        is_query |= before == Some(Token::RParen)
+            && matches!(keyword(&token), Keyword::SEARCH | Keyword::CYCLE);
         is_query &= !(holds_query && matches!(keyword(&token), Keyword::CREATE | Keyword::GRANT));
         if begins && keyword(&token) == Keyword::TABLE {
             let span = tokens[at].span;
             let blank = Token::Whitespace(Whitespace::Space);
-            let select = [Token::make_keyword("SELECT"), blank.clone(), Token::Mul, blank, Token::make_keyword("FROM")];
+            let select = [
+                Token::make_keyword("SELECT"),
+                blank.clone(),
+                Token::Mul,
+                blank,
+                Token::make_keyword("FROM"),
+            ];
             let count = select.len();
             tokens.splice(at..=at, select.into_iter().map(|token| TokenWithSpan { token, span }));
             at += count - 1;
@@ -344,25 +419,37 @@ fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
     };
     let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
     for (place, &at) in places.iter().enumerate().rev() {
-        let is = |back: usize, keyword| place.checked_sub(back).is_some_and(|place| is_keyword(&tokens[places[place]], keyword));
+        let is = |back: usize, keyword| {
+            place.checked_sub(back).is_some_and(|place| is_keyword(&tokens[places[place]], keyword))
+        };
         let begins_list = is(0, Keyword::SELECT) || is(0, Keyword::ALL) && is(1, Keyword::SELECT);
         if begins_list && places.get(place + 1).is_none_or(|next| ends(&tokens[*next].token)) {
             let span = tokens[at].span;
-            let column =
-                [Token::Whitespace(Whitespace::Space), Token::make_word(NO_COLUMN, Some('"')), Token::Whitespace(Whitespace::Space)];
+            let column = [
+                Token::Whitespace(Whitespace::Space),
+                Token::make_word(NO_COLUMN, Some('"')),
+                Token::Whitespace(Whitespace::Space),
+            ];
             tokens.splice(at + 1..at + 1, column.map(|token| TokenWithSpan { token, span }));
         }
     }
 }
 
-/// In a MERGE, `INSERT DEFAULT VALUES` is said as `INSERT VALUES (DEFAULT)`, which the parser knows: values that are not given are defaults too.
+/// In a MERGE, `INSERT DEFAULT VALUES` is said as `INSERT VALUES (DEFAULT)`, which the parser
+/// knows: values that are not given are defaults too.
 fn merge_actions(tokens: &mut Vec<TokenWithSpan>) {
     const WORDS: [Keyword; 4] = [Keyword::THEN, Keyword::INSERT, Keyword::DEFAULT, Keyword::VALUES];
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     for places in significant.windows(WORDS.len()).rev() {
         if places.iter().zip(WORDS).all(|(place, word)| is_keyword(&tokens[*place], word)) {
             let span = tokens[places[2]].span;
-            let values = [Token::make_keyword("VALUES"), Token::LParen, Token::make_keyword("DEFAULT"), Token::RParen];
+            let values = [
+                Token::make_keyword("VALUES"),
+                Token::LParen,
+                Token::make_keyword("DEFAULT"),
+                Token::RParen,
+            ];
             tokens.splice(places[2]..=places[3], values.map(|token| TokenWithSpan { token, span }));
         }
     }
@@ -373,23 +460,34 @@ pub const USING_ALIAS: char = '\u{1}';
 
 /// `USING (a, b) AS j` is said as one more column of the list, `\u{1}j`.
 fn using_aliases(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     for start in (0..significant.len()).rev() {
         if !is_keyword(&tokens[significant[start]], Keyword::USING) {
             continue;
         }
         let token = |n: usize| significant.get(start + n).map(|at| &tokens[*at]);
         let mut n = 2;
-        while token(n).is_some_and(|t| matches!(t.token, Token::Word(_))) && token(n + 1).is_some_and(|t| t.token == Token::Comma) {
+        while token(n).is_some_and(|t| matches!(t.token, Token::Word(_)))
+            && token(n + 1).is_some_and(|t| t.token == Token::Comma)
+        {
             n += 2;
         }
-        let is_list = token(1).is_some_and(|t| t.token == Token::LParen) && token(n).is_some_and(|t| matches!(t.token, Token::Word(_)));
-        let is_named = token(n + 1).is_some_and(|t| t.token == Token::RParen) && token(n + 2).is_some_and(|t| is_keyword(t, Keyword::AS));
-        let Some(TokenWithSpan { token: Token::Word(alias), span }) = token(n + 3) else { continue };
+        let is_list = token(1).is_some_and(|t| t.token == Token::LParen)
+            && token(n).is_some_and(|t| matches!(t.token, Token::Word(_)));
+        let is_named = token(n + 1).is_some_and(|t| t.token == Token::RParen)
+            && token(n + 2).is_some_and(|t| is_keyword(t, Keyword::AS));
+        let Some(TokenWithSpan { token: Token::Word(alias), span }) = token(n + 3) else {
+            continue;
+        };
         if !is_list || !is_named {
             continue;
         }
-        let name = if alias.quote_style.is_some() { alias.value.clone() } else { alias.value.to_ascii_lowercase() };
+        let name = if alias.quote_style.is_some() {
+            alias.value.clone()
+        } else {
+            alias.value.to_ascii_lowercase()
+        };
         let column = Token::make_word(&format!("{USING_ALIAS}{name}"), Some('"'));
         let span = *span;
         let more = [Token::Comma, column, Token::RParen].map(|token| TokenWithSpan { token, span });
@@ -413,19 +511,27 @@ pub const ROW_STAR: &str = "\u{1}*";
 
 /// `(…).*` is said as the column [`ROW_STAR`] of the row; `(t).*` is known as it is.
 fn row_stars(tokens: &mut [TokenWithSpan]) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     for start in 0..significant.len().saturating_sub(2) {
         let token = |n: usize| &tokens[significant[n]].token;
         if *token(start + 1) != Token::Period || *token(start + 2) != Token::Mul {
             continue;
         }
         // Back over the names of columns.
-        let root = (0..=start).rev().step_by(2).find(|at| *at == 0 || *token(at - 1) != Token::Period).unwrap_or(0);
+        let root = (0..=start)
+            .rev()
+            .step_by(2)
+            .find(|at| *at == 0 || *token(at - 1) != Token::Period)
+            .unwrap_or(0);
         if !matches!(token(root), Token::RParen | Token::RBracket) {
             continue;
         }
-        let names_item = start >= 2 && *token(start - 2) == Token::LParen && matches!(token(start - 1), Token::Word(_));
-        let is_call = start >= 3 && matches!(token(start - 3), Token::Word(word) if word.keyword == Keyword::NoKeyword);
+        let names_item = start >= 2
+            && *token(start - 2) == Token::LParen
+            && matches!(token(start - 1), Token::Word(_));
+        let is_call = start >= 3
+            && matches!(token(start - 3), Token::Word(word) if word.keyword == Keyword::NoKeyword);
         if !names_item || is_call || *token(start) == Token::RBracket {
             tokens[significant[start + 2]].token = Token::make_word(ROW_STAR, Some('"'));
         }
@@ -442,47 +548,73 @@ fn row_values(tokens: &mut Vec<TokenWithSpan>) {
         use Token as T;
         matches!(
             token,
-            T::Eq | T::Neq | T::Lt | T::Gt | T::LtEq | T::GtEq | T::Plus | T::Minus | T::StringConcat | T::CustomBinaryOperator(_)
+            T::Eq
+                | T::Neq
+                | T::Lt
+                | T::Gt
+                | T::LtEq
+                | T::GtEq
+                | T::Plus
+                | T::Minus
+                | T::StringConcat
+                | T::CustomBinaryOperator(_)
         )
     };
-    let is_one_of =
-        |token: &Token, keywords: &[Keyword]| matches!(token, Token::Word(w) if w.quote_style.is_none() && keywords.contains(&w.keyword));
+    let is_one_of = |token: &Token, keywords: &[Keyword]| matches!(token, Token::Word(w) if w.quote_style.is_none() && keywords.contains(&w.keyword));
     let significant: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
     for start in (1..significant.len().saturating_sub(2)).rev() {
         let [name, point, star] = [0, 1, 2].map(|n| significant[start + n]);
-        if !matches!((&tokens[name].token, &tokens[point].token, &tokens[star].token), (Token::Word(_), Token::Period, Token::Mul)) {
+        if !matches!(
+            (&tokens[name].token, &tokens[point].token, &tokens[star].token),
+            (Token::Word(_), Token::Period, Token::Mul)
+        ) {
             continue;
         }
         let before = &tokens[significant[start - 1]].token;
-        let is_behind = is_operator(before) || is_one_of(before, &[AND, OR, NOT, WHERE, ON, HAVING, CASE, WHEN, THEN, ELSE]);
+        let is_behind = is_operator(before)
+            || is_one_of(before, &[AND, OR, NOT, WHERE, ON, HAVING, CASE, WHEN, THEN, ELSE]);
         let goes_on = significant.get(start + 3).is_some_and(|at| {
             let next = &tokens[*at].token;
-            is_operator(next) || *next == Token::DoubleColon || is_one_of(next, &[IS, IN, NOT, AND, OR, BETWEEN])
+            is_operator(next)
+                || *next == Token::DoubleColon
+                || is_one_of(next, &[IS, IN, NOT, AND, OR, BETWEEN])
         });
         if is_behind || goes_on {
             let span = tokens[name].span;
             tokens.insert(star + 1, TokenWithSpan { token: Token::RParen, span });
-            let call = [Token::make_word(ROW_VALUE, Some('"')), Token::LParen].map(|token| TokenWithSpan { token, span });
+            let call = [Token::make_word(ROW_VALUE, Some('"')), Token::LParen]
+                .map(|token| TokenWithSpan { token, span });
             tokens.splice(name..name, call);
         }
     }
 }
 
-/// `x ISNULL` is said as `x IS NULL`. The word names nothing unless it is quoted, is called, or follows AS or a dot.
+/// `x ISNULL` is said as `x IS NULL`. The word names nothing unless it is quoted, is called, or
+/// follows AS or a dot.
 fn is_null_words(tokens: &mut Vec<TokenWithSpan>) {
     for at in (0..tokens.len()).rev() {
-        let is_word =
-            matches!(&tokens[at].token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull"));
-        let before = tokens[..at].iter().rfind(|token| !matches!(token.token, Token::Whitespace(_)));
+        let is_word = matches!(&tokens[at].token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull"));
+        let before =
+            tokens[..at].iter().rfind(|token| !matches!(token.token, Token::Whitespace(_)));
         let ends_value = before.is_some_and(|token| match &token.token {
             Token::Word(word) => word.keyword != Keyword::AS,
-            Token::RParen | Token::RBracket | Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => true,
+            Token::RParen
+            | Token::RBracket
+            | Token::Number(..)
+            | Token::SingleQuotedString(_)
+            | Token::Placeholder(_) => true,
             _ => false,
         });
-        let is_call = significant(&tokens[at + 1..]).next().is_some_and(|(_, next)| next.token == Token::LParen);
+        let is_call = significant(&tokens[at + 1..])
+            .next()
+            .is_some_and(|(_, next)| next.token == Token::LParen);
         if is_word && ends_value && !is_call {
             let span = tokens[at].span;
-            let words = [Token::make_keyword("IS"), Token::Whitespace(Whitespace::Space), Token::make_keyword("NULL")];
+            let words = [
+                Token::make_keyword("IS"),
+                Token::Whitespace(Whitespace::Space),
+                Token::make_keyword("NULL"),
+            ];
             tokens.splice(at..=at, words.map(|token| TokenWithSpan { token, span }));
         }
     }
@@ -493,9 +625,14 @@ pub const DISTINCT_GROUPS: &str = "\u{1}distinct";
 
 /// `GROUP BY DISTINCT …` is said as one more item, [`DISTINCT_GROUPS`].
 fn distinct_groups(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     for places in significant.windows(3).rev() {
-        if places.iter().zip([Keyword::GROUP, Keyword::BY, Keyword::DISTINCT]).all(|(at, word)| is_keyword(&tokens[*at], word)) {
+        if places
+            .iter()
+            .zip([Keyword::GROUP, Keyword::BY, Keyword::DISTINCT])
+            .all(|(at, word)| is_keyword(&tokens[*at], word))
+        {
             let span = tokens[places[2]].span;
             let item = [Token::SingleQuotedString(DISTINCT_GROUPS.to_owned()), Token::Comma];
             tokens.splice(places[2]..=places[2], item.map(|token| TokenWithSpan { token, span }));
@@ -503,10 +640,12 @@ fn distinct_groups(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Begins the name of a window that says what the frame leaves out; behind the same character may follow the name of another window.
+/// Begins the name of a window that says what the frame leaves out; behind the same character may
+/// follow the name of another window.
 pub const EXCLUSION: char = '\u{1}';
 
-/// `EXCLUDE …` at the end of a window frame becomes a name at the beginning of the window, [`EXCLUSION`]; `EXCLUDE NO OTHERS` says nothing.
+/// `EXCLUDE …` at the end of a window frame becomes a name at the beginning of the window,
+/// [`EXCLUSION`]; `EXCLUDE NO OTHERS` says nothing.
 fn frame_exclusions(tokens: &mut Vec<TokenWithSpan>) {
     let word = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_uppercase(),
@@ -517,8 +656,11 @@ fn frame_exclusions(tokens: &mut Vec<TokenWithSpan>) {
         if !tokens.get(at).is_some_and(|token| is_keyword(token, Keyword::EXCLUDE)) {
             continue;
         }
-        let (places, words): (Vec<usize>, Vec<String>) =
-            significant(&tokens[at..]).skip(1).take(3).map(|(behind, token)| (at + behind, word(token))).unzip();
+        let (places, words): (Vec<usize>, Vec<String>) = significant(&tokens[at..])
+            .skip(1)
+            .take(3)
+            .map(|(behind, token)| (at + behind, word(token)))
+            .unzip();
         match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             ["NO", "OTHERS", ")"] => drop(tokens.drain(at..places[2])),
             ["CURRENT", "ROW", ")"] => exclude(tokens, at, places[2], "current row"),
@@ -529,7 +671,8 @@ fn frame_exclusions(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Takes out the tokens of a clause that ends before the parenthesis at `end`, and puts its name behind the one that opens there.
+/// Takes out the tokens of a clause that ends before the parenthesis at `end`, and puts its name
+/// behind the one that opens there.
 fn exclude(tokens: &mut Vec<TokenWithSpan>, start: usize, end: usize, what: &str) {
     let mut depth = 0_usize;
     let opening = tokens[..start].iter().rposition(|token| match token.token {
@@ -546,17 +689,31 @@ fn exclude(tokens: &mut Vec<TokenWithSpan>, start: usize, end: usize, what: &str
     });
     let Some(opening) = opening else { return };
     tokens.drain(start..end);
-    let first = tokens.iter().enumerate().skip(opening + 1).find(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
-    let begins = [Keyword::PARTITION, Keyword::ORDER, Keyword::ROWS, Keyword::RANGE, Keyword::GROUPS];
+    let first = tokens
+        .iter()
+        .enumerate()
+        .skip(opening + 1)
+        .find(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
+    let begins =
+        [Keyword::PARTITION, Keyword::ORDER, Keyword::ROWS, Keyword::RANGE, Keyword::GROUPS];
     let named = first.and_then(|(at, token)| match &token.token {
-        Token::Word(word) if word.quote_style.is_some() || !begins.contains(&word.keyword) => Some((at, word.clone())),
+        Token::Word(word) if word.quote_style.is_some() || !begins.contains(&word.keyword) => {
+            Some((at, word.clone()))
+        }
         _ => None,
     });
     let span = tokens[opening].span;
-    let name = |base: &str| TokenWithSpan { token: Token::make_word(&format!("{EXCLUSION}{what}{EXCLUSION}{base}"), Some('"')), span };
+    let name = |base: &str| TokenWithSpan {
+        token: Token::make_word(&format!("{EXCLUSION}{what}{EXCLUSION}{base}"), Some('"')),
+        span,
+    };
     match named {
         Some((at, base)) => {
-            let base = if base.quote_style.is_some() { base.value } else { base.value.to_ascii_lowercase() };
+            let base = if base.quote_style.is_some() {
+                base.value
+            } else {
+                base.value.to_ascii_lowercase()
+            };
             tokens[at] = name(&base);
         }
         None => tokens.insert(opening + 1, name("")),

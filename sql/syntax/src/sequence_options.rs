@@ -1,6 +1,9 @@
 //! The options of sequences, and of columns that have one.
 
-use sqlparser::ast::{ColumnOption, DataType, Expr, GeneratedAs, ObjectName, SequenceOptions as ParserOptions, UnaryOperator, Value};
+use sqlparser::ast::{
+    ColumnOption, DataType, Expr, GeneratedAs, ObjectName, SequenceOptions as ParserOptions,
+    UnaryOperator, Value,
+};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
@@ -79,7 +82,11 @@ pub(crate) fn option(parser: &mut Parser<'_>, options: &mut SequenceOptions) -> 
     } else if accepts(parser, "RESTART") {
         once(options.restart.is_some())?;
         let with = parser.parse_keyword(Keyword::WITH);
-        let given = with || matches!(parser.peek_token_ref().token, Token::Number(..) | Token::Minus | Token::Plus);
+        let given = with
+            || matches!(
+                parser.peek_token_ref().token,
+                Token::Number(..) | Token::Minus | Token::Plus
+            );
         options.restart = Some(if given { Some(number(parser)?) } else { None });
     } else if accepts(parser, "CACHE") {
         once(options.cache.is_some())?;
@@ -90,7 +97,11 @@ pub(crate) fn option(parser: &mut Parser<'_>, options: &mut SequenceOptions) -> 
     } else if accepts(parser, "OWNED") {
         once(options.owned_by.is_some())?;
         parser.expect_keyword(Keyword::BY)?;
-        options.owned_by = Some(if parser.parse_keyword(Keyword::NONE) { None } else { Some(parser.parse_object_name(false)?) });
+        options.owned_by = Some(if parser.parse_keyword(Keyword::NONE) {
+            None
+        } else {
+            Some(parser.parse_object_name(false)?)
+        });
     } else if parser.parse_keyword(Keyword::SEQUENCE) {
         if !accepts(parser, "NAME") {
             let next = parser.peek_token();
@@ -120,7 +131,8 @@ pub(crate) fn number(parser: &mut Parser<'_>) -> Parsed<i64> {
 /// `GENERATED { ALWAYS | BY DEFAULT } AS IDENTITY`; `None` for anything else.
 pub(crate) fn identity(parser: &mut Parser<'_>) -> Option<GeneratedAs> {
     let always = [Keyword::GENERATED, Keyword::ALWAYS, Keyword::AS, Keyword::IDENTITY];
-    let by_default = [Keyword::GENERATED, Keyword::BY, Keyword::DEFAULT, Keyword::AS, Keyword::IDENTITY];
+    let by_default =
+        [Keyword::GENERATED, Keyword::BY, Keyword::DEFAULT, Keyword::AS, Keyword::IDENTITY];
     if parser.parse_keywords(&always) {
         Some(GeneratedAs::Always)
     } else {
@@ -128,7 +140,8 @@ pub(crate) fn identity(parser: &mut Parser<'_>) -> Option<GeneratedAs> {
     }
 }
 
-/// `GENERATED { ALWAYS | BY DEFAULT } AS IDENTITY [ ( options ) ]`, as a column option; `None` for anything else.
+/// `GENERATED { ALWAYS | BY DEFAULT } AS IDENTITY [ ( options ) ]`, as a column option; `None` for
+/// anything else.
 pub(crate) fn identity_option(parser: &mut Parser<'_>) -> Option<Parsed<ColumnOption>> {
     let generated_as = identity(parser)?;
     Some(options_in_parentheses(parser).map(|options| ColumnOption::Generated {
@@ -152,7 +165,11 @@ pub(crate) fn options_in_parentheses(parser: &mut Parser<'_>) -> Parsed<Sequence
 fn to_parser_options(options: &SequenceOptions) -> Vec<ParserOptions> {
     let number = |n: i64| {
         let digits = Expr::value(Value::Number(n.unsigned_abs().to_string(), false));
-        if n < 0 { Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(digits) } } else { digits }
+        if n < 0 {
+            Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(digits) }
+        } else {
+            digits
+        }
     };
     let mut out = Vec::new();
     out.extend(options.increment.map(|n| ParserOptions::IncrementBy(number(n), true)));

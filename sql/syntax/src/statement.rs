@@ -1,7 +1,9 @@
-//! Recursive descent parsers, each with a tree of its own, for the statements and clauses that `sqlparser` lacks.
+//! Recursive descent parsers, each with a tree of its own, for the statements and clauses that
+//! `sqlparser` lacks.
 //!
-//! They use `sqlparser`'s `Parser` for names, types and expressions. Most have a function `begins`, which recognises the statement by its first words, and a
-//! function `parse`; [`crate::parse`] dispatches on them.
+//! They use `sqlparser`'s `Parser` for names, types and expressions. Most have a function `begins`,
+//! which recognises the statement by its first words, and a function `parse`; [`crate::parse`]
+//! dispatches on them.
 //!
 //! | module | statements |
 //! | --- | --- |

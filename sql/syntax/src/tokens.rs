@@ -11,7 +11,9 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::position::{near, position_of};
 
 /// The tokens that are no blanks, with their places.
-pub(crate) fn significant(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usize, &TokenWithSpan)> {
+pub(crate) fn significant(
+    tokens: &[TokenWithSpan],
+) -> impl Iterator<Item = (usize, &TokenWithSpan)> {
     tokens.iter().enumerate().filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)))
 }
 
@@ -24,7 +26,8 @@ pub(crate) fn parenthesized(tokens: &[TokenWithSpan]) -> Vec<Range<usize>> {
             (Token::RParen, 1, Some(range)) => range.end = at,
             _ => {}
         }
-        depth = (depth + usize::from(token.token == Token::LParen)).saturating_sub(usize::from(token.token == Token::RParen));
+        depth = (depth + usize::from(token.token == Token::LParen))
+            .saturating_sub(usize::from(token.token == Token::RParen));
     }
     ranges
 }
@@ -35,8 +38,12 @@ pub(crate) fn written(token: &TokenWithSpan) -> String {
         Token::EscapedStringLiteral(text) if text.contains(common::ids::REFERENCE) => {
             sqlparser::ast::Value::EscapedStringLiteral(text.clone()).to_string()
         }
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => types::text::quoting::quote_literal(text),
-        Token::Word(word) if word.quote_style.is_some() => format!("\"{}\"", word.value.replace('"', "\"\"")),
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => {
+            types::text::quoting::quote_literal(text)
+        }
+        Token::Word(word) if word.quote_style.is_some() => {
+            format!("\"{}\"", word.value.replace('"', "\"\""))
+        }
         other => other.to_string(),
     }
 }
@@ -66,7 +73,9 @@ impl Cursor<'_> {
     pub(crate) fn next(&mut self) -> Result<&TokenWithSpan, Report> {
         self.skip_blanks();
         self.at += 1;
-        self.tokens.get(self.at - 1).ok_or_else(|| near(&TokenWithSpan::wrap(Token::EOF), self.source))
+        self.tokens
+            .get(self.at - 1)
+            .ok_or_else(|| near(&TokenWithSpan::wrap(Token::EOF), self.source))
     }
 
     /// A syntax error at the token that was taken last.

@@ -1,4 +1,5 @@
-//! Names that a statement may use besides those of the catalog: the variables of the program that it stands in.
+//! Names that a statement may use besides those of the catalog: the variables of the program that
+//! it stands in.
 
 use std::fmt::Debug;
 
@@ -28,12 +29,13 @@ pub fn rows_of(name: &str) -> String {
     format!("\u{1}{name}")
 }
 
-/// The names of a program. They number the parameters that they become as they are asked for; a number once given stays.
+/// The names of a program. They number the parameters that they become as they are asked for; a
+/// number once given stays.
 pub trait Names: Debug + Send + Sync {
     /// What a name of one or several parts stands for; `$1` is a name too.
     fn find(&self, parts: &[String]) -> Result<Option<NamedValue>, Report>;
-    /// The rows of a name that stands in FROM, if the program has some: the trigger's OLD TABLE and NEW TABLE. A plan reads them as
-    /// the binder's `GivenRows`, named by [`rows_of`].
+    /// The rows of a name that stands in FROM, if the program has some: the trigger's OLD TABLE and
+    /// NEW TABLE. A plan reads them as the binder's `GivenRows`, named by [`rows_of`].
     fn rows(&self, name: &str) -> Option<RowType>;
     /// What wins over what.
     fn preference(&self) -> Preference;

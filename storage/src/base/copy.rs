@@ -1,4 +1,5 @@
-//! Copying a base into a new file, with full pages and no free ones: compaction, and the migration from format 1.
+//! Copying a base into a new file, with full pages and no free ones: compaction, and the migration
+//! from format 1.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -6,7 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use redb::{Range, Table, WriteTransaction};
 
-use super::{APPLIED, Base, METADATA, NEWEST, OLDEST, RUN_BYTES, Run, STALE, TAGGED, VERSIONS, bounds, guarded};
+use super::{
+    APPLIED, Base, METADATA, NEWEST, OLDEST, RUN_BYTES, Run, STALE, TAGGED, VERSIONS, bounds,
+    guarded,
+};
 use crate::error::StorageError;
 use crate::memtable::Dropped;
 use crate::version::{Content, KeyBuffer, VersionKey};
@@ -22,8 +26,14 @@ struct Copier<'a> {
 }
 
 impl Base {
-    /// Fills a new file with what `source` has outside the dropped ranges, in one transaction. Gives up when `stop` is set.
-    pub(crate) fn copy_from(&self, source: &Self, drops: &[Dropped], stop: &AtomicBool) -> Result<(), StorageError> {
+    /// Fills a new file with what `source` has outside the dropped ranges, in one transaction.
+    /// Gives up when `stop` is set.
+    pub(crate) fn copy_from(
+        &self,
+        source: &Self,
+        drops: &[Dropped],
+        stop: &AtomicBool,
+    ) -> Result<(), StorageError> {
         let transaction = self.begin()?;
         self.copy_versions(source, drops, stop, &transaction)?;
         self.copy_small_tables(source, &transaction)?;
@@ -43,7 +53,9 @@ impl Base {
         let view = source.view()?;
         for (from, to) in kept_ranges(drops) {
             let range = (from.as_ref().map(|from| &**from), to.as_ref().map(|to| &**to));
-            copier.copy(guarded(|| view.versions.range::<&[u8]>(range).map_err(StorageError::base(&source.path)))?)?;
+            copier.copy(guarded(|| {
+                view.versions.range::<&[u8]>(range).map_err(StorageError::base(&source.path))
+            })?)?;
         }
         let mut tagged = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
         for (id, count) in copier.tags {
@@ -52,7 +64,11 @@ impl Base {
         Ok(())
     }
 
-    fn copy_small_tables(&self, source: &Self, transaction: &WriteTransaction) -> Result<(), StorageError> {
+    fn copy_small_tables(
+        &self,
+        source: &Self,
+        transaction: &WriteTransaction,
+    ) -> Result<(), StorageError> {
         let path = &*self.path;
         let mut metadata = transaction.open_table(METADATA).map_err(StorageError::base(path))?;
         for (key, value) in source.metadata()? {
@@ -60,7 +76,9 @@ impl Base {
         }
         let mut stale = transaction.open_table(STALE).map_err(StorageError::base(path))?;
         let mut keys = source.read(STALE, |table| table.range::<&[u8]>(..))?;
-        while let Some((key, _)) = guarded(|| keys.next().transpose().map_err(StorageError::base(&source.path)))? {
+        while let Some((key, _)) =
+            guarded(|| keys.next().transpose().map_err(StorageError::base(&source.path)))?
+        {
             self.check()?;
             stale.insert(key.value(), ()).map_err(StorageError::base(path))?;
         }
@@ -72,7 +90,10 @@ impl Base {
 }
 
 impl Copier<'_> {
-    fn copy(&mut self, mut versions: Range<'static, VersionKey, &'static [u8]>) -> Result<(), StorageError> {
+    fn copy(
+        &mut self,
+        mut versions: Range<'static, VersionKey, &'static [u8]>,
+    ) -> Result<(), StorageError> {
         let mut run = Run::default();
         loop {
             if self.stop.load(Ordering::Acquire) {
@@ -88,12 +109,20 @@ impl Copier<'_> {
     }
 
     /// Reads the next versions. Returns whether there may be more.
-    fn fill(&mut self, run: &mut Run, versions: &mut Range<'static, VersionKey, &'static [u8]>) -> Result<bool, StorageError> {
+    fn fill(
+        &mut self,
+        run: &mut Run,
+        versions: &mut Range<'static, VersionKey, &'static [u8]>,
+    ) -> Result<bool, StorageError> {
         let path = &*self.source.path;
         while run.bytes() < RUN_BYTES {
-            let Some((place, content)) = versions.next().transpose().map_err(StorageError::base(path))? else { return Ok(false) };
-            let content =
-                Content::decode(content.value()).ok_or_else(|| StorageError::malformed(path, "a version with unknown content"))?;
+            let Some((place, content)) =
+                versions.next().transpose().map_err(StorageError::base(path))?
+            else {
+                return Ok(false);
+            };
+            let content = Content::decode(content.value())
+                .ok_or_else(|| StorageError::malformed(path, "a version with unknown content"))?;
             if let Some(tag) = content.tag {
                 *self.tags.entry(tag.0).or_default() += 1;
             }
@@ -105,7 +134,9 @@ impl Copier<'_> {
 
 /// The ranges of base keys between the dropped ones, in order.
 fn kept_ranges(drops: &[Dropped]) -> Vec<(Bound<KeyBuffer>, Bound<KeyBuffer>)> {
-    let is_before = |left: &KeyBuffer, right: &KeyBuffer| VersionKey::without_timestamp(left) < VersionKey::without_timestamp(right);
+    let is_before = |left: &KeyBuffer, right: &KeyBuffer| {
+        VersionKey::without_timestamp(left) < VersionKey::without_timestamp(right)
+    };
     let mut drops: Vec<_> = drops.iter().filter(|dropped| !dropped.is_empty()).collect();
     drops.sort_by_key(|dropped| (dropped.relation, dropped.lo.clone()));
     let mut kept = Vec::new();
@@ -114,7 +145,10 @@ fn kept_ranges(drops: &[Dropped]) -> Vec<(Bound<KeyBuffer>, Bound<KeyBuffer>)> {
     for dropped in drops {
         let (lower, upper) = bounds(dropped.relation, &dropped.lo, dropped.hi.as_deref());
         if from.as_ref().is_none_or(|from| is_before(from, &lower)) {
-            kept.push((from.clone().map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(lower)));
+            kept.push((
+                from.clone().map_or(Bound::Unbounded, Bound::Included),
+                Bound::Excluded(lower),
+            ));
         }
         let Bound::Excluded(upper) = upper else { return kept };
         if from.as_ref().is_none_or(|from| is_before(from, &upper)) {

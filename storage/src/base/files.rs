@@ -33,7 +33,10 @@ pub(crate) struct BaseFiles {
 impl BaseFiles {
     /// For the bases of a data directory that no engine has open.
     pub(crate) fn offline(disk: Arc<dyn Disk>, data_directory: &Path, id: u64) -> Self {
-        let (directory, columns) = (data_directory.join(directory::BASE), ColumnCache::new(0, 0, &common::spare_memory::SPARE));
+        let (directory, columns) = (
+            data_directory.join(directory::BASE),
+            ColumnCache::new(0, 0, &common::spare_memory::SPARE),
+        );
         Self { disk, directory, id, page_bytes: INSPECTION_CACHE_BYTES, columns }
     }
 
@@ -45,13 +48,22 @@ impl BaseFiles {
     /// The shards that have a file.
     pub(crate) fn list(&self) -> Result<Vec<ShardId>, StorageError> {
         let names = directory::list(&*self.disk, &self.directory)?;
-        let shard = |name: &String| name.strip_suffix(".redb")?.parse().ok().map(ShardId).filter(|shard| *name == format!("{shard}.redb"));
+        let shard = |name: &String| {
+            name.strip_suffix(".redb")?
+                .parse()
+                .ok()
+                .map(ShardId)
+                .filter(|shard| *name == format!("{shard}.redb"))
+        };
         Ok(names.iter().filter_map(shard).collect())
     }
 
     /// Removes what an interrupted [`Self::write`] has left.
     pub(crate) fn remove_leftovers(&self) -> Result<(), StorageError> {
-        for name in directory::list(&*self.disk, &self.directory)?.iter().filter(|name| name.ends_with(".redb.new")) {
+        for name in directory::list(&*self.disk, &self.directory)?
+            .iter()
+            .filter(|name| name.ends_with(".redb.new"))
+        {
             directory::discard(&*self.disk, &self.directory.join(name));
         }
         Ok(())
@@ -84,9 +96,13 @@ impl BaseFiles {
         Ok(())
     }
 
-    /// Opens a file without changing it, and verifies every page that is in use, also against the checksums in redb's trees. `sequence_min` is `None`
-    /// for a file of format 1.
-    pub(crate) fn inspect(&self, shard: ShardId, sequence_min: Option<u64>) -> Result<Base, StorageError> {
+    /// Opens a file without changing it, and verifies every page that is in use, also against the
+    /// checksums in redb's trees. `sequence_min` is `None` for a file of format 1.
+    pub(crate) fn inspect(
+        &self,
+        shard: ShardId,
+        sequence_min: Option<u64>,
+    ) -> Result<Base, StorageError> {
         let file = match sequence_min {
             Some(sequence_min) => self.page_file(self.file(shard)?, shard, sequence_min)?,
             None => PageFile::open_plain(self.file(shard)?, self.path(shard), self.owner(shard))?,
@@ -95,7 +111,8 @@ impl BaseFiles {
         Ok(Base::new(shard, Instance::open(file, INSPECTION_CACHE_BYTES, true)?, &self.columns))
     }
 
-    /// Returns the disk space of the pages that the last commit does not use. The base was just reopened, and has no reader of an older state.
+    /// Returns the disk space of the pages that the last commit does not use. The base was just
+    /// reopened, and has no reader of an older state.
     pub(crate) fn punch_free_pages(&self, base: &Base) -> Result<(), StorageError> {
         let file = self.page_file(Arc::clone(&base.instance.file.file), base.shard, 0)?.traced();
         file.check_holes()?;
@@ -103,8 +120,9 @@ impl BaseFiles {
         Instance::open(file, INSPECTION_CACHE_BYTES, true)?.file.punch_unvisited()
     }
 
-    /// Writes a new file for a shard, under another name until `fill` has committed. It takes the place of `old`, and continues its sequence numbers.
-    /// The name is durable after [`Self::sync`].
+    /// Writes a new file for a shard, under another name until `fill` has committed. It takes the
+    /// place of `old`, and continues its sequence numbers. The name is durable after
+    /// [`Self::sync`].
     pub(crate) fn write(
         &self,
         shard: ShardId,
@@ -117,7 +135,8 @@ impl BaseFiles {
         let sequence = old.map_or(0, |old| old.instance.file.sequence());
         let write = || {
             let file = PageFile::create(file, Arc::clone(&path), self.owner(shard), sequence);
-            let base = Base::new(shard, Instance::open(file, self.page_bytes, false)?, &self.columns);
+            let base =
+                Base::new(shard, Instance::open(file, self.page_bytes, false)?, &self.columns);
             fill(&base)?;
             self.disk.rename(&new, &path).map_err(StorageError::io("rename", &new))?;
             Ok(base)
@@ -134,10 +153,18 @@ impl BaseFiles {
         self.disk.open(&path).map_err(StorageError::required("open", &path))
     }
 
-    fn page_file(&self, file: Arc<dyn DiskFile>, shard: ShardId, sequence_min: u64) -> Result<PageFile, StorageError> {
+    fn page_file(
+        &self,
+        file: Arc<dyn DiskFile>,
+        shard: ShardId,
+        sequence_min: u64,
+    ) -> Result<PageFile, StorageError> {
         let file = PageFile::open(file, self.path(shard), self.owner(shard))?;
         if file.sequence() < sequence_min {
-            let what = format!("its sequence number is {}, but a checkpoint has seen {sequence_min}", file.sequence());
+            let what = format!(
+                "its sequence number is {}, but a checkpoint has seen {sequence_min}",
+                file.sequence()
+            );
             return Err(StorageError::outdated(&file.path, what));
         }
         Ok(file)
@@ -150,7 +177,9 @@ impl Instance {
         let file = Arc::new(file);
         let mut builder = Builder::new();
         builder.set_cache_size(cache_bytes).set_check_integrity_on_open(verify);
-        let database = builder.create_with_backend(Backend(Arc::clone(&file))).map_err(StorageError::base(&file.path))?;
+        let database = builder
+            .create_with_backend(Backend(Arc::clone(&file)))
+            .map_err(StorageError::base(&file.path))?;
         Ok(Self { file, database })
     }
 }
@@ -158,7 +187,13 @@ impl Instance {
 impl Base {
     /// Fails if a copy of the header is damaged, which the other copies make up for.
     pub(crate) fn check_headers(&self) -> Result<(), StorageError> {
-        let damage = |block: &u64| StorageError::corrupt(&self.path, block * PAGE, "checksum mismatch in one of four copies of the header");
+        let damage = |block: &u64| {
+            StorageError::corrupt(
+                &self.path,
+                block * PAGE,
+                "checksum mismatch in one of four copies of the header",
+            )
+        };
         self.instance.file.invalid_headers.first().map(damage).map_or(Ok(()), Err)
     }
 }

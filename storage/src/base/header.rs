@@ -1,8 +1,9 @@
 //! The header of a base file: whose it is, how old, how long, and redb's own header.
 //!
-//! redb overwrites its header in place and protects only parts of it. Here each sync that changes the header writes a new one, with the next sequence
-//! number, in two copies: even numbers to blocks 0 and 2, odd ones to blocks 1 and 3. The valid copy with the highest number counts. A crash can tear only
-//! the pair that was being written, and damage to one copy rolls nothing back.
+//! redb overwrites its header in place and protects only parts of it. Here each sync that changes
+//! the header writes a new one, with the next sequence number, in two copies: even numbers to
+//! blocks 0 and 2, odd ones to blocks 1 and 3. The valid copy with the highest number counts. A
+//! crash can tear only the pair that was being written, and damage to one copy rolls nothing back.
 //!
 //! | bytes | what |
 //! |---|---|
@@ -62,7 +63,17 @@ pub(super) struct Found {
 
 impl Header {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        encode_record(MAGIC, &[self.owner.directory, u64::from(self.owner.shard.0), self.sequence, self.len, self.extent], &self.redb)
+        encode_record(
+            MAGIC,
+            &[
+                self.owner.directory,
+                u64::from(self.owner.shard.0),
+                self.sequence,
+                self.len,
+                self.extent,
+            ],
+            &self.redb,
+        )
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -77,8 +88,14 @@ impl Header {
         [sequence % 2, sequence % 2 + 2]
     }
 
-    /// Reads the header of a file of `len` bytes, and verifies that the file is whole and of this owner.
-    pub(super) fn read(file: &dyn DiskFile, path: &Path, len: u64, owner: Owner) -> Result<Found, StorageError> {
+    /// Reads the header of a file of `len` bytes, and verifies that the file is whole and of this
+    /// owner.
+    pub(super) fn read(
+        file: &dyn DiskFile,
+        path: &Path,
+        len: u64,
+        owner: Owner,
+    ) -> Result<Found, StorageError> {
         let (mut copies, mut invalid) = (Vec::new(), Vec::new());
         for block in 0..BLOCKS {
             let mut bytes = [0; RECORD_BYTES];
@@ -103,7 +120,11 @@ impl Header {
             });
         }
         if len < newest.extent {
-            return Err(StorageError::corrupt(path, len, format!("the file ends here, but had {} bytes", newest.extent)));
+            return Err(StorageError::corrupt(
+                path,
+                len,
+                format!("the file ends here, but had {} bytes", newest.extent),
+            ));
         }
         Ok(Found { newest, invalid })
     }

@@ -1,4 +1,5 @@
-//! The file under redb: every page has a checksum, which is verified whenever the page is read from the disk.
+//! The file under redb: every page has a checksum, which is verified whenever the page is read from
+//! the disk.
 //!
 //! # Layout, in blocks of 4,096 bytes
 //!
@@ -9,19 +10,23 @@
 //! | 1,024 | those pages, as redb wrote them; the block of page 0 is unused |
 //! | … | the same for each further 1,024 pages |
 //!
-//! A checksum is the CRC-32 of directory identity (8 bytes), shard (4), page number (8) and page, so a page in the wrong place fails too.
+//! A checksum is the CRC-32 of directory identity (8 bytes), shard (4), page number (8) and page,
+//! so a page in the wrong place fails too.
 //!
 //! # Crashes
 //!
-//! redb never overwrites a page that the last commit uses, and syncs a commit's pages before the header that names them. Checksums are written with that sync.
-//! So a page that a crash has torn, or parted from its checksum, is one that nothing reads before it is written again. Rewriting a block of checksums writes
-//! the same bytes for all other pages, which is assumed to be harmless even if it is torn.
+//! redb never overwrites a page that the last commit uses, and syncs a commit's pages before the
+//! header that names them. Checksums are written with that sync. So a page that a crash has torn,
+//! or parted from its checksum, is one that nothing reads before it is written again. Rewriting a
+//! block of checksums writes the same bytes for all other pages, which is assumed to be harmless
+//! even if it is torn.
 //!
 //! # Failed writes
 //!
-//! redb refuses all reads after a write has failed, so it never learns of one. Instead the file is *detached*: from then on writes stay in memory, and the disk
-//! keeps the last commit. The writer finds out by [`PageFile::check`] and opens the file again, while readers finish on the detached one. A file that is only
-//! inspected is detached from the start.
+//! redb refuses all reads after a write has failed, so it never learns of one. Instead the file is
+//! *detached*: from then on writes stay in memory, and the disk keeps the last commit. The writer
+//! finds out by [`PageFile::check`] and opens the file again, while readers finish on the detached
+//! one. A file that is only inspected is detached from the start.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -112,39 +117,78 @@ fn contiguous(page: u64, len: usize) -> usize {
 }
 
 fn copy_of(error: &io::Error) -> io::Error {
-    error.raw_os_error().map_or_else(|| io::Error::new(error.kind(), error.to_string()), io::Error::from_raw_os_error)
+    error.raw_os_error().map_or_else(
+        || io::Error::new(error.kind(), error.to_string()),
+        io::Error::from_raw_os_error,
+    )
 }
 
 impl PageFile {
     /// For an empty file whose sequence numbers begin after `sequence`.
-    pub(super) fn create(file: Arc<dyn DiskFile>, path: Arc<Path>, owner: Owner, sequence: u64) -> Self {
-        Self::new(file, path, Header { owner, sequence, len: 0, extent: 0, redb: [0; REDB_HEADER] }, 0)
+    pub(super) fn create(
+        file: Arc<dyn DiskFile>,
+        path: Arc<Path>,
+        owner: Owner,
+        sequence: u64,
+    ) -> Self {
+        Self::new(
+            file,
+            path,
+            Header { owner, sequence, len: 0, extent: 0, redb: [0; REDB_HEADER] },
+            0,
+        )
     }
 
     /// Reads the header and changes nothing.
-    pub(super) fn open(file: Arc<dyn DiskFile>, path: Arc<Path>, owner: Owner) -> Result<Self, StorageError> {
+    pub(super) fn open(
+        file: Arc<dyn DiskFile>,
+        path: Arc<Path>,
+        owner: Owner,
+    ) -> Result<Self, StorageError> {
         let len = file.len().map_err(StorageError::io("read", &path))?;
         let found = Header::read(&*file, &path, len, owner)?;
         Ok(Self { invalid_headers: found.invalid, ..Self::new(file, path, found.newest, len) })
     }
 
     /// Opens a file of format 1, detached.
-    pub(super) fn open_plain(file: Arc<dyn DiskFile>, path: Arc<Path>, owner: Owner) -> Result<Self, StorageError> {
+    pub(super) fn open_plain(
+        file: Arc<dyn DiskFile>,
+        path: Arc<Path>,
+        owner: Owner,
+    ) -> Result<Self, StorageError> {
         let len = file.len().map_err(StorageError::io("read", &path))?;
         if len < PAGE {
             return Err(StorageError::corrupt(&path, len, "the file is too short"));
         }
         let mut redb = [0; REDB_HEADER];
         file.read_at(&mut redb, 0).map_err(StorageError::io("read", &path))?;
-        let plain = Self { is_plain: true, ..Self::new(file, path, Header { owner, sequence: 0, len, extent: len, redb }, len) };
+        let plain = Self {
+            is_plain: true,
+            ..Self::new(file, path, Header { owner, sequence: 0, len, extent: len, redb }, len)
+        };
         plain.detach();
         Ok(plain)
     }
 
     fn new(file: Arc<dyn DiskFile>, path: Arc<Path>, header: Header, len: u64) -> Self {
         let writing = Mutex::new(Extents { written: len, synced: header.extent, dirty: 0 });
-        let state = State { header, is_header_changed: false, checksums: BTreeMap::new(), detached: None, failure: None, is_closed: false };
-        Self { file, path, is_plain: false, invalid_headers: Vec::new(), writing, state: RwLock::new(state), visited: None }
+        let state = State {
+            header,
+            is_header_changed: false,
+            checksums: BTreeMap::new(),
+            detached: None,
+            failure: None,
+            is_closed: false,
+        };
+        Self {
+            file,
+            path,
+            is_plain: false,
+            invalid_headers: Vec::new(),
+            writing,
+            state: RwLock::new(state),
+            visited: None,
+        }
     }
 
     /// Remembers which pages are read, for [`Self::punch_unvisited`].
@@ -157,7 +201,8 @@ impl PageFile {
         self.state.read().header.sequence
     }
 
-    /// Whether a newer header than the one that was found may have been lost: neither copy of the other pair is valid.
+    /// Whether a newer header than the one that was found may have been lost: neither copy of the
+    /// other pair is valid.
     pub(super) fn may_have_lost_header(&self) -> bool {
         Header::blocks(self.sequence() + 1).iter().all(|block| self.invalid_headers.contains(block))
     }
@@ -177,12 +222,15 @@ impl PageFile {
         let state = self.state.read();
         match (&state.failure, &state.detached) {
             (Some((action, error)), _) => Err(StorageError::io(action, &self.path)(copy_of(error))),
-            (None, Some(_)) => Err(StorageError::io("write", &self.path)(io::Error::other("the file is being reopened"))),
+            (None, Some(_)) => Err(StorageError::io("write", &self.path)(io::Error::other(
+                "the file is being reopened",
+            ))),
             (None, None) => Ok(()),
         }
     }
 
-    /// Fails every later access, so that redb writes nothing when it closes: each commit leaves the file ready to be opened.
+    /// Fails every later access, so that redb writes nothing when it closes: each commit leaves the
+    /// file ready to be opened.
     pub(super) fn close(&self) {
         self.state.write().is_closed = true;
     }
@@ -193,14 +241,20 @@ impl PageFile {
     }
 
     fn punch(&self, first: u64, pages: u64) -> Result<(), StorageError> {
-        self.file.punch_hole(page_offset(first), pages * PAGE).map_err(StorageError::io("free pages of", &self.path))
+        self.file
+            .punch_hole(page_offset(first), pages * PAGE)
+            .map_err(StorageError::io("free pages of", &self.path))
     }
 
     /// Returns the disk space of the pages that were not read since [`Self::traced`].
     pub(super) fn punch_unvisited(&self) -> Result<(), StorageError> {
         let Some(visited) = &self.visited else { return Ok(()) };
         let mut page = 0;
-        for run in visited.lock().chunks(STRIPE as usize).flat_map(|stripe| stripe.chunk_by(|left, right| left == right)) {
+        for run in visited
+            .lock()
+            .chunks(STRIPE as usize)
+            .flat_map(|stripe| stripe.chunk_by(|left, right| left == right))
+        {
             if !run[0] {
                 self.punch(page, run.len() as u64)?;
             }
@@ -209,8 +263,13 @@ impl PageFile {
         Ok(())
     }
 
-    /// Changes the disk, unless the file is detached; a failure detaches it. Returns whether the change was made.
-    fn attempt(&self, action: &'static str, change: impl FnOnce(&mut Extents) -> io::Result<()>) -> bool {
+    /// Changes the disk, unless the file is detached; a failure detaches it. Returns whether the
+    /// change was made.
+    fn attempt(
+        &self,
+        action: &'static str,
+        change: impl FnOnce(&mut Extents) -> io::Result<()>,
+    ) -> bool {
         let mut extents = self.writing.lock();
         if self.is_detached() {
             return false;
@@ -225,7 +284,11 @@ impl PageFile {
     }
 
     fn check_open(&self) -> io::Result<()> {
-        if self.state.read().is_closed { Err(io::Error::other("the file is closed")) } else { Ok(()) }
+        if self.state.read().is_closed {
+            Err(io::Error::other("the file is closed"))
+        } else {
+            Ok(())
+        }
     }
 
     fn read(&self, offset: u64, mut out: &mut [u8]) -> Result<(), StorageError> {
@@ -235,7 +298,11 @@ impl PageFile {
             return Ok(());
         }
         if offset == 0 || !offset.is_multiple_of(PAGE) || !out.len().is_multiple_of(PAGE_BYTES) {
-            return Err(StorageError::corrupt(&self.path, 0, "a reference to something that is not a page"));
+            return Err(StorageError::corrupt(
+                &self.path,
+                0,
+                "a reference to something that is not a page",
+            ));
         }
         let is_detached = state.detached.is_some();
         drop(state);
@@ -255,13 +322,17 @@ impl PageFile {
         let (place, pages) = (checksum_place(first), out.len() / PAGE_BYTES);
         let expected = &mut block[..pages * CHECKSUM_BYTES];
         let state = self.state.read();
-        if let Some(written) = state.detached.as_ref().and_then(|pages| pages.get(&first)).filter(|_| pages == 1) {
+        if let Some(written) =
+            state.detached.as_ref().and_then(|pages| pages.get(&first)).filter(|_| pages == 1)
+        {
             out.copy_from_slice(written);
             return Ok(());
         }
         let owner = state.header.owner;
-        let in_memory =
-            state.checksums.get(&(first / STRIPE)).map(|block| expected.copy_from_slice(&block[place..place + pages * CHECKSUM_BYTES]));
+        let in_memory = state
+            .checksums
+            .get(&(first / STRIPE))
+            .map(|block| expected.copy_from_slice(&block[place..place + pages * CHECKSUM_BYTES]));
         drop(state);
         if self.is_plain {
             return self.read_at(out, first * PAGE);
@@ -270,9 +341,15 @@ impl PageFile {
             self.read_at(expected, checksums_offset(first / STRIPE) + place as u64)?;
         }
         self.read_at(out, page_offset(first))?;
-        for ((page, bytes), expected) in (first..).zip(out.chunks(PAGE_BYTES)).zip(expected.chunks(CHECKSUM_BYTES)) {
+        for ((page, bytes), expected) in
+            (first..).zip(out.chunks(PAGE_BYTES)).zip(expected.chunks(CHECKSUM_BYTES))
+        {
             if checksum(owner, page, bytes) != expected {
-                return Err(StorageError::corrupt(&self.path, page_offset(page), format!("checksum mismatch in page {page}")));
+                return Err(StorageError::corrupt(
+                    &self.path,
+                    page_offset(page),
+                    format!("checksum mismatch in page {page}"),
+                ));
             }
             if let Some(visited) = &self.visited
                 && let Some(visited) = visited.lock().get_mut(page as usize)
@@ -285,7 +362,9 @@ impl PageFile {
 
     fn read_at(&self, out: &mut [u8], offset: u64) -> Result<(), StorageError> {
         self.file.read_at(out, offset).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => StorageError::corrupt(&self.path, offset, "the file is too short"),
+            io::ErrorKind::UnexpectedEof => {
+                StorageError::corrupt(&self.path, offset, "the file is too short")
+            }
             _ => StorageError::io("read", &self.path)(error),
         })
     }
@@ -306,21 +385,30 @@ impl PageFile {
         Ok(())
     }
 
-    fn write_pages(&self, extents: &mut Extents, mut first: u64, mut bytes: &[u8]) -> io::Result<()> {
+    fn write_pages(
+        &self,
+        extents: &mut Extents,
+        mut first: u64,
+        mut bytes: &[u8],
+    ) -> io::Result<()> {
         let owner = self.state.read().header.owner;
         while !bytes.is_empty() {
             let (run, rest) = bytes.split_at(contiguous(first, bytes.len()));
             let stripe = first / STRIPE;
             if !self.state.read().checksums.contains_key(&stripe) {
                 let mut block = vec![0; PAGE_BYTES];
-                let stored = extents.written.saturating_sub(checksums_offset(stripe)).min(PAGE) as usize;
+                let stored =
+                    extents.written.saturating_sub(checksums_offset(stripe)).min(PAGE) as usize;
                 if stored > 0 {
                     self.file.read_at(&mut block[..stored], checksums_offset(stripe))?;
                 }
                 self.state.write().checksums.insert(stripe, block);
             }
             self.write_at(extents, run, page_offset(first))?;
-            let sums: Vec<u8> = (first..).zip(run.chunks(PAGE_BYTES)).flat_map(|(page, bytes)| checksum(owner, page, bytes)).collect();
+            let sums: Vec<u8> = (first..)
+                .zip(run.chunks(PAGE_BYTES))
+                .flat_map(|(page, bytes)| checksum(owner, page, bytes))
+                .collect();
             if let Some(block) = self.state.write().checksums.get_mut(&stripe) {
                 block[checksum_place(first)..][..sums.len()].copy_from_slice(&sums);
             }
@@ -348,7 +436,11 @@ impl PageFile {
     fn sync_with(&self, extents: &mut Extents) -> io::Result<()> {
         let (checksums, header) = {
             let state = self.state.read();
-            let next = Header { sequence: state.header.sequence + 1, extent: extents.synced, ..state.header.clone() };
+            let next = Header {
+                sequence: state.header.sequence + 1,
+                extent: extents.synced,
+                ..state.header.clone()
+            };
             (state.checksums.clone(), state.is_header_changed.then_some(next))
         };
         for (stripe, block) in &checksums {
@@ -356,7 +448,9 @@ impl PageFile {
         }
         if let Some(header) = &header {
             let encoded = header.encode();
-            Header::blocks(header.sequence).iter().try_for_each(|block| self.write_at(extents, &encoded, block * PAGE))?;
+            Header::blocks(header.sequence)
+                .iter()
+                .try_for_each(|block| self.write_at(extents, &encoded, block * PAGE))?;
         }
         self.file.sync_data()?;
         (extents.synced, extents.dirty) = (extents.written, 0);

@@ -11,7 +11,8 @@ pub(crate) const RUN_BYTES: usize = 1 << 20;
 /// Fewer new versions than this are written one by one.
 const RUN_MIN: usize = 4;
 
-/// New versions between two stored ones, in order: keys and contents, one behind the other, with their ends.
+/// New versions between two stored ones, in order: keys and contents, one behind the other, with
+/// their ends.
 #[derive(Default)]
 pub(crate) struct Run {
     bytes: Vec<u8>,
@@ -32,10 +33,15 @@ impl Run {
     }
 
     /// Writes them, and begins again.
-    pub(crate) fn write(&mut self, versions: &mut Table<'_, VersionKey, &'static [u8]>) -> Result<(), redb::Error> {
+    pub(crate) fn write(
+        &mut self,
+        versions: &mut Table<'_, VersionKey, &'static [u8]>,
+    ) -> Result<(), redb::Error> {
         let begins = std::iter::once(0).chain(self.ends.iter().map(|(_, end)| *end));
-        let pairs: Vec<(&[u8], &[u8])> =
-            begins.zip(&self.ends).map(|(begin, &(middle, end))| (&self.bytes[begin..middle], &self.bytes[middle..end])).collect();
+        let pairs: Vec<(&[u8], &[u8])> = begins
+            .zip(&self.ends)
+            .map(|(begin, &(middle, end))| (&self.bytes[begin..middle], &self.bytes[middle..end]))
+            .collect();
         let mut rest = pairs.as_slice();
         while let Some((&(place, content), behind)) = rest.split_first() {
             if rest.len() < RUN_MIN {
@@ -54,7 +60,8 @@ impl Run {
             }
             cursor.close()?;
             rest = &rest[written..];
-            // A stored version stands here after all, that of the same place or one that the next go behind.
+            // A stored version stands here after all, that of the same place or one that the next
+            // go behind.
             if let Some((&(place, content), behind)) = rest.split_first() {
                 versions.insert(place, content)?;
                 rest = behind;

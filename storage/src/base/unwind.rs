@@ -1,9 +1,12 @@
 //! How a page that cannot be read fails one reader and not the file.
 //!
-//! When a backend returns an error, redb refuses every later access to the file, by anyone. So inside [`guarded`] the backend returns no error: it unwinds
-//! out of redb, which holds no lock while it fetches a page for a read transaction. Unwinding by `resume_unwind` calls no panic hook.
+//! When a backend returns an error, redb refuses every later access to the file, by anyone. So
+//! inside [`guarded`] the backend returns no error: it unwinds out of redb, which holds no lock
+//! while it fetches a page for a read transaction. Unwinding by `resume_unwind` calls no panic
+//! hook.
 //!
-//! A write transaction does hold locks at that point and must never run inside [`guarded`]. It gets the error, and the base is then reopened.
+//! A write transaction does hold locks at that point and must never run inside [`guarded`]. It gets
+//! the error, and the base is then reopened.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -19,7 +22,9 @@ struct Unreadable(StorageError);
 
 /// Runs code that only reads from bases.
 #[inline]
-pub(crate) fn guarded<T>(read: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
+pub(crate) fn guarded<T>(
+    read: impl FnOnce() -> Result<T, StorageError>,
+) -> Result<T, StorageError> {
     let was_guarded = IS_GUARDED.replace(true);
     let result = catch_unwind(AssertUnwindSafe(read));
     IS_GUARDED.set(was_guarded);

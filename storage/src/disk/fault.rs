@@ -1,7 +1,9 @@
-//! A disk that stops working at a chosen write or sync, or is out of space or descriptors for a while, for tests.
+//! A disk that stops working at a chosen write or sync, or is out of space or descriptors for a
+//! while, for tests.
 //!
-//! The failing write may leave a part of its bytes, as a torn write does. After the failure nothing reaches the files any more: not by writes, not by
-//! renames. [`FaultDisk::lose_unsynced`] then also takes back the writes that no sync made durable, as a power failure may.
+//! The failing write may leave a part of its bytes, as a torn write does. After the failure nothing
+//! reaches the files any more: not by writes, not by renames. [`FaultDisk::lose_unsynced`] then
+//! also takes back the writes that no sync made durable, as a power failure may.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -15,7 +17,8 @@ use super::{DirectoryLock, Disk, DiskFile, DiskSpace, RealDisk};
 /// Which operation fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FaultPoint {
-    /// The number of writes and syncs (also renames, removals, new files, changed lengths) that still work.
+    /// The number of writes and syncs (also renames, removals, new files, changed lengths) that
+    /// still work.
     pub after: u64,
     /// How many thousandths of the failing write's bytes reach the file.
     pub torn_permille: u32,
@@ -154,7 +157,8 @@ impl FaultDisk {
         self.state.lock().failed
     }
 
-    /// Fails from now on, and takes back unsynced writes: each for which `lose` says so, unless a newer write over the same bytes stays.
+    /// Fails from now on, and takes back unsynced writes: each for which `lose` says so, unless a
+    /// newer write over the same bytes stays.
     pub fn lose_unsynced(&self, lose: &mut dyn FnMut() -> bool) -> io::Result<()> {
         let mut state = self.state.lock();
         state.failed = true;
@@ -176,23 +180,33 @@ impl FaultDisk {
 }
 
 impl FaultFile {
-    /// Remembers what a write of `len` bytes at `offset` replaces; what lies past the end counts as zeros.
+    /// Remembers what a write of `len` bytes at `offset` replaces; what lies past the end counts as
+    /// zeros.
     fn remember(&self, state: &mut State, len: usize, offset: u64) -> io::Result<()> {
         let mut before = vec![0; len];
-        let there = usize::try_from(self.file.len()?.saturating_sub(offset)).unwrap_or(usize::MAX).min(len);
+        let there =
+            usize::try_from(self.file.len()?.saturating_sub(offset)).unwrap_or(usize::MAX).min(len);
         self.file.read_at(&mut before[..there], offset)?;
-        state.unsynced.push(Undo { file: Arc::clone(&self.file), inode: self.inode, offset, before });
+        state.unsynced.push(Undo {
+            file: Arc::clone(&self.file),
+            inode: self.inode,
+            offset,
+            before,
+        });
         Ok(())
     }
 
-    /// Fails if a write needs more space than there is. Zeros inside the file count as allocated unless it has holes.
+    /// Fails if a write needs more space than there is. Zeros inside the file count as allocated
+    /// unless it has holes.
     fn check_room(&self, state: &State, len: usize, offset: u64) -> io::Result<()> {
         let file_len = self.file.len()?;
         let mut needed = (offset + len as u64).saturating_sub(file_len.max(offset));
         if state.full && needed > 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let Some(space) = state.space().filter(|space| space.available < len as u64) else { return Ok(()) };
+        let Some(space) = state.space().filter(|space| space.available < len as u64) else {
+            return Ok(());
+        };
         if needed == 0 && self.file.allocated()? < file_len {
             let mut before = vec![0; len];
             self.file.read_at(&mut before, offset)?;
@@ -241,7 +255,8 @@ impl DiskFile for FaultFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.state.lock();
         state.step()?;
-        // A cut is taken as durable: undoing it would need the bytes of the whole tail, and the engine cuts only files that it syncs at once.
+        // A cut is taken as durable: undoing it would need the bytes of the whole tail, and the
+        // engine cuts only files that it syncs at once.
         state.unsynced.retain(|undo| undo.inode != self.inode || undo.end() <= len);
         self.file.set_len(len)
     }

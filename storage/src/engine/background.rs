@@ -1,6 +1,7 @@
 //! When checkpoints run, and what appends do while they are behind or fail.
 //!
-//! The checkpoint thread sleeps until it is asked for something. It wakes by itself, once a second, while work is unfinished or disk space is tight.
+//! The checkpoint thread sleeps until it is asked for something. It wakes by itself, once a second,
+//! while work is unfinished or disk space is tight.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,13 +13,16 @@ use super::Shared;
 use crate::error::StorageError;
 use crate::space::Demand;
 
-/// Active and frozen memtables together take this many times their limit at most; the active ones half of that.
+/// Active and frozen memtables together take this many times their limit at most; the active ones
+/// half of that.
 pub(super) const MEMTABLES_HELD: usize = 4;
-/// While checkpoints fail, deletions are accepted up to this many times the limit: they may be what makes room.
+/// While checkpoints fail, deletions are accepted up to this many times the limit: they may be what
+/// makes room.
 const MEMTABLES_HELD_FOR_DELETIONS: usize = 6;
 /// A checkpoint begins when the log has grown by this much since the last.
 const LOG_BYTES_PER_CHECKPOINT: u64 = 192 << 20;
-/// On a disk that is nearly full it begins earlier, while there is room for it: at this part of the free space, but not below [`LOG_BYTES_MIN`].
+/// On a disk that is nearly full it begins earlier, while there is room for it: at this part of the
+/// free space, but not below [`LOG_BYTES_MIN`].
 const AVAILABLE_PART: u64 = 4;
 const LOG_BYTES_MIN: u64 = 1 << 20;
 /// How long the thread waits after a failure, and between sweeps of stale keys.
@@ -55,8 +59,14 @@ impl Control {
     fn take_request(&mut self) -> Option<Task> {
         // A checkpoint does all that a look at the drops would.
         self.reclaim &= !self.wanted;
-        let requests = [(&mut self.wanted, Task::Checkpoint), (&mut self.reclaim, Task::Reclaim), (&mut self.trim, Task::TrimLog)];
-        requests.into_iter().find_map(|(is_requested, task)| std::mem::take(is_requested).then_some(task))
+        let requests = [
+            (&mut self.wanted, Task::Checkpoint),
+            (&mut self.reclaim, Task::Reclaim),
+            (&mut self.trim, Task::TrimLog),
+        ];
+        requests
+            .into_iter()
+            .find_map(|(is_requested, task)| std::mem::take(is_requested).then_some(task))
     }
 }
 
@@ -71,14 +81,17 @@ impl Shared {
     }
 
     pub(super) fn wants_checkpoint(&self) -> bool {
-        let log_bytes_max = (self.space.available() / AVAILABLE_PART).clamp(LOG_BYTES_MIN, LOG_BYTES_PER_CHECKPOINT);
-        self.active_bytes.load(Ordering::Acquire) > self.memtable_bytes_max || self.log_growth() > log_bytes_max
+        let log_bytes_max = (self.space.available() / AVAILABLE_PART)
+            .clamp(LOG_BYTES_MIN, LOG_BYTES_PER_CHECKPOINT);
+        self.active_bytes.load(Ordering::Acquire) > self.memtable_bytes_max
+            || self.log_growth() > log_bytes_max
     }
 
     /// Whether an append of that size must wait for a checkpoint, for memory or for disk space.
     pub(super) fn must_wait(&self, demand: Demand, bytes: usize) -> bool {
         let unflushed = self.memtable_bytes();
-        self.is_full() || (demand == Demand::Rows && unflushed > 0 && !self.has_space_for(bytes, unflushed))
+        self.is_full()
+            || (demand == Demand::Rows && unflushed > 0 && !self.has_space_for(bytes, unflushed))
     }
 
     /// Whether an append of that size has room at once.
@@ -86,14 +99,16 @@ impl Shared {
         !self.must_wait(demand, bytes) && (demand < Demand::Rows || self.has_space_for(bytes, 0))
     }
 
-    /// Whether the disk has room for new frames in the log, and for them and the memtables in the bases, whose pages are not full.
+    /// Whether the disk has room for new frames in the log, and for them and the memtables in the
+    /// bases, whose pages are not full.
     fn has_space_for(&self, frame_bytes: usize, memtable_bytes: usize) -> bool {
         let flushed = (frame_bytes + memtable_bytes) as u64;
         self.space.has(frame_bytes as u64 + flushed + flushed / 4)
     }
 
     fn is_full(&self) -> bool {
-        let unflushed = self.files.end().0.saturating_sub(self.checkpoint_position.load(Ordering::Acquire));
+        let unflushed =
+            self.files.end().0.saturating_sub(self.checkpoint_position.load(Ordering::Acquire));
         self.active_bytes.load(Ordering::Acquire) > MEMTABLES_HELD / 2 * self.memtable_bytes_max
             || self.memtable_bytes() > MEMTABLES_HELD * self.memtable_bytes_max
             || unflushed > MEMTABLES_HELD as u64 * LOG_BYTES_PER_CHECKPOINT
@@ -141,7 +156,8 @@ impl Shared {
         Err(self.space.no_room())
     }
 
-    /// Waits for a checkpoint that has flushed and is about to remove the log. Returns whether the disk has room for frames of that size then.
+    /// Waits for a checkpoint that has flushed and is about to remove the log. Returns whether the
+    /// disk has room for frames of that size then.
     fn wait_for_log_removal(&self, bytes: usize) -> bool {
         drop(self.checkpointer.try_lock_for(PAUSE));
         self.has_space_for(bytes, 0)
@@ -158,10 +174,18 @@ impl Shared {
             }
             match (&control.failure, demand) {
                 (Some(_), Demand::Control) => return Ok(()),
-                (Some(_), Demand::Deletions) if self.memtable_bytes() <= MEMTABLES_HELD_FOR_DELETIONS * self.memtable_bytes_max => {
+                (Some(_), Demand::Deletions)
+                    if self.memtable_bytes()
+                        <= MEMTABLES_HELD_FOR_DELETIONS * self.memtable_bytes_max =>
+                {
                     return Ok(());
                 }
-                (Some((cause, sqlstate)), _) => return Err(StorageError::CheckpointFailing { cause: cause.clone(), sqlstate: *sqlstate }),
+                (Some((cause, sqlstate)), _) => {
+                    return Err(StorageError::CheckpointFailing {
+                        cause: cause.clone(),
+                        sqlstate: *sqlstate,
+                    });
+                }
                 (None, _) if self.has_thread => {
                     control.wanted = true;
                     self.work.notify_one();
@@ -185,7 +209,8 @@ impl Shared {
         if task != Task::Tidy {
             self.control.lock().failure = None;
             flushed = self.run_checkpoint();
-            self.control.lock().failure = flushed.as_ref().err().map(|error| (error.to_string(), error.sqlstate()));
+            self.control.lock().failure =
+                flushed.as_ref().err().map(|error| (error.to_string(), error.sqlstate()));
             self.room.notify_all();
         }
         // Also after a failure: it may make the room that the next checkpoint needs.
@@ -205,7 +230,9 @@ impl Shared {
                 return Some(task);
             }
             if is_unfinished || self.space.is_tight() {
-                let is_idle = |control: &mut Control| !(control.stop || control.wanted || control.reclaim || control.trim);
+                let is_idle = |control: &mut Control| {
+                    !(control.stop || control.wanted || control.reclaim || control.trim)
+                };
                 is_due = self.work.wait_while_for(&mut control, is_idle, PAUSE).timed_out();
             } else {
                 self.work.wait(&mut control);
@@ -237,7 +264,11 @@ impl Shared {
             is_unfinished = !error.is_damage();
             if control.failure.is_some() {
                 let pause = if error.is_damage() { DAMAGE_PAUSE } else { PAUSE };
-                self.work.wait_while_for(&mut control, |control| !control.stop && !control.reclaim, pause);
+                self.work.wait_while_for(
+                    &mut control,
+                    |control| !control.stop && !control.reclaim,
+                    pause,
+                );
             }
         }
     }

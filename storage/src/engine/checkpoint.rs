@@ -1,10 +1,13 @@
 //! Checkpoints: memtables into bases, then the log's old segments go.
 //!
-//! A checkpoint freezes all shards at one log position (everything before it is durable), flushes them one after the other, and then writes the
-//! [file](crate::checkpoint_file) CHECKPOINT. Recovery begins there. A shard whose base is already further (the checkpoint was cut off between shards) skips what it has.
+//! A checkpoint freezes all shards at one log position (everything before it is durable), flushes
+//! them one after the other, and then writes the [file](crate::checkpoint_file) CHECKPOINT.
+//! Recovery begins there. A shard whose base is already further (the checkpoint was cut off between
+//! shards) skips what it has.
 //!
-//! A checkpoint that fails leaves its frozen memtables. The next one adds the active memtables to them and has a later position, so that rows which were
-//! dropped, deleted or aborted meanwhile need no disk space.
+//! A checkpoint that fails leaves its frozen memtables. The next one adds the active memtables to
+//! them and has a later position, so that rows which were dropped, deleted or aborted meanwhile
+//! need no disk space.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -62,7 +65,11 @@ impl Checkpointer {
     /// Shows readers a new state of a shard's base.
     pub(crate) fn publish_base(&mut self, shard: &Shard, view: BaseView) {
         let layers = shard.layers.load_full();
-        let next = Layers { active: Arc::clone(&layers.active), frozen: layers.frozen.clone(), base: Some(Arc::new(view)) };
+        let next = Layers {
+            active: Arc::clone(&layers.active),
+            frozen: layers.frozen.clone(),
+            base: Some(Arc::new(view)),
+        };
         drop(layers);
         self.publish(shard, next);
     }
@@ -93,13 +100,22 @@ impl Shared {
     }
 
     /// Begins a checkpoint at a log position; nobody appends meanwhile.
-    pub(crate) fn freeze(&self, checkpointer: &mut Checkpointer, position: LogPosition) -> CheckpointState {
+    pub(crate) fn freeze(
+        &self,
+        checkpointer: &mut Checkpointer,
+        position: LogPosition,
+    ) -> CheckpointState {
         for shard in &self.shards {
             let layers = shard.layers.load_full();
             if layers.active.is_touched() {
-                let frozen = layers.frozen.as_ref().inspect(|frozen| frozen.absorb(&layers.active)).unwrap_or(&layers.active);
+                let frozen = layers
+                    .frozen
+                    .as_ref()
+                    .inspect(|frozen| frozen.absorb(&layers.active))
+                    .unwrap_or(&layers.active);
                 let active = Arc::new(Memtable::new(self.memtable_bytes_max));
-                let next = Layers { active, frozen: Some(Arc::clone(frozen)), base: layers.base.clone() };
+                let next =
+                    Layers { active, frozen: Some(Arc::clone(frozen)), base: layers.base.clone() };
                 drop(layers);
                 checkpointer.publish(shard, next);
             }
@@ -117,37 +133,63 @@ impl Shared {
         }
     }
 
-    /// Flushes what is frozen and writes CHECKPOINT. A shard that fails does not keep the others from their drops and their memory from being freed.
-    pub(crate) fn finish_checkpoint(&self, checkpointer: &mut Checkpointer, state: CheckpointState) -> Result<(), StorageError> {
+    /// Flushes what is frozen and writes CHECKPOINT. A shard that fails does not keep the others
+    /// from their drops and their memory from being freed.
+    pub(crate) fn finish_checkpoint(
+        &self,
+        checkpointer: &mut Checkpointer,
+        state: CheckpointState,
+    ) -> Result<(), StorageError> {
         let rules = self.rules(state.position, state.oldest_snapshot);
-        let flush = |id| self.flush_shard(checkpointer, id, &rules).inspect_err(|error| self.space.note(error));
+        let flush = |id| {
+            self.flush_shard(checkpointer, id, &rules).inspect_err(|error| self.space.note(error))
+        };
         let results: Vec<_> = (0..).map(ShardId).take(self.shards.len()).map(flush).collect();
         results.into_iter().collect::<Result<(), _>>()?;
         self.frozen_bytes.store(0, Ordering::Release);
         self.room.notify_all();
         if self.checkpoint_position.load(Ordering::Acquire) < state.position.0 {
-            self.store_checkpoint(checkpointer, state).inspect_err(|error| self.space.note(error))?;
+            self.store_checkpoint(checkpointer, state)
+                .inspect_err(|error| self.space.note(error))?;
         }
         Ok(())
     }
 
     fn rules(&self, position: LogPosition, oldest: Timestamp) -> Rules<'_> {
-        Rules { transactions: &self.transactions, position, oldest, space: &self.space, memtable_bytes_max: self.memtable_bytes_max }
+        Rules {
+            transactions: &self.transactions,
+            position,
+            oldest,
+            space: &self.space,
+            memtable_bytes_max: self.memtable_bytes_max,
+        }
     }
 
-    fn flush_shard(&self, checkpointer: &mut Checkpointer, id: ShardId, rules: &Rules<'_>) -> Result<(), StorageError> {
+    fn flush_shard(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: ShardId,
+        rules: &Rules<'_>,
+    ) -> Result<(), StorageError> {
         let shard = &self.shards[id.0 as usize];
         let Some(frozen) = shard.layers.load().frozen.clone() else { return Ok(()) };
         self.remove_dropped(checkpointer, id, &frozen.drops(), rules)?;
-        self.with_base(checkpointer, id, |base, publish| fold::fold(base, &frozen, rules, publish))?;
+        self.with_base(checkpointer, id, |base, publish| {
+            fold::fold(base, &frozen, rules, publish)
+        })?;
         let layers = shard.layers.load_full();
-        let next = Layers { active: Arc::clone(&layers.active), frozen: None, base: layers.base.clone() };
+        let next =
+            Layers { active: Arc::clone(&layers.active), frozen: None, base: layers.base.clone() };
         drop(layers);
         checkpointer.publish(shard, next);
         Ok(())
     }
 
-    fn store_checkpoint(&self, checkpointer: &mut Checkpointer, mut state: CheckpointState) -> Result<(), StorageError> {
+    fn store_checkpoint(
+        &self,
+        checkpointer: &mut Checkpointer,
+        mut state: CheckpointState,
+    ) -> Result<(), StorageError> {
         for id in checkpointer.bases.keys().copied().collect::<Vec<_>>() {
             self.reopen_if_failed(checkpointer, id)?;
             state.bases.insert(id, checkpointer.bases[&id].sequence()?);
@@ -181,7 +223,8 @@ impl Shared {
         let shard = &self.shards[id.0 as usize];
         let result = work(&base, &mut |view| checkpointer.publish_base(shard, view));
         checkpointer.bases.insert(id, base);
-        // At once: it frees the memory of unwritten pages, and after a failed read redb serves no other.
+        // At once: it frees the memory of unwritten pages, and after a failed read redb serves no
+        // other.
         if let Err(error) = self.reopen_if_failed(checkpointer, id) {
             tracing::warn!(%error, "a base file could not be reopened");
         }
@@ -193,7 +236,9 @@ impl Shared {
         let position = LogPosition(self.checkpoint_position.load(Ordering::Acquire));
         let rules = self.rules(position, Timestamp(self.oldest_snapshot.load(Ordering::Acquire)));
         let ids: Vec<_> = checkpointer.bases.keys().copied().collect();
-        let sweep = |id| self.with_base(checkpointer, id, |base, publish| fold::sweep(base, &rules, publish));
+        let sweep = |id| {
+            self.with_base(checkpointer, id, |base, publish| fold::sweep(base, &rules, publish))
+        };
         let results: Vec<_> = ids.into_iter().map(sweep).collect();
         results.into_iter().try_fold(false, |more, result| Ok(more | result?))
     }
@@ -208,13 +253,17 @@ impl Shared {
             .entries()
             .into_iter()
             .filter(|(_, entry)| !entry.may_be_asked(&decided_up_to))
-            .filter_map(|(id, entry)| entry.decided().filter(|decided| *decided <= position).map(|decided| (decided, id)))
+            .filter_map(|(id, entry)| {
+                entry.decided().filter(|decided| *decided <= position).map(|decided| (decided, id))
+            })
             .collect();
         decided.sort_unstable();
         decided.truncate(decided.len().saturating_sub(REMEMBERED_DECISIONS));
         drop(decided_up_to);
         let tagged = if decided.is_empty() { HashSet::new() } else { checkpointer.tagged()? };
-        let unneeded = |id: &TransactionId| id.0 < oldest && !tagged.contains(id) && !checkpointer.forgetting.contains(id);
+        let unneeded = |id: &TransactionId| {
+            id.0 < oldest && !tagged.contains(id) && !checkpointer.forgetting.contains(id)
+        };
         let ids: HashSet<_> = decided.into_iter().map(|(_, id)| id).filter(unneeded).collect();
         if !ids.is_empty() {
             checkpointer.forgetting.extend(&ids);
@@ -233,8 +282,15 @@ impl Shared {
 
     /// Removes segments that neither recovery nor a reader of the log needs.
     pub(crate) fn remove_log(&self) -> Result<(), StorageError> {
-        let limit = self.checkpoint_position.load(Ordering::Acquire).min(self.hold.load(Ordering::Acquire));
-        let Some(start) = self.files.segment_start(LogPosition(limit)).filter(|start| *start > self.files.start()) else { return Ok(()) };
+        let limit =
+            self.checkpoint_position.load(Ordering::Acquire).min(self.hold.load(Ordering::Acquire));
+        let Some(start) = self
+            .files
+            .segment_start(LogPosition(limit))
+            .filter(|start| *start > self.files.start())
+        else {
+            return Ok(());
+        };
         self.witness.advance(|mark| {
             mark.first_segment = mark.first_segment.max(start.0);
             mark.last_segment = self.files.last_segment();

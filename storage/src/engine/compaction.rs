@@ -1,9 +1,11 @@
 //! Giving disk space back, and going on with a base whose file has failed.
 //!
-//! redb reuses the pages of removed versions, but its file hardly shrinks. So a base is *rewritten*: copied to a new file, which takes the place of the old one
-//! while readers finish on that. Appends go on meanwhile, and checkpoints wait for one base at a time. A base is rewritten when a good part of it was
-//! dropped, when space is tight and anything much was removed, and on request. If the disk has no room for the copy, holes are punched in the file where
-//! its free pages are.
+//! redb reuses the pages of removed versions, but its file hardly shrinks. So a base is
+//! *rewritten*: copied to a new file, which takes the place of the old one while readers finish on
+//! that. Appends go on meanwhile, and checkpoints wait for one base at a time. A base is rewritten
+//! when a good part of it was dropped, when space is tight and anything much was removed, and on
+//! request. If the disk has no room for the copy, holes are punched in the file where its free
+//! pages are.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,7 +24,8 @@ const DROPPED_BYTES_MIN: usize = 1 << 20;
 const DROPS_MAX: usize = 256;
 /// No base is shrunk by itself for less than this.
 const GAIN_BYTES_MIN: u64 = 64 << 10;
-/// A base is shrunk when this part of it was dropped; while space is tight, when the second part was removed in any way.
+/// A base is shrunk when this part of it was dropped; while space is tight, when the second part
+/// was removed in any way.
 const DROPPED_PART: u64 = 8;
 const REMOVED_PART: u64 = 64;
 /// How long the readers of an earlier opening of a file are waited for.
@@ -37,9 +40,13 @@ impl Shared {
             let layers = shard.layers.load_full();
             let drops = layers.active.drops();
             bytes += layers.active.dropped_bytes();
-            for (dropped, base) in drops.iter().filter(|dropped| !dropped.is_empty()).zip(layers.base.iter().cycle()) {
+            for (dropped, base) in
+                drops.iter().filter(|dropped| !dropped.is_empty()).zip(layers.base.iter().cycle())
+            {
                 let missing = DROPPED_BYTES_MIN.saturating_sub(bytes);
-                bytes += base.bytes_in(dropped.relation, &dropped.lo, dropped.hi.as_deref(), missing).unwrap_or(missing);
+                bytes += base
+                    .bytes_in(dropped.relation, &dropped.lo, dropped.hi.as_deref(), missing)
+                    .unwrap_or(missing);
             }
             if bytes >= DROPPED_BYTES_MIN || drops.len() >= DROPS_MAX {
                 return true;
@@ -48,7 +55,8 @@ impl Shared {
         false
     }
 
-    /// Removes dropped ranges from a base: in place, or by a rewrite if one would be due afterwards or the ranges have a damaged page.
+    /// Removes dropped ranges from a base: in place, or by a rewrite if one would be due afterwards
+    /// or the ranges have a damaged page.
     pub(crate) fn remove_dropped(
         &self,
         checkpointer: &mut Checkpointer,
@@ -60,14 +68,20 @@ impl Shared {
             return Ok(());
         }
         self.reopen_if_failed(checkpointer, id)?;
-        let (view, allocated) = (checkpointer.bases[&id].view()?, checkpointer.bases[&id].allocated()?);
+        let (view, allocated) =
+            (checkpointer.bases[&id].view()?, checkpointer.bases[&id].allocated()?);
         let sizes = drops.iter().filter(|dropped| !dropped.is_empty());
-        let sizes = sizes.map(|dropped| view.bytes_in(dropped.relation, &dropped.lo, dropped.hi.as_deref(), usize::MAX));
+        let sizes = sizes.map(|dropped| {
+            view.bytes_in(dropped.relation, &dropped.lo, dropped.hi.as_deref(), usize::MAX)
+        });
         let dropped = sizes.sum::<Result<usize, _>>().map(|bytes| bytes as u64);
         drop(view);
         match dropped {
             Ok(0) => return Ok(()),
-            Ok(bytes) if is_much_dropped(bytes, allocated) && self.has_room_for_copy(allocated.saturating_sub(bytes)) => {
+            Ok(bytes)
+                if is_much_dropped(bytes, allocated)
+                    && self.has_room_for_copy(allocated.saturating_sub(bytes)) =>
+            {
                 match self.rewrite(checkpointer, id, drops) {
                     Err(error) if error.is_damage() || error.is_disk_full() => {}
                     result => return result,
@@ -76,7 +90,9 @@ impl Shared {
             Ok(_) => {}
             Err(_) => return self.rewrite(checkpointer, id, drops),
         }
-        self.with_base(checkpointer, id, |base, publish| fold::drop_ranges(base, drops, rules, publish))
+        self.with_base(checkpointer, id, |base, publish| {
+            fold::drop_ranges(base, drops, rules, publish)
+        })
     }
 
     /// Whether a copy of about that size leaves as much again free.
@@ -84,7 +100,8 @@ impl Shared {
         bytes <= self.space.measure() / 2
     }
 
-    /// What follows a checkpoint: a sweep, and the shrinking that is due. Returns whether more stale keys wait.
+    /// What follows a checkpoint: a sweep, and the shrinking that is due. Returns whether more
+    /// stale keys wait.
     pub(crate) fn tidy(&self) -> Result<bool, StorageError> {
         let swept = {
             let mut checkpointer = self.checkpointer.lock();
@@ -110,9 +127,11 @@ impl Shared {
 
     /// Shrinks the bases for which that is due.
     pub(crate) fn shrink_bases(&self) -> Result<(), StorageError> {
-        let is_tight = self.space.is_tight() || self.space.room_for_checkpoint() < self.frozen_bytes.load(Ordering::Acquire) as u64;
+        let is_tight = self.space.is_tight()
+            || self.space.room_for_checkpoint() < self.frozen_bytes.load(Ordering::Acquire) as u64;
         self.shrink_where(|state, allocated| {
-            is_much_dropped(state.dropped, allocated) || (is_tight && state.removed >= GAIN_BYTES_MIN.max(allocated / REMOVED_PART))
+            is_much_dropped(state.dropped, allocated)
+                || (is_tight && state.removed >= GAIN_BYTES_MIN.max(allocated / REMOVED_PART))
         })
     }
 
@@ -123,7 +142,11 @@ impl Shared {
             let mut checkpointer = self.checkpointer.lock();
             self.reopen_if_failed(&mut checkpointer, id)?;
             let base = &checkpointer.bases[&id];
-            let result = if is_due(base.state()?, base.allocated()?) { self.shrink(&mut checkpointer, id) } else { Ok(()) };
+            let result = if is_due(base.state()?, base.allocated()?) {
+                self.shrink(&mut checkpointer, id)
+            } else {
+                Ok(())
+            };
             parking_lot::MutexGuard::unlock_fair(checkpointer);
             result
         };
@@ -135,7 +158,8 @@ impl Shared {
     fn shrink(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
         let base = &checkpointer.bases[&id];
         let state = base.state()?;
-        // The pages of what was removed may have been used again, so this is the least that the copy may take.
+        // The pages of what was removed may have been used again, so this is the least that the
+        // copy may take.
         if self.has_room_for_copy(base.allocated()?.saturating_sub(state.removed)) {
             match self.rewrite(checkpointer, id, &[]) {
                 Err(error) if error.is_disk_full() => {}
@@ -163,7 +187,12 @@ impl Shared {
     }
 
     /// Replaces a base by a copy without the dropped ranges.
-    pub(crate) fn rewrite(&self, checkpointer: &mut Checkpointer, id: ShardId, drops: &[Dropped]) -> Result<(), StorageError> {
+    pub(crate) fn rewrite(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: ShardId,
+        drops: &[Dropped],
+    ) -> Result<(), StorageError> {
         self.reopen_if_failed(checkpointer, id)?;
         let old = &checkpointer.bases[&id];
         let new = self.bases.write(id, Some(old), |new| new.copy_from(old, drops, &self.shut))?;
@@ -175,8 +204,13 @@ impl Shared {
         self.publish_current(checkpointer, id)
     }
 
-    /// Sees to it that a base can be written: a file that has failed is reopened, and one that earlier readers still need is left to them.
-    pub(crate) fn make_writable(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
+    /// Sees to it that a base can be written: a file that has failed is reopened, and one that
+    /// earlier readers still need is left to them.
+    pub(crate) fn make_writable(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: ShardId,
+    ) -> Result<(), StorageError> {
         self.reopen_if_failed(checkpointer, id)?;
         let base = &checkpointer.bases[&id];
         if self.outwait_readers(base) {
@@ -188,24 +222,34 @@ impl Shared {
         self.rewrite(checkpointer, id, &[])
     }
 
-    pub(crate) fn reopen_if_failed(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
+    pub(crate) fn reopen_if_failed(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: ShardId,
+    ) -> Result<(), StorageError> {
         let Err(failure) = checkpointer.bases[&id].check() else { return Ok(()) };
         self.space.note(&failure);
         self.reopen(checkpointer, id)
     }
 
     fn reopen(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
-        self.bases.reopen(checkpointer.bases.get_mut(&id).expect("only bases that exist are reopened"))?;
+        self.bases
+            .reopen(checkpointer.bases.get_mut(&id).expect("only bases that exist are reopened"))?;
         self.publish_current(checkpointer, id)
     }
 
-    fn publish_current(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
+    fn publish_current(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: ShardId,
+    ) -> Result<(), StorageError> {
         let view = checkpointer.bases[&id].view()?;
         checkpointer.publish_base(&self.shards[id.0 as usize], view);
         Ok(())
     }
 
-    /// Waits a short while for the readers of earlier openings of a file. Returns whether they are gone.
+    /// Waits a short while for the readers of earlier openings of a file. Returns whether they are
+    /// gone.
     fn outwait_readers(&self, base: &Base) -> bool {
         for _ in 0..READER_PAUSES_MAX {
             if !self.has_thread || !base.has_earlier_readers() {

@@ -7,7 +7,8 @@ use super::background::MEMTABLES_HELD;
 use crate::disk::{Disk, RealDisk};
 use crate::key_filter::KeyFilter;
 
-/// The part of a memory budget at which memtables are flushed; they take [`MEMTABLES_HELD`] times that at most.
+/// The part of a memory budget at which memtables are flushed; they take [`MEMTABLES_HELD`] times
+/// that at most.
 const MEMTABLE_PART: usize = 9;
 /// The part of a memory budget that is for columns.
 const COLUMN_PART: usize = 5;
@@ -34,7 +35,8 @@ pub struct EngineOptions {
 }
 
 impl EngineOptions {
-    /// The defaults: 8 shards, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB, columns of 192 MiB.
+    /// The defaults: 8 shards, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB,
+    /// columns of 192 MiB.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
@@ -48,7 +50,8 @@ impl EngineOptions {
         }
     }
 
-    /// Sizes the caches so that [`Self::memory_bytes_max`] is nearly `bytes`. Memtables are only made smaller: recovery replays them. Set `shards` first.
+    /// Sizes the caches so that [`Self::memory_bytes_max`] is nearly `bytes`. Memtables are only
+    /// made smaller: recovery replays them. Set `shards` first.
     #[must_use]
     pub fn within(mut self, bytes: usize) -> Self {
         self.memtable_bytes_max = self.memtable_bytes_max.min(bytes / MEMTABLE_PART);
@@ -58,14 +61,18 @@ impl EngineOptions {
         self
     }
 
-    /// What memtables (frozen ones too), page caches and columns take when all are full. One append may exceed it by its own size.
+    /// What memtables (frozen ones too), page caches and columns take when all are full. One append
+    /// may exceed it by its own size.
     pub fn memory_bytes_max(&self) -> usize {
-        self.memtable_memory() + self.column_cache_bytes + self.page_caches() * self.base_cache_bytes
+        self.memtable_memory()
+            + self.column_cache_bytes
+            + self.page_caches() * self.base_cache_bytes
     }
 
     /// Rows, and the key filters of each shard's active and frozen memtable.
     fn memtable_memory(&self) -> usize {
-        MEMTABLES_HELD * self.memtable_bytes_max + 2 * self.shards as usize * KeyFilter::bytes(self.memtable_bytes_max)
+        MEMTABLES_HELD * self.memtable_bytes_max
+            + 2 * self.shards as usize * KeyFilter::bytes(self.memtable_bytes_max)
     }
 
     /// One for each base, and one for a base that is being rewritten.

@@ -49,10 +49,22 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     let state = CheckpointState::load(&*disk, &directory, Format::Current(identity))?;
     let witness = Witness::open(&*disk, &directory, identity.id)?;
     witness.check_against(&state)?;
-    let files = Arc::new(LogFiles::open(Arc::clone(&disk), &directory.join(directory::LOG), identity.seal(), Some(witness.mark()))?);
-    let columns = ColumnCache::new(options.column_cache_bytes, options.column_block_rows, &common::spare_memory::SPARE);
-    let bases =
-        BaseFiles { page_bytes: options.base_cache_bytes, columns, ..BaseFiles::offline(Arc::clone(&disk), &directory, identity.id) };
+    let files = Arc::new(LogFiles::open(
+        Arc::clone(&disk),
+        &directory.join(directory::LOG),
+        identity.seal(),
+        Some(witness.mark()),
+    )?);
+    let columns = ColumnCache::new(
+        options.column_cache_bytes,
+        options.column_block_rows,
+        &common::spare_memory::SPARE,
+    );
+    let bases = BaseFiles {
+        page_bytes: options.base_cache_bytes,
+        columns,
+        ..BaseFiles::offline(Arc::clone(&disk), &directory, identity.id)
+    };
     let opened = open_bases(&options, &bases, &state)?;
     let space = Arc::new(Space::open(Arc::clone(&disk), &directory));
     let transactions = TransactionTable::new();
@@ -69,7 +81,11 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         transactions: Arc::new(transactions),
         hold: AtomicU64::new(files.start().0),
         syncing: Mutex::default(),
-        append: Mutex::new(LogWriter::new(Arc::clone(&files), Arc::clone(&space), options.segment_bytes)),
+        append: Mutex::new(LogWriter::new(
+            Arc::clone(&files),
+            Arc::clone(&space),
+            options.segment_bytes,
+        )),
         files,
         space,
         checkpointer: Mutex::new(opened.checkpointer),
@@ -92,16 +108,24 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     replay(&shared, state.position, &opened.applied)?;
     let end = shared.files.end().0;
     let witnessed = shared.witness.advance(|mark| {
-        (mark.checkpoint, mark.last_segment, mark.synced_end) = (mark.checkpoint.max(state.number), shared.files.last_segment(), end);
+        (mark.checkpoint, mark.last_segment, mark.synced_end) =
+            (mark.checkpoint.max(state.number), shared.files.last_segment(), end);
     });
     witnessed.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })?;
     shared.files.remove_leftovers()?;
     Ok(shared)
 }
 
-fn open_bases(options: &EngineOptions, bases: &BaseFiles, state: &CheckpointState) -> Result<Opened, StorageError> {
+fn open_bases(
+    options: &EngineOptions,
+    bases: &BaseFiles,
+    state: &CheckpointState,
+) -> Result<Opened, StorageError> {
     let memtable_bytes_max = options.memtable_bytes_max;
-    let empty = |_| Shard { layers: ArcSwap::from_pointee(Layers::empty(memtable_bytes_max)), metadata: RwLock::default() };
+    let empty = |_| Shard {
+        layers: ArcSwap::from_pointee(Layers::empty(memtable_bytes_max)),
+        metadata: RwLock::default(),
+    };
     let mut opened = Opened {
         checkpointer: Checkpointer::default(),
         shards: (0..options.shards).map(empty).collect(),
@@ -112,41 +136,59 @@ fn open_bases(options: &EngineOptions, bases: &BaseFiles, state: &CheckpointStat
     for (id, sequence_min) in state.expected_bases(bases.list()?) {
         let base = bases.open(id, sequence_min)?;
         let Some(shard) = opened.shards.get_mut(id.0 as usize) else {
-            return Err(StorageError::TooFewShards { path: options.dir.clone(), found: id, shards: options.shards });
+            return Err(StorageError::TooFewShards {
+                path: options.dir.clone(),
+                found: id,
+                shards: options.shards,
+            });
         };
         let state = base.state()?;
         opened.applied[id.0 as usize] = state.applied;
         opened.oldest_snapshot = opened.oldest_snapshot.max(state.oldest);
-        *shard.metadata.get_mut() = base.metadata()?.into_iter().map(|(key, value)| (Bytes::from(key), Bytes::from(value))).collect();
-        let layers = Layers { active: Arc::new(Memtable::new(memtable_bytes_max)), frozen: None, base: Some(Arc::new(base.view()?)) };
+        *shard.metadata.get_mut() = base
+            .metadata()?
+            .into_iter()
+            .map(|(key, value)| (Bytes::from(key), Bytes::from(value)))
+            .collect();
+        let layers = Layers {
+            active: Arc::new(Memtable::new(memtable_bytes_max)),
+            frozen: None,
+            base: Some(Arc::new(base.view()?)),
+        };
         shard.layers = ArcSwap::from_pointee(layers);
         opened.checkpointer.bases.insert(id, base);
     }
     Ok(opened)
 }
 
-/// Applies the log after the last checkpoint. Full memtables are flushed on the way; if that fails, they hold what they held before the restart.
+/// Applies the log after the last checkpoint. Full memtables are flushed on the way; if that fails,
+/// they hold what they held before the restart.
 fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result<(), StorageError> {
     shared.files.verify_before(from)?;
     shared.files.sync_last()?;
-    let tail = shared.files.replay(from, shared.witness.mark().synced_end, &mut |end, frame: Frame| {
-        for (id, record) in &frame {
-            let number = id.0 as usize;
-            let Some(shard) = shared.shards.get(number) else {
-                let shards = u32::try_from(shared.shards.len()).unwrap_or(u32::MAX);
-                return Err(StorageError::TooFewShards { path: shared.directory.clone(), found: *id, shards });
-            };
-            shared.apply(shard, record, end, end <= applied[number]);
-        }
-        if shared.active_bytes.load(Ordering::Acquire) > 2 * shared.memtable_bytes_max {
-            let mut checkpointer = shared.checkpointer.lock();
-            let state = shared.freeze(&mut checkpointer, end);
-            if let Err(error) = shared.finish_checkpoint(&mut checkpointer, state) {
-                tracing::warn!(%error, "a checkpoint during recovery failed");
+    let tail =
+        shared.files.replay(from, shared.witness.mark().synced_end, &mut |end, frame: Frame| {
+            for (id, record) in &frame {
+                let number = id.0 as usize;
+                let Some(shard) = shared.shards.get(number) else {
+                    let shards = u32::try_from(shared.shards.len()).unwrap_or(u32::MAX);
+                    return Err(StorageError::TooFewShards {
+                        path: shared.directory.clone(),
+                        found: *id,
+                        shards,
+                    });
+                };
+                shared.apply(shard, record, end, end <= applied[number]);
             }
-        }
-        Ok(())
-    })?;
+            if shared.active_bytes.load(Ordering::Acquire) > 2 * shared.memtable_bytes_max {
+                let mut checkpointer = shared.checkpointer.lock();
+                let state = shared.freeze(&mut checkpointer, end);
+                if let Err(error) = shared.finish_checkpoint(&mut checkpointer, state) {
+                    tracing::warn!(%error, "a checkpoint during recovery failed");
+                }
+            }
+            Ok(())
+        })?;
     for (number, applied) in (0..).zip(applied) {
         check_not_ahead(&shared.bases.path(ShardId(number)), *applied, tail.end)?;
     }
@@ -174,7 +216,9 @@ pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, St
     for (number, shard) in shared.shards.iter().enumerate() {
         let id = ShardId(u32::try_from(number).expect("there are u32 shards"));
         let layers = shard.layers.load_full();
-        for held in layers.frozen.iter().chain([&layers.active]).flat_map(|memtable| memtable.rows()) {
+        for held in
+            layers.frozen.iter().chain([&layers.active]).flat_map(|memtable| memtable.rows())
+        {
             let row = held.key();
             if let Some((undone, keys)) = row.content().tag.and_then(|tag| prepared.get_mut(&tag))
                 && undone.span_of(row.at()).is_none()
@@ -197,14 +241,22 @@ pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, St
 }
 
 /// Adds the keys that prepared transactions have written in a base.
-fn add_stored_keys(base: &BaseView, id: ShardId, prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>) -> Result<(), StorageError> {
+fn add_stored_keys(
+    base: &BaseView,
+    id: ShardId,
+    prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>,
+) -> Result<(), StorageError> {
     for version in base.versions.range::<&[u8]>(..).map_err(StorageError::base(&base.path))? {
         let (key, content) = version.map_err(StorageError::base(&base.path))?;
         let tag = Content::decode(content.value()).and_then(|content| content.tag);
         if let Some((undone, keys)) = tag.and_then(|tag| prepared.get_mut(&tag))
             && undone.span_of(VersionKey::timestamp(key.value())).is_none()
         {
-            keys.insert((id, VersionKey::relation(key.value()), Bytes::copy_from_slice(VersionKey::key(key.value()))));
+            keys.insert((
+                id,
+                VersionKey::relation(key.value()),
+                Bytes::copy_from_slice(VersionKey::key(key.value())),
+            ));
         }
     }
     Ok(())

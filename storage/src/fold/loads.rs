@@ -1,8 +1,10 @@
-//! The new rows of a large transaction keep their tags after it has committed: taking these off would write every row again, and a reader looks the
-//! transaction up once for all neighbours. It is remembered for as long as one of them is there.
+//! The new rows of a large transaction keep their tags after it has committed: taking these off
+//! would write every row again, and a reader looks the transaction up once for all neighbours. It
+//! is remembered for as long as one of them is there.
 //!
-//! Such rows have no notes of their own in `stale`. One note stands for all that a transaction has loaded into a relation. If it aborts or is partly
-//! undone, the relation is searched for its versions, a piece with each sweep.
+//! Such rows have no notes of their own in `stale`. One note stands for all that a transaction has
+//! loaded into a relation. If it aborts or is partly undone, the relation is searched for its
+//! versions, a piece with each sweep.
 //!
 //! | bytes of a note | content |
 //! | --- | --- |
@@ -45,9 +47,14 @@ impl Counts {
         *rows > self.small_max
     }
 
-    pub(super) fn note(&self, stale: &mut Table<'_, &'static [u8], ()>) -> Result<(), redb::StorageError> {
+    pub(super) fn note(
+        &self,
+        stale: &mut Table<'_, &'static [u8], ()>,
+    ) -> Result<(), redb::StorageError> {
         let mut large = self.rows.iter().filter(|(_, rows)| **rows > self.small_max);
-        large.try_for_each(|((transaction, relation), _)| stale.insert(note(*transaction, *relation, &[]).as_slice(), ()).map(drop))
+        large.try_for_each(|((transaction, relation), _)| {
+            stale.insert(note(*transaction, *relation, &[]).as_slice(), ()).map(drop)
+        })
     }
 }
 
@@ -58,11 +65,16 @@ fn note(transaction: TransactionId, relation: RelationId, key: &[u8]) -> Vec<u8>
 fn parts(note: &[u8]) -> Option<(TransactionId, RelationId, &[u8])> {
     let (transaction, rest) = note.strip_prefix(&MARK)?.split_first_chunk()?;
     let (relation, key) = rest.split_first_chunk()?;
-    Some((TransactionId(u64::from_be_bytes(*transaction)), RelationId(u32::from_be_bytes(*relation)), key))
+    Some((
+        TransactionId(u64::from_be_bytes(*transaction)),
+        RelationId(u32::from_be_bytes(*relation)),
+        key,
+    ))
 }
 
-/// Removes the notes of decided transactions, and adds some keys that have void versions to `keys`, each behind its relation. Answers whether there is
-/// more to search; `None` if nothing has changed.
+/// Removes the notes of decided transactions, and adds some keys that have void versions to `keys`,
+/// each behind its relation. Answers whether there is more to search; `None` if nothing has
+/// changed.
 pub(super) fn settle(
     base: &Base,
     view: &BaseView,
@@ -72,21 +84,33 @@ pub(super) fn settle(
 ) -> Result<Option<bool>, StorageError> {
     let path = &*base.path;
     let mut stale = transaction.open_table(STALE).map_err(StorageError::base(path))?;
-    let notes = stale.range::<&[u8]>(&MARK[..]..).and_then(|notes| notes.map(|note| Ok(note?.0.value().to_vec())).collect());
+    let notes = stale
+        .range::<&[u8]>(&MARK[..]..)
+        .and_then(|notes| notes.map(|note| Ok(note?.0.value().to_vec())).collect());
     let (notes, mut settled): (Vec<Vec<u8>>, _) = (notes.map_err(StorageError::base(path))?, None);
     for old in notes {
-        let (id, relation, from) = parts(&old).ok_or_else(|| StorageError::malformed(path, "a short note of loaded rows"))?;
-        let entry = rules.transactions.entry(id).filter(|entry| entry.decided().is_some_and(|decided| decided <= rules.position));
-        let is_whole =
-            entry.as_ref().is_some_and(|entry| matches!(entry.state, State::Committed { .. }) && entry.undone.spans().is_empty());
+        let (id, relation, from) = parts(&old)
+            .ok_or_else(|| StorageError::malformed(path, "a short note of loaded rows"))?;
+        let entry = rules
+            .transactions
+            .entry(id)
+            .filter(|entry| entry.decided().is_some_and(|decided| decided <= rules.position));
+        let is_whole = entry.as_ref().is_some_and(|entry| {
+            matches!(entry.state, State::Committed { .. }) && entry.undone.spans().is_empty()
+        });
         let is_needed = !is_whole && view.has_any_tag(std::iter::once(id))?;
         if is_needed && entry.is_none() {
             continue;
         }
         stale.remove(old.as_slice()).map_err(StorageError::base(path))?;
         settled = Some(false);
-        if is_needed && let Some(next) = guarded(|| search(view, id, relation, from, rules.limits().rows, keys))? {
-            stale.insert(note(id, relation, &next).as_slice(), ()).map_err(StorageError::base(path))?;
+        if is_needed
+            && let Some(next) =
+                guarded(|| search(view, id, relation, from, rules.limits().rows, keys))?
+        {
+            stale
+                .insert(note(id, relation, &next).as_slice(), ())
+                .map_err(StorageError::base(path))?;
             return Ok(Some(true));
         }
     }
@@ -103,7 +127,9 @@ fn search(
     keys: &mut Vec<Vec<u8>>,
 ) -> Result<Option<Vec<u8>>, StorageError> {
     let (lower, upper) = base::bounds(relation, from, None);
-    let versions = view.versions.range::<&[u8]>((Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper)));
+    let versions = view
+        .versions
+        .range::<&[u8]>((Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper)));
     for (seen, version) in versions.map_err(StorageError::base(&view.path))?.enumerate() {
         let (place, content) = version.map_err(StorageError::base(&view.path))?;
         let key = VersionKey::key(place.value());

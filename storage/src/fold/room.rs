@@ -1,7 +1,8 @@
 //! How a flush gets along with little disk space.
 //!
-//! A transaction of the base keeps the old copy of each page that it changes until it commits, so the less space is free, the smaller transactions are.
-//! A flush that will not fit is not begun: it would use up the reserve that a later DROP needs, and free nothing.
+//! A transaction of the base keeps the old copy of each page that it changes until it commits, so
+//! the less space is free, the smaller transactions are. A flush that will not fit is not begun: it
+//! would use up the reserve that a later DROP needs, and free nothing.
 
 use super::{Fate, Rules};
 use crate::error::StorageError;
@@ -13,11 +14,13 @@ const ROWS_MAX: usize = 262_144;
 /// Bounds of the bytes of one transaction, about.
 const BYTES_MIN: usize = 64 << 10;
 const BYTES_MAX: usize = 64 << 20;
-/// Free space for each row of a transaction: it may change a page in each of two tables, and should take half of the space at most.
+/// Free space for each row of a transaction: it may change a page in each of two tables, and should
+/// take half of the space at most.
 const SPACE_PER_ROW: usize = 16 << 10;
 /// Free space for each byte of a transaction.
 const SPACE_PER_BYTE: usize = 8;
-/// A transaction has one row for so many bytes of the memtables' limit, but may always have [`ROWS_IN_MEMORY_MIN`].
+/// A transaction has one row for so many bytes of the memtables' limit, but may always have
+/// [`ROWS_IN_MEMORY_MIN`].
 const MEMORY_PER_ROW: usize = 128;
 const ROWS_IN_MEMORY_MIN: usize = 4_096;
 /// With this much free space, the size of a memtable is not estimated.
@@ -87,7 +90,9 @@ impl Rules<'_> {
         let mut floor: Option<crate::memtable::Held<'_>> = None;
         for held in memtable.rows() {
             let row = held.key();
-            if floor.as_ref().is_some_and(|floor| (floor.key().relation(), floor.key().key()) == (row.relation(), row.key())) {
+            if floor.as_ref().is_some_and(|floor| {
+                (floor.key().relation(), floor.key().key()) == (row.relation(), row.key())
+            }) {
                 continue;
             }
             let content = row.content();

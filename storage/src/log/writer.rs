@@ -1,10 +1,12 @@
 //! The writing end of the log.
 //!
-//! The last segment is extended with zeros before frames are written into it. So a sync has no new length to make durable, and a full disk is noticed before
-//! any frame of an append is in the file. Some zeros are always left over, for the frames that end transactions and drop tables.
+//! The last segment is extended with zeros before frames are written into it. So a sync has no new
+//! length to make durable, and a full disk is noticed before any frame of an append is in the file.
+//! Some zeros are always left over, for the frames that end transactions and drop tables.
 //!
-//! An append that fails leaves no frame: what it may have written is overwritten with zeros. If that fails too, or a sync does, the error is
-//! [`StorageError::InDoubt`] and the writer is poisoned, since the operating system may have lost any unsynced byte.
+//! An append that fails leaves no frame: what it may have written is overwritten with zeros. If
+//! that fails too, or a sync does, the error is [`StorageError::InDoubt`] and the writer is
+//! poisoned, since the operating system may have lost any unsynced byte.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +20,8 @@ use crate::error::StorageError;
 use crate::record::Frame;
 use crate::space::{Demand, Space};
 
-/// A segment file grows by its own size at a time, within these bounds. The least is also what rows leave over.
+/// A segment file grows by its own size at a time, within these bounds. The least is also what rows
+/// leave over.
 const GROWTH_MIN: u64 = 256 << 10;
 const GROWTH_MAX: u64 = 4 << 20;
 /// It grows ahead by no more than this part of the free space.
@@ -27,7 +30,8 @@ const AVAILABLE_PART: u64 = 16;
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 /// An append finds no more than this unsynced: what a provisional write may lose.
 const MAX_UNSYNCED: u64 = 64 << 20;
-/// The frames of one append together; with [`MAX_UNSYNCED`] it keeps the header's 32-bit distance exact.
+/// The frames of one append together; with [`MAX_UNSYNCED`] it keeps the header's 32-bit distance
+/// exact.
 const APPEND_BYTES_MAX: usize = 2 * codec::MAX_BODY;
 
 /// The writing end.
@@ -37,7 +41,8 @@ pub(crate) struct LogWriter {
     space: Arc<Space>,
     segment_bytes: u64,
     segment: Arc<Segment>,
-    /// The next segment, if it has its name but the name is not durable yet. No frame is written until it is.
+    /// The next segment, if it has its name but the name is not durable yet. No frame is written
+    /// until it is.
     next: Option<Arc<Segment>>,
     /// Up to this position the last segment's file exists.
     allocated: u64,
@@ -71,7 +76,17 @@ impl LogWriter {
     /// A writer that can be used after [`Self::resume`].
     pub(crate) fn new(files: Arc<LogFiles>, space: Arc<Space>, segment_bytes: u64) -> Self {
         let (segment, _) = files.segment(u64::MAX).expect("the witness names a segment");
-        Self { files, space, segment_bytes, segment, next: None, allocated: 0, end: 0, buffer: Vec::new(), poisoned: None }
+        Self {
+            files,
+            space,
+            segment_bytes,
+            segment,
+            next: None,
+            allocated: 0,
+            end: 0,
+            buffer: Vec::new(),
+            poisoned: None,
+        }
     }
 
     /// Goes on where replay has ended, and cuts a torn tail.
@@ -79,7 +94,10 @@ impl LogWriter {
         let (segment, end) = (&self.segment, tail.end.0);
         if tail.is_torn {
             // Later frames must not meet the rest of older ones.
-            segment.file.set_len(end - segment.first).map_err(StorageError::io("truncate", &segment.path))?;
+            segment
+                .file
+                .set_len(end - segment.first)
+                .map_err(StorageError::io("truncate", &segment.path))?;
             segment.sync()?;
             tracing::warn!(path = %segment.path.display(), offset = end - segment.first, "cut a torn tail of the log");
         }
@@ -103,7 +121,11 @@ impl LogWriter {
     }
 
     /// Writes frames, all or none. Returns the position after each. Not durable before a sync.
-    pub(crate) fn write(&mut self, frames: &[Frame], demand: Demand) -> Result<Vec<LogPosition>, StorageError> {
+    pub(crate) fn write(
+        &mut self,
+        frames: &[Frame],
+        demand: Demand,
+    ) -> Result<Vec<LogPosition>, StorageError> {
         self.check()?;
         if frames.is_empty() {
             return Ok(Vec::new());
@@ -120,7 +142,13 @@ impl LogWriter {
         buffer.clear();
         let mut ends = Vec::with_capacity(frames.len());
         for frame in frames {
-            codec::encode_frame(frame, LogPosition(self.end + buffer.len() as u64), self.files.end(), self.files.seal, &mut buffer);
+            codec::encode_frame(
+                frame,
+                LogPosition(self.end + buffer.len() as u64),
+                self.files.end(),
+                self.files.seal,
+                &mut buffer,
+            );
             ends.push(LogPosition(self.end + buffer.len() as u64));
         }
         let written = self.make_room(buffer.len() as u64, demand).and_then(|()| self.put(&buffer));
@@ -139,22 +167,37 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Begins to make everything written durable; [`Self::end_sync`] gets the result. Writing goes on meanwhile.
+    /// Begins to make everything written durable; [`Self::end_sync`] gets the result. Writing goes
+    /// on meanwhile.
     pub(crate) fn begin_sync(&self) -> Sync {
         let is_needed = self.files.end().0 < self.end;
-        Sync { segment: is_needed.then(|| Arc::clone(&self.segment)), last_segment: self.segment.first, end: self.end }
+        Sync {
+            segment: is_needed.then(|| Arc::clone(&self.segment)),
+            last_segment: self.segment.first,
+            end: self.end,
+        }
     }
 
-    /// Ends what [`Self::begin_sync`] has begun. A sync that another thread saw fail meanwhile may have taken this one's error.
-    pub(crate) fn end_sync(&mut self, sync: &Sync, synced: Result<(), StorageError>) -> Result<(), StorageError> {
+    /// Ends what [`Self::begin_sync`] has begun. A sync that another thread saw fail meanwhile may
+    /// have taken this one's error.
+    pub(crate) fn end_sync(
+        &mut self,
+        sync: &Sync,
+        synced: Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         synced.and_then(|()| self.check()).map_err(|error| self.in_doubt(error))?;
         self.files.durable.fetch_max(sync.end, Ordering::AcqRel);
         Ok(())
     }
 
-    /// Begins a new segment for a checkpoint, so that the present one can be removed after it; unless little is gained and more will be written.
+    /// Begins a new segment for a checkpoint, so that the present one can be removed after it;
+    /// unless little is gained and more will be written.
     pub(crate) fn roll_for_checkpoint(&mut self, is_last: bool) -> Result<(), StorageError> {
-        if is_last || self.end - self.segment.first >= self.growth_min() { self.roll() } else { Ok(()) }
+        if is_last || self.end - self.segment.first >= self.growth_min() {
+            self.roll()
+        } else {
+            Ok(())
+        }
     }
 
     fn in_doubt(&mut self, cause: StorageError) -> StorageError {
@@ -185,8 +228,13 @@ impl LogWriter {
     fn extend(&mut self, needed: u64, demand: Demand) -> Result<(), StorageError> {
         let segment = &self.segment;
         let usable = self.space.measure().saturating_sub(self.space.margin(demand));
-        let spare = usable.checked_sub(needed - self.allocated).ok_or_else(|| StorageError::NoRoom { path: segment.path.clone() })?;
-        let ahead = (self.end - segment.first).clamp(GROWTH_MIN, GROWTH_MAX).min(self.segment_bytes).min(spare / AVAILABLE_PART);
+        let spare = usable
+            .checked_sub(needed - self.allocated)
+            .ok_or_else(|| StorageError::NoRoom { path: segment.path.clone() })?;
+        let ahead = (self.end - segment.first)
+            .clamp(GROWTH_MIN, GROWTH_MAX)
+            .min(self.segment_bytes)
+            .min(spare / AVAILABLE_PART);
         let offset = self.allocated - segment.first;
         if let Err(error) = segment.file.write_zeros(offset, needed + ahead - self.allocated) {
             if let Err(error) = segment.file.set_len(offset) {
@@ -204,7 +252,11 @@ impl LogWriter {
         let offset = self.end - segment.first;
         if let Err(error) = segment.file.write_at(bytes, offset) {
             let error = StorageError::io("write", &segment.path)(error);
-            let is_void = segment.file.write_zeros(offset, len).and_then(|()| segment.file.sync_data()).is_ok();
+            let is_void = segment
+                .file
+                .write_zeros(offset, len)
+                .and_then(|()| segment.file.sync_data())
+                .is_ok();
             return Err(if is_void { error } else { self.in_doubt(error) });
         }
         self.end += len;
@@ -212,14 +264,18 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Closes the last segment and begins the next. If no file can be created, the last one goes on growing.
+    /// Closes the last segment and begins the next. If no file can be created, the last one goes on
+    /// growing.
     fn roll(&mut self) -> Result<(), StorageError> {
         if self.end == self.segment.first {
             return Ok(());
         }
         self.sync()?;
         if self.next.is_none() {
-            self.next = self.create_next().inspect_err(|error| tracing::debug!(%error, "no new segment was created")).ok();
+            self.next = self
+                .create_next()
+                .inspect_err(|error| tracing::debug!(%error, "no new segment was created"))
+                .ok();
         }
         if let Err(error) = self.enter_next() {
             tracing::debug!(%error, "the name of a new segment is not durable yet");
@@ -231,7 +287,9 @@ impl LogWriter {
         let LogFiles { disk, directory, seal, .. } = &*self.files;
         let (new, path) = (directory.join(NEW_SEGMENT), directory.join(segment_name(self.end)));
         let file = disk.create(&new).map_err(StorageError::io("create", &new))?;
-        if let Err(error) = file.write_zeros(0, self.growth_min()).and_then(|()| disk.rename(&new, &path)) {
+        if let Err(error) =
+            file.write_zeros(0, self.growth_min()).and_then(|()| disk.rename(&new, &path))
+        {
             directory::discard(&**disk, &new);
             return Err(StorageError::io("create", &path)(error));
         }

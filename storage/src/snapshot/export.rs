@@ -1,4 +1,5 @@
-//! The reading side of a snapshot. It holds read transactions of the bases, so appends and checkpoints go on while it is read.
+//! The reading side of a snapshot. It holds read transactions of the bases, so appends and
+//! checkpoints go on while it is read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,9 +28,21 @@ pub struct Export {
 
 enum Part {
     Ready(Chunk),
-    Log { files: Arc<LogFiles>, from: LogPosition, to: LogPosition },
-    Versions { shard: ShardId, view: Arc<BaseView>, rest: Box<Range<'static, VersionKey, &'static [u8]>> },
-    Stale { shard: ShardId, view: Arc<BaseView>, rest: Box<Range<'static, &'static [u8], ()>> },
+    Log {
+        files: Arc<LogFiles>,
+        from: LogPosition,
+        to: LogPosition,
+    },
+    Versions {
+        shard: ShardId,
+        view: Arc<BaseView>,
+        rest: Box<Range<'static, VersionKey, &'static [u8]>>,
+    },
+    Stale {
+        shard: ShardId,
+        view: Arc<BaseView>,
+        rest: Box<Range<'static, &'static [u8], ()>>,
+    },
 }
 
 impl std::fmt::Debug for Export {
@@ -48,7 +61,8 @@ impl Export {
         let mut begin = Chunk::new(Kind::Begin, ShardId(0));
         begin.push(&from.0.to_be_bytes(), &state.encode());
         let log = Part::Log { files: Arc::clone(&shared.files), from, to: state.position };
-        let mut export = Self { parts: VecDeque::from([Part::Ready(begin), log]), metadata: Vec::new(), crc: 0 };
+        let mut export =
+            Self { parts: VecDeque::from([Part::Ready(begin), log]), metadata: Vec::new(), crc: 0 };
         for base in checkpointer.bases.values() {
             export.add_base(base)?;
         }
@@ -59,7 +73,9 @@ impl Export {
     fn add_base(&mut self, base: &Base) -> Result<(), StorageError> {
         let (shard, state, view) = (base.shard, base.state()?, Arc::new(base.view()?));
         let mut numbers = Chunk::new(Kind::State, shard);
-        for (name, value) in [(APPLIED, state.applied.0), (NEWEST, state.newest.0), (OLDEST, state.oldest.0)] {
+        for (name, value) in
+            [(APPLIED, state.applied.0), (NEWEST, state.newest.0), (OLDEST, state.oldest.0)]
+        {
             numbers.push(name.as_bytes(), &value.to_be_bytes());
         }
         self.parts.push_back(Part::Ready(numbers));
@@ -67,16 +83,25 @@ impl Export {
         for (key, value) in &metadata {
             chunk.push(key, value);
             if chunk.is_full() {
-                self.parts.push_back(Part::Ready(std::mem::replace(&mut chunk, Chunk::new(Kind::Metadata, shard))));
+                self.parts.push_back(Part::Ready(std::mem::replace(
+                    &mut chunk,
+                    Chunk::new(Kind::Metadata, shard),
+                )));
             }
         }
         self.parts.push_back(Part::Ready(chunk));
         if shard == ShardId(0) {
             self.metadata = metadata;
         }
-        let rest = Box::new(guarded(|| view.versions.range::<&[u8]>(..).map_err(StorageError::base(&view.path)))?);
+        let rest = Box::new(guarded(|| {
+            view.versions.range::<&[u8]>(..).map_err(StorageError::base(&view.path))
+        })?);
         self.parts.push_back(Part::Versions { shard, view: Arc::clone(&view), rest });
-        self.parts.push_back(Part::Stale { shard, view, rest: Box::new(base.read(STALE, |table| table.range::<&[u8]>(..))?) });
+        self.parts.push_back(Part::Stale {
+            shard,
+            view,
+            rest: Box::new(base.read(STALE, |table| table.range::<&[u8]>(..))?),
+        });
         Ok(())
     }
 
@@ -112,19 +137,28 @@ impl Part {
                 }
                 Ok((chunk, from < to))
             }
-            Self::Versions { shard, view, rest } => fill(Chunk::new(Kind::Versions, *shard), |chunk| {
-                let next = rest.next().transpose().map_err(StorageError::base(&view.path))?;
-                Ok(next.map(|(place, content)| chunk.push(place.value(), content.value())))
-            }),
+            Self::Versions { shard, view, rest } => {
+                fill(Chunk::new(Kind::Versions, *shard), |chunk| {
+                    let next = rest.next().transpose().map_err(StorageError::base(&view.path))?;
+                    Ok(next.map(|(place, content)| chunk.push(place.value(), content.value())))
+                })
+            }
             Self::Stale { shard, view, rest } => fill(Chunk::new(Kind::Stale, *shard), |chunk| {
-                Ok(rest.next().transpose().map_err(StorageError::base(&view.path))?.map(|(key, _)| chunk.push(key.value(), &[])))
+                Ok(rest
+                    .next()
+                    .transpose()
+                    .map_err(StorageError::base(&view.path))?
+                    .map(|(key, _)| chunk.push(key.value(), &[])))
             }),
         }
     }
 }
 
 /// Adds pairs until the chunk is full or `add` has none left.
-fn fill(mut chunk: Chunk, mut add: impl FnMut(&mut Chunk) -> Result<Option<()>, StorageError>) -> Result<(Chunk, bool), StorageError> {
+fn fill(
+    mut chunk: Chunk,
+    mut add: impl FnMut(&mut Chunk) -> Result<Option<()>, StorageError>,
+) -> Result<(Chunk, bool), StorageError> {
     while !chunk.is_full() {
         if add(&mut chunk)?.is_none() {
             return Ok((chunk, false));

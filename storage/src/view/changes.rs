@@ -17,7 +17,8 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// Whether a version is a change after the snapshot. A vote counts: the snapshot has waited for those at or below it, so this one is above.
+    /// Whether a version is a change after the snapshot. A vote counts: the snapshot has waited for
+    /// those at or below it, so this one is above.
     fn is_change(&mut self, written: Timestamp, tag: Option<TransactionId>) -> bool {
         let Some(transaction) = tag else { return written > self.since };
         if transaction == self.own {
@@ -45,7 +46,9 @@ pub(super) fn has_changed(
     own: TransactionId,
 ) -> Result<bool, StorageError> {
     let mut judge = Judge { transactions, since, own, last: None };
-    if in_memory(&layers.active, &range, &mut judge) || layers.frozen.as_ref().is_some_and(|frozen| in_memory(frozen, &range, &mut judge)) {
+    if in_memory(&layers.active, &range, &mut judge)
+        || layers.frozen.as_ref().is_some_and(|frozen| in_memory(frozen, &range, &mut judge))
+    {
         return Ok(true);
     }
     match &layers.base {
@@ -69,12 +72,19 @@ fn in_memory(memtable: &Memtable, range: &ScanRange<'_>, judge: &mut Judge<'_>) 
     false
 }
 
-fn in_base(base: &BaseView, range: &ScanRange<'_>, judge: &mut Judge<'_>) -> Result<bool, StorageError> {
+fn in_base(
+    base: &BaseView,
+    range: &ScanRange<'_>,
+    judge: &mut Judge<'_>,
+) -> Result<bool, StorageError> {
     let (lower, upper) = base::bounds(range.relation, range.lo, range.hi);
     let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
     for version in base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))? {
         let (key, content) = version.map_err(StorageError::base(&base.path))?;
-        if judge.is_change(crate::version::VersionKey::timestamp(key.value()), content_of(base, content.value())?.tag) {
+        if judge.is_change(
+            crate::version::VersionKey::timestamp(key.value()),
+            content_of(base, content.value())?.tag,
+        ) {
             return Ok(true);
         }
     }

@@ -1,10 +1,14 @@
-//! Scans of columns: stretches of the base come as columns, out of the cache ([`crate::column_cache`]) or into it, with the memtables' rows merged
-//! in; what cannot come so comes row by row, as [`super::scan`] gives it.
+//! Scans of columns: stretches of the base come as columns, out of the cache
+//! ([`crate::column_cache`]) or into it, with the memtables' rows merged in; what cannot come so
+//! comes row by row, as [`super::scan`] gives it.
 //!
-//! A scan goes from stretch to stretch. For each it takes the block that is there, or makes one of the next rows ([`crate::EngineOptions::column_block_rows`]). It reads rows instead
-//! where the reader's snapshot is older than the block, where the base has undecided or aborted versions, where a memtable decides a key with a version that is
-//! not newer than the block (rows copied with their old timestamps), where more than [`OVERLAY_ROWS_MAX`] rows or [`BLOCK_BYTES`] of memtables
-//! are in the stretch, while a fold is under way, and where a reader must wait. A short scan does not make blocks: it may never be repeated.
+//! A scan goes from stretch to stretch. For each it takes the block that is there, or makes one of
+//! the next rows ([`crate::EngineOptions::column_block_rows`]). It reads rows instead where the
+//! reader's snapshot is older than the block, where the base has undecided or aborted versions,
+//! where a memtable decides a key with a version that is not newer than the block (rows copied with
+//! their old timestamps), where more than [`OVERLAY_ROWS_MAX`] rows or [`BLOCK_BYTES`] of memtables
+//! are in the stretch, while a fold is under way, and where a reader must wait. A short scan does
+//! not make blocks: it may never be repeated.
 
 use std::ops::{Bound, ControlFlow};
 use std::path::Path;
@@ -33,7 +37,8 @@ const KEPT_PART_MIN: usize = 32;
 const OVERLAY_ROWS_MAX: usize = 4_096;
 /// How often in a row the rows that come one by one are doubled.
 const FAILURES_MAX: u32 = 6;
-/// The part of a block's rows that a scan reads before it makes blocks, unless it says that it is wide.
+/// The part of a block's rows that a scan reads before it makes blocks, unless it says that it is
+/// wide.
 const NARROW_PART: usize = 8;
 
 /// What a scan of columns finds next.
@@ -60,7 +65,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// At the beginning; a `wide` scan reads all that the relation has here, and makes blocks from the first row on.
+    /// At the beginning; a `wide` scan reads all that the relation has here, and makes blocks from
+    /// the first row on.
     pub fn new(wide: bool) -> Self {
         Self { wide, rows: 0, rows_left: 0, failures: 0 }
     }
@@ -117,7 +123,11 @@ enum Step {
 }
 
 impl ColumnScan<'_> {
-    pub(super) fn run(&mut self, lo: &[u8], visit: &mut ColumnVisitor<'_>) -> Result<ScanEnd, StorageError> {
+    pub(super) fn run(
+        &mut self,
+        lo: &[u8],
+        visit: &mut ColumnVisitor<'_>,
+    ) -> Result<ScanEnd, StorageError> {
         let mut position: Box<[u8]> = Box::from(lo);
         loop {
             if self.hi.is_some_and(|hi| *hi <= *position) {
@@ -131,17 +141,29 @@ impl ColumnScan<'_> {
         }
     }
 
-    fn step(&mut self, position: &[u8], visit: &mut ColumnVisitor<'_>) -> Result<Step, StorageError> {
+    fn step(
+        &mut self,
+        position: &[u8],
+        visit: &mut ColumnVisitor<'_>,
+    ) -> Result<Step, StorageError> {
         let view = self.view;
         if self.progress.rows_left > 0 {
             let rows_before = self.progress.rows;
             let step = self.rows(position, self.progress.rows_left, visit);
-            self.progress.rows_left = self.progress.rows_left.saturating_sub(self.progress.rows - rows_before);
+            self.progress.rows_left =
+                self.progress.rows_left.saturating_sub(self.progress.rows - rows_before);
             return step;
         }
-        let dropped = |memtable: &crate::memtable::Memtable| memtable.drops().iter().any(|dropped| dropped.relation == self.relation);
+        let dropped = |memtable: &crate::memtable::Memtable| {
+            memtable.drops().iter().any(|dropped| dropped.relation == self.relation)
+        };
         let base = match &view.layers.base {
-            Some(base) if !dropped(&view.layers.active) && !view.layers.frozen.as_deref().is_some_and(dropped) => base,
+            Some(base)
+                if !dropped(&view.layers.active)
+                    && !view.layers.frozen.as_deref().is_some_and(dropped) =>
+            {
+                base
+            }
             _ => return self.rows(position, usize::MAX, visit),
         };
         let narrow = base.blocks.block_rows() / NARROW_PART;
@@ -193,20 +215,27 @@ impl ColumnScan<'_> {
     }
 
     /// Reads so many rows, one by one.
-    fn rows(&mut self, position: &[u8], rows_max: usize, visit: &mut ColumnVisitor<'_>) -> Result<Step, StorageError> {
-        let range = ScanRange { relation: self.relation, lo: position, hi: self.hi, reverse: false };
+    fn rows(
+        &mut self,
+        position: &[u8],
+        rows_max: usize,
+        visit: &mut ColumnVisitor<'_>,
+    ) -> Result<Step, StorageError> {
+        let range =
+            ScanRange { relation: self.relation, lo: position, hi: self.hi, reverse: false };
         let mut rows = 0;
         // Where it goes on when it has enough.
         let mut behind: Option<Box<[u8]>> = None;
-        let ended = scan::scan(&self.view.layers, range, self.reader(), &mut |key, version, value| {
-            rows += 1;
-            let flow = visit(Piece::Row { key, version, value });
-            if flow.is_continue() && rows >= rows_max {
-                behind = Some(successor(key));
-                return ControlFlow::Break(());
-            }
-            flow
-        })?;
+        let ended =
+            scan::scan(&self.view.layers, range, self.reader(), &mut |key, version, value| {
+                rows += 1;
+                let flow = visit(Piece::Row { key, version, value });
+                if flow.is_continue() && rows >= rows_max {
+                    behind = Some(successor(key));
+                    return ControlFlow::Break(());
+                }
+                flow
+            })?;
         self.progress.rows += rows;
         Ok(match (behind, ended) {
             (Some(behind), _) => Step::At(Until::Key(behind)),
@@ -214,7 +243,8 @@ impl ColumnScan<'_> {
         })
     }
 
-    /// The stretch of the base that a key is in, with the wanted columns; `None` where the base has what columns cannot show.
+    /// The stretch of the base that a key is in, with the wanted columns; `None` where the base has
+    /// what columns cannot show.
     fn stretch(&self, base: &BaseView, position: &[u8]) -> Result<Option<Stretch>, StorageError> {
         let block = match base.blocks.find(self.relation, position) {
             Found::Block(block) => block,
@@ -224,14 +254,23 @@ impl ColumnScan<'_> {
         };
         let end = Until::of(block.hi.as_deref());
         let mut contents = block.contents();
-        let lacking = contents.as_ref().map_or_else(|| self.layout.columns.clone(), |contents| contents.lacking(self.layout));
+        let lacking = contents
+            .as_ref()
+            .map_or_else(|| self.layout.columns.clone(), |contents| contents.lacking(self.layout));
         if contents.is_none() || !lacking.is_empty() {
             let layout = self.layout.with_columns(lacking);
-            let range = ScanRange { relation: self.relation, lo: &block.lo, hi: block.hi.as_deref(), reverse: false };
+            let range = ScanRange {
+                relation: self.relation,
+                lo: &block.lo,
+                hi: block.hi.as_deref(),
+                reverse: false,
+            };
             let read = read(base, &self.view.transactions, range, usize::MAX, &layout)?;
             let mut all = match contents.as_deref() {
                 // The same state of the base has the same rows.
-                Some(there) if there.rows() == read.contents.rows() && read.is_clean => there.clone(),
+                Some(there) if there.rows() == read.contents.rows() && read.is_clean => {
+                    there.clone()
+                }
                 None if read.is_clean => read.contents,
                 _ => return Ok(None),
             };
@@ -244,10 +283,17 @@ impl ColumnScan<'_> {
     }
 
     /// Makes a block of the rows from a key on.
-    fn new_stretch(&self, base: &BaseView, position: &[u8], next: Option<&[u8]>) -> Result<Option<Stretch>, StorageError> {
+    fn new_stretch(
+        &self,
+        base: &BaseView,
+        position: &[u8],
+        next: Option<&[u8]>,
+    ) -> Result<Option<Stretch>, StorageError> {
         let end = self.earlier(Until::of(next));
-        let range = ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
-        let read = read(base, &self.view.transactions, range, base.blocks.block_rows(), self.layout)?;
+        let range =
+            ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
+        let read =
+            read(base, &self.view.transactions, range, base.blocks.block_rows(), self.layout)?;
         let end = read.end.unwrap_or(end);
         if end.key() == Some(position) {
             return Ok(None);
@@ -261,29 +307,48 @@ impl ColumnScan<'_> {
         Ok(Some(Stretch { lo: Box::from(position), end, contents }))
     }
 
-    /// The wanted columns of a part of a stretch, with the memtables' rows, and how many rows there are; `None` when they must be read as rows.
-    fn merged(&self, stretch: &Stretch, position: &[u8], end: &Until) -> Result<Option<(Vec<ArrayRef>, usize)>, StorageError> {
+    /// The wanted columns of a part of a stretch, with the memtables' rows, and how many rows there
+    /// are; `None` when they must be read as rows.
+    fn merged(
+        &self,
+        stretch: &Stretch,
+        position: &[u8],
+        end: &Until,
+    ) -> Result<Option<(Vec<ArrayRef>, usize)>, StorageError> {
         let contents = &*stretch.contents;
         if contents.newest > self.at {
             return Ok(None);
         }
         let from = if position == &*stretch.lo { 0 } else { contents.row_at(position) };
-        let to = if *end == stretch.end { contents.rows() } else { end.key().map_or(contents.rows(), |key| contents.row_at(key)) };
+        let to = if *end == stretch.end {
+            contents.rows()
+        } else {
+            end.key().map_or(contents.rows(), |key| contents.row_at(key))
+        };
         let mut columns = Vec::with_capacity(self.layout.columns.len());
         for column in &self.layout.columns {
             let Some(values) = contents.column(self.layout, *column) else { return Ok(None) };
             columns.push(values);
         }
-        let range = ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
+        let range =
+            ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
         let layers: &Layers = &self.view.layers;
         let (streams, _) = memory_streams(layers, &range)?;
         if streams.is_empty() {
             let rows = to - from;
             let whole = rows == contents.rows();
-            return Ok(Some((if whole { columns } else { columns.iter().map(|values| values.slice(from, rows)).collect() }, rows)));
+            return Ok(Some((
+                if whole {
+                    columns
+                } else {
+                    columns.iter().map(|values| values.slice(from, rows)).collect()
+                },
+                rows,
+            )));
         }
         let mut overlay = Overlay::new(contents, self.layout, from);
-        let ended = forward(streams, &range, self.reader(), &mut |version, at| overlay.take(version, at))?;
+        let ended =
+            forward(streams, &range, self.reader(), &mut |version, at| overlay.take(version, at))?;
         if ended != ScanEnd::Done {
             return overlay.failure.map_or(Ok(None), |error| Err(malformed(layers, &error)));
         }
@@ -317,19 +382,31 @@ struct Overlay<'a> {
 impl<'a> Overlay<'a> {
     fn new(contents: &'a Contents, layout: &RowLayout, from: usize) -> Self {
         let order = Vec::with_capacity(contents.rows());
-        Self { contents, fresh: RowColumns::new(layout), order, next: from, decided: 0, bytes: 0, failure: None }
+        Self {
+            contents,
+            fresh: RowColumns::new(layout),
+            order,
+            next: from,
+            decided: 0,
+            bytes: 0,
+            failure: None,
+        }
     }
 
     /// Takes what the memtables say of a key; they come in order.
     fn take(&mut self, version: &Version<'_>, at: Timestamp) -> ControlFlow<()> {
         self.decided += 1;
         self.bytes += version.value().map_or(0, <[u8]>::len);
-        if self.decided > OVERLAY_ROWS_MAX || self.bytes > BLOCK_BYTES || version.written() <= self.contents.newest {
+        if self.decided > OVERLAY_ROWS_MAX
+            || self.bytes > BLOCK_BYTES
+            || version.written() <= self.contents.newest
+        {
             return ControlFlow::Break(());
         }
         let place = self.contents.row_at(version.key());
         self.order.extend((self.next..place).map(|row| (0, row)));
-        let is_there = place < self.contents.rows() && self.contents.keys.value(place) == version.key();
+        let is_there =
+            place < self.contents.rows() && self.contents.keys.value(place) == version.key();
         self.next = place + usize::from(is_there);
         if let Some(value) = version.value() {
             self.order.push((1, self.fresh.rows()));
@@ -341,10 +418,16 @@ impl<'a> Overlay<'a> {
         ControlFlow::Continue(())
     }
 
-    fn finish(mut self, columns: &[ArrayRef], to: usize) -> Result<(Vec<ArrayRef>, usize), RowError> {
+    fn finish(
+        mut self,
+        columns: &[ArrayRef],
+        to: usize,
+    ) -> Result<(Vec<ArrayRef>, usize), RowError> {
         self.order.extend((self.next..to).map(|row| (0, row)));
         let (fresh, _) = self.fresh.finish()?;
-        let merge = |(old, new): (&ArrayRef, &ArrayRef)| interleave(&[old.as_ref(), new.as_ref()], &self.order);
+        let merge = |(old, new): (&ArrayRef, &ArrayRef)| {
+            interleave(&[old.as_ref(), new.as_ref()], &self.order)
+        };
         let merged: Result<Vec<ArrayRef>, _> = columns.iter().zip(&fresh).map(merge).collect();
         Ok((merged.map_err(|_| RowError::Malformed("columns of another type"))?, self.order.len()))
     }
@@ -364,7 +447,8 @@ struct Read {
 /// A key's newest version and its timestamp, held while the next key is looked for.
 type Held = (AccessGuard<'static, VersionKey>, AccessGuard<'static, &'static [u8]>, Timestamp);
 
-/// Reads the newest rows of the base, so many, or up to the first key with a version that is not committed.
+/// Reads the newest rows of the base, so many, or up to the first key with a version that is not
+/// committed.
 fn read(
     base: &BaseView,
     transactions: &TransactionTable,
@@ -377,16 +461,27 @@ fn read(
     let mut judge = Reader::new(transactions, Timestamp::MAX, None);
     let (lower, upper) = base::bounds(relation, lo, hi);
     let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
-    let mut versions = base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))?;
-    let mut reading =
-        Reading { base, rows: RowColumns::new(layout), keys: BinaryBuilder::new(), count: 0, bytes: 0, newest: Timestamp::MIN };
+    let mut versions =
+        base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))?;
+    let mut reading = Reading {
+        base,
+        rows: RowColumns::new(layout),
+        keys: BinaryBuilder::new(),
+        count: 0,
+        bytes: 0,
+        newest: Timestamp::MIN,
+    };
     let mut pending: Option<Held> = None;
     let (mut end, mut is_clean) = (None, true);
-    while let Some((encoded, content)) = versions.next().transpose().map_err(StorageError::base(&base.path))? {
+    while let Some((encoded, content)) =
+        versions.next().transpose().map_err(StorageError::base(&base.path))?
+    {
         let key = VersionKey::key(encoded.value());
-        let is_older = pending.as_ref().is_some_and(|(pending, ..)| VersionKey::key(pending.value()) == key);
+        let is_older =
+            pending.as_ref().is_some_and(|(pending, ..)| VersionKey::key(pending.value()) == key);
         let tag = content_of(base, content.value())?.tag;
-        let Verdict::Visible(version) = judge.judge(VersionKey::timestamp(encoded.value()), tag) else {
+        let Verdict::Visible(version) = judge.judge(VersionKey::timestamp(encoded.value()), tag)
+        else {
             end = Some(Until::Key(Box::from(key)));
             is_clean = false;
             if is_older {

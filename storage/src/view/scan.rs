@@ -1,9 +1,10 @@
 //! Scans: a merge of the layers, key by key.
 //!
-//! Each layer is a sorted stream of versions. The merge takes the stream with the first version (of equal ones, that of the newest layer),
-//! and decides row by row: forward, versions of a key come from new to old and the first one that the reader sees ends the key;
-//! backward, they come from old to new, and the last one that the reader sees is kept until the key ends. Rows of the base are lent to the visitor from
-//! redb's page; nothing is copied.
+//! Each layer is a sorted stream of versions. The merge takes the stream with the first version (of
+//! equal ones, that of the newest layer), and decides row by row: forward, versions of a key come
+//! from new to old and the first one that the reader sees ends the key; backward, they come from
+//! old to new, and the last one that the reader sees is kept until the key ends. Rows of the base
+//! are lent to the visitor from redb's page; nothing is copied.
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
@@ -35,7 +36,9 @@ impl Version<'_> {
     pub(super) fn value(&self) -> Option<&[u8]> {
         match self {
             Self::Memory(held) => held.key().content().value,
-            Self::Base { content, .. } => Content::decode(content.value()).and_then(|content| content.value),
+            Self::Base { content, .. } => {
+                Content::decode(content.value()).and_then(|content| content.value)
+            }
         }
     }
 
@@ -56,18 +59,30 @@ pub(super) struct Stream<'a> {
 }
 
 impl<'a> Stream<'a> {
-    fn memory(memtable: &'a Memtable, range: &ScanRange<'_>, hidden: Vec<Arc<Vec<Dropped>>>) -> Result<Self, StorageError> {
+    fn memory(
+        memtable: &'a Memtable,
+        range: &ScanRange<'_>,
+        hidden: Vec<Arc<Vec<Dropped>>>,
+    ) -> Result<Self, StorageError> {
         let first = if range.reverse {
             memtable.seek_back(range.relation, range.hi)
         } else {
             memtable.seek(range.relation, range.lo, Timestamp::MAX)
         };
-        let mut stream = Self { head: first.filter(|held| contains(range, held)).map(Version::Memory), base: None, hidden };
+        let mut stream = Self {
+            head: first.filter(|held| contains(range, held)).map(Version::Memory),
+            base: None,
+            hidden,
+        };
         stream.skip_hidden(range)?;
         Ok(stream)
     }
 
-    fn base(base: &'a BaseView, range: &ScanRange<'_>, hidden: Vec<Arc<Vec<Dropped>>>) -> Result<Self, StorageError> {
+    fn base(
+        base: &'a BaseView,
+        range: &ScanRange<'_>,
+        hidden: Vec<Arc<Vec<Dropped>>>,
+    ) -> Result<Self, StorageError> {
         let (lower, upper) = base::bounds(range.relation, range.lo, range.hi);
         let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
         let rows = base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))?;
@@ -83,7 +98,10 @@ impl<'a> Stream<'a> {
     }
 
     /// Goes one version on; hands back the one that it stood at.
-    pub(super) fn next(&mut self, range: &ScanRange<'_>) -> Result<Option<Version<'a>>, StorageError> {
+    pub(super) fn next(
+        &mut self,
+        range: &ScanRange<'_>,
+    ) -> Result<Option<Version<'a>>, StorageError> {
         let last = self.step(range)?;
         if !self.hidden.is_empty() {
             self.skip_hidden(range)?;
@@ -96,7 +114,9 @@ impl<'a> Stream<'a> {
         let next = match (&mut self.base, &self.head) {
             (Some((base, rows)), _) => {
                 let next = if range.reverse { rows.next_back() } else { rows.next() };
-                next.transpose().map_err(StorageError::base(&base.path))?.map(|(key, content)| Version::Base { key, content })
+                next.transpose()
+                    .map_err(StorageError::base(&base.path))?
+                    .map(|(key, content)| Version::Base { key, content })
             }
             (None, Some(Version::Memory(held))) => {
                 let next = if range.reverse { held.prev() } else { held.next() };
@@ -109,7 +129,11 @@ impl<'a> Stream<'a> {
 
     fn skip_hidden(&mut self, range: &ScanRange<'_>) -> Result<(), StorageError> {
         while let Some(head) = &self.head
-            && self.hidden.iter().flat_map(|drops| drops.iter()).any(|dropped| dropped.covers(range.relation, head.key()))
+            && self
+                .hidden
+                .iter()
+                .flat_map(|drops| drops.iter())
+                .any(|dropped| dropped.covers(range.relation, head.key()))
         {
             self.step(range)?;
         }
@@ -120,11 +144,19 @@ impl<'a> Stream<'a> {
 fn contains(range: &ScanRange<'_>, held: &Held<'_>) -> bool {
     let row = held.key();
     // The other end is where the stream began.
-    row.relation() == range.relation && if range.reverse { row.key() >= range.lo } else { range.hi.is_none_or(|hi| row.key() < hi) }
+    row.relation() == range.relation
+        && if range.reverse {
+            row.key() >= range.lo
+        } else {
+            range.hi.is_none_or(|hi| row.key() < hi)
+        }
 }
 
 /// The streams of all layers that have something in the range, newest layer first.
-pub(super) fn streams<'a>(layers: &'a Layers, range: &ScanRange<'_>) -> Result<Vec<Stream<'a>>, StorageError> {
+pub(super) fn streams<'a>(
+    layers: &'a Layers,
+    range: &ScanRange<'_>,
+) -> Result<Vec<Stream<'a>>, StorageError> {
     let (mut streams, hidden) = memory_streams(layers, range)?;
     if let Some(base) = &layers.base {
         streams.push(Stream::base(base, range, hidden)?);
@@ -136,7 +168,10 @@ pub(super) fn streams<'a>(layers: &'a Layers, range: &ScanRange<'_>) -> Result<V
 type Drops = Vec<Arc<Vec<Dropped>>>;
 
 /// The streams of the memtables, and what they hide of the base.
-pub(super) fn memory_streams<'a>(layers: &'a Layers, range: &ScanRange<'_>) -> Result<(Vec<Stream<'a>>, Drops), StorageError> {
+pub(super) fn memory_streams<'a>(
+    layers: &'a Layers,
+    range: &ScanRange<'_>,
+) -> Result<(Vec<Stream<'a>>, Drops), StorageError> {
     let mut streams = Vec::with_capacity(3);
     let mut hidden = Vec::new();
     // Drops are read before rows: a row written after the drop is then not hidden by it.
@@ -156,8 +191,8 @@ pub(super) fn memory_streams<'a>(layers: &'a Layers, range: &ScanRange<'_>) -> R
     Ok((streams, hidden))
 }
 
-/// The stream whose version comes first. Of equal versions, the newest layer's is the last that was written: it comes first forward
-/// and last backward, so that it decides.
+/// The stream whose version comes first. Of equal versions, the newest layer's is the last that was
+/// written: it comes first forward and last backward, so that it decides.
 pub(super) fn first(streams: &[Stream<'_>], reverse: bool) -> Option<usize> {
     if let [only] = streams {
         return only.head.is_some().then_some(0);
@@ -166,7 +201,8 @@ pub(super) fn first(streams: &[Stream<'_>], reverse: bool) -> Option<usize> {
     for (index, stream) in streams.iter().enumerate() {
         let Some(head) = &stream.head else { continue };
         let better = best.is_none_or(|(_, best)| {
-            let order = head.key().cmp(best.key()).then_with(|| best.written().cmp(&head.written()));
+            let order =
+                head.key().cmp(best.key()).then_with(|| best.written().cmp(&head.written()));
             if reverse { order.is_ge() } else { order.is_lt() }
         });
         if better {
@@ -177,7 +213,12 @@ pub(super) fn first(streams: &[Stream<'_>], reverse: bool) -> Option<usize> {
 }
 
 /// See [`super::View::scan`].
-pub(super) fn scan(layers: &Layers, range: ScanRange<'_>, reader: Reader<'_>, visit: &mut Visitor<'_>) -> Result<ScanEnd, StorageError> {
+pub(super) fn scan(
+    layers: &Layers,
+    range: ScanRange<'_>,
+    reader: Reader<'_>,
+    visit: &mut Visitor<'_>,
+) -> Result<ScanEnd, StorageError> {
     if range.hi.is_some_and(|hi| hi <= range.lo) {
         return Ok(ScanEnd::Done);
     }
@@ -189,12 +230,19 @@ pub(super) fn scan(layers: &Layers, range: ScanRange<'_>, reader: Reader<'_>, vi
     }
 }
 
-fn judge(version: &Version<'_>, base: Option<&BaseView>, reader: &mut Reader<'_>) -> Result<Verdict, StorageError> {
+fn judge(
+    version: &Version<'_>,
+    base: Option<&BaseView>,
+    reader: &mut Reader<'_>,
+) -> Result<Verdict, StorageError> {
     Ok(reader.judge(version.written(), tag_of(version, base)?))
 }
 
 #[inline]
-pub(super) fn tag_of(version: &Version<'_>, base: Option<&BaseView>) -> Result<Option<TransactionId>, StorageError> {
+pub(super) fn tag_of(
+    version: &Version<'_>,
+    base: Option<&BaseView>,
+) -> Result<Option<TransactionId>, StorageError> {
     Ok(match (version, base) {
         (Version::Memory(held), _) => held.key().content().tag,
         (Version::Base { content, .. }, Some(base)) => content_of(base, content.value())?.tag,
@@ -251,7 +299,8 @@ fn backward(
     mut reader: Reader<'_>,
     visit: &mut Visitor<'_>,
 ) -> Result<ScanEnd, StorageError> {
-    // The newest version so far, of the key that the merge stands at, that the reader sees or must wait for.
+    // The newest version so far, of the key that the merge stands at, that the reader sees or must
+    // wait for.
     let mut candidate: Option<(Version<'_>, Verdict)> = None;
     loop {
         let index = first(&streams, true);
@@ -270,7 +319,9 @@ fn backward(
         if ended && let Some((version, verdict)) = candidate.take() {
             match verdict {
                 Verdict::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
-                Verdict::Visible(at) if lend(&version, at, visit).is_break() => return Ok(ScanEnd::Stopped),
+                Verdict::Visible(at) if lend(&version, at, visit).is_break() => {
+                    return Ok(ScanEnd::Stopped);
+                }
                 Verdict::Visible(_) | Verdict::Skip => {}
             }
         }

@@ -1,4 +1,5 @@
-//! Every version of a range of keys, for a copy that must answer all snapshots as the original does.
+//! Every version of a range of keys, for a copy that must answer all snapshots as the original
+//! does.
 
 use std::ops::ControlFlow;
 
@@ -22,7 +23,8 @@ pub struct History {
 }
 
 impl View {
-    /// Calls `visit` for each key of the range that has versions written at or after `since`, in the order of keys. Answers whether it has seen all.
+    /// Calls `visit` for each key of the range that has versions written at or after `since`, in
+    /// the order of keys. Answers whether it has seen all.
     pub fn histories(
         &self,
         range: ScanRange<'_>,
@@ -39,12 +41,23 @@ impl View {
             while let Some(index) = first(&streams, false) {
                 let base = streams[index].base_view();
                 let Some(version) = streams[index].next(&range)? else { break };
-                if open.take_if(|history| *history.key != *version.key()).is_some_and(|history| visit(history).is_break()) {
+                if open
+                    .take_if(|history| *history.key != *version.key())
+                    .is_some_and(|history| visit(history).is_break())
+                {
                     return Ok(false);
                 }
                 if version.written() >= since {
-                    let history = open.get_or_insert_with(|| History { key: Bytes::copy_from_slice(version.key()), ..History::default() });
-                    self.add_version(history, version.written(), tag_of(&version, base)?, version.value());
+                    let history = open.get_or_insert_with(|| History {
+                        key: Bytes::copy_from_slice(version.key()),
+                        ..History::default()
+                    });
+                    self.add_version(
+                        history,
+                        version.written(),
+                        tag_of(&version, base)?,
+                        version.value(),
+                    );
                 }
             }
             _ = open.map(visit);
@@ -52,15 +65,27 @@ impl View {
         })
     }
 
-    fn add_version(&self, history: &mut History, written: Timestamp, tag: Option<TransactionId>, value: Option<&[u8]>) {
+    fn add_version(
+        &self,
+        history: &mut History,
+        written: Timestamp,
+        tag: Option<TransactionId>,
+        value: Option<&[u8]>,
+    ) {
         let mut at = written;
         if let Some(transaction) = tag {
-            // Asked first: a transaction that commits between the two questions is then taken as committed.
-            let may_commit = matches!(self.transactions.state(transaction), TransactionState::Open | TransactionState::Prepared { .. });
+            // Asked first: a transaction that commits between the two questions is then taken as
+            // committed.
+            let may_commit = matches!(
+                self.transactions.state(transaction),
+                TransactionState::Open | TransactionState::Prepared { .. }
+            );
             match self.transactions.outcome(transaction) {
                 (_, undone) if undone.span_of(written).is_some() => return,
                 (Outcome::Committed(committed), _) => at = committed,
-                (Outcome::Prepared(_) | Outcome::Absent, _) => return history.undecided.extend(may_commit.then_some(transaction)),
+                (Outcome::Prepared(_) | Outcome::Absent, _) => {
+                    return history.undecided.extend(may_commit.then_some(transaction));
+                }
             }
             // Its later write of this key was met before the commit, so this one is not its last.
             if history.undecided.contains(&transaction) {

@@ -11,7 +11,10 @@ use bytes::Bytes;
 use common::error::SqlError;
 use common::ids::{GroupId, LogPosition, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
-use storage::{Change, Engine, EngineOptions, Frame, ReadOutcome, Record, ScanEnd, ScanRange, StorageError, TransactionState};
+use storage::{
+    Change, Engine, EngineOptions, Frame, ReadOutcome, Record, ScanEnd, ScanRange, StorageError,
+    TransactionState,
+};
 
 const SHARD: ShardId = ShardId(1);
 const TABLE: RelationId = RelationId(7);
@@ -25,7 +28,8 @@ pub(crate) fn open(dir: &Path) -> Arc<Engine> {
 }
 
 pub(crate) fn put(key: &str, value: &str) -> Change {
-    let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
+    let (key, value) =
+        (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
     Change { relation: TABLE, key, value: Some(value), before: None }
 }
 
@@ -38,15 +42,28 @@ pub(crate) fn write(at: u64, changes: Vec<Change>) -> Frame {
 }
 
 pub(crate) fn provisional(id: u64, at: u64, changes: Vec<Change>) -> Frame {
-    vec![(SHARD, Record::Provisional { transaction: TransactionId(id), at: Timestamp(at), changes })]
+    vec![(
+        SHARD,
+        Record::Provisional { transaction: TransactionId(id), at: Timestamp(at), changes },
+    )]
 }
 
 pub(crate) fn prepare(id: u64, at: u64) -> Frame {
-    vec![(SHARD, Record::Prepare { transaction: TransactionId(id), at: Timestamp(at), participants: vec![GroupId(1), GroupId(2)] })]
+    vec![(
+        SHARD,
+        Record::Prepare {
+            transaction: TransactionId(id),
+            at: Timestamp(at),
+            participants: vec![GroupId(1), GroupId(2)],
+        },
+    )]
 }
 
 pub(crate) fn decide(id: u64, outcome: Option<u64>) -> Frame {
-    vec![(SHARD, Record::Decide { transaction: TransactionId(id), outcome: outcome.map(Timestamp) })]
+    vec![(
+        SHARD,
+        Record::Decide { transaction: TransactionId(id), outcome: outcome.map(Timestamp) },
+    )]
 }
 
 /// A get as text: `version=value`, `-` or `?transaction`.
@@ -55,10 +72,18 @@ fn own_writes(id: u64, up_to: u64) -> OwnWrites {
 }
 
 pub(crate) fn get_as(engine: &Engine, key: &str, at: u64, own: Option<u64>) -> String {
-    match engine.view(SHARD).get(TABLE, key.as_bytes(), Timestamp(at), own.map(|id| own_writes(id, at))).unwrap() {
+    match engine
+        .view(SHARD)
+        .get(TABLE, key.as_bytes(), Timestamp(at), own.map(|id| own_writes(id, at)))
+        .unwrap()
+    {
         ReadOutcome::Missing => "-".to_owned(),
-        ReadOutcome::Row { version: Timestamp::MAX, value } => format!("own={}", String::from_utf8_lossy(&value)),
-        ReadOutcome::Row { version, value } => format!("{version}={}", String::from_utf8_lossy(&value)),
+        ReadOutcome::Row { version: Timestamp::MAX, value } => {
+            format!("own={}", String::from_utf8_lossy(&value))
+        }
+        ReadOutcome::Row { version, value } => {
+            format!("{version}={}", String::from_utf8_lossy(&value))
+        }
         ReadOutcome::Undecided(id) => format!("?{id}"),
     }
 }
@@ -70,11 +95,16 @@ fn get(engine: &Engine, key: &str, at: u64) -> String {
 /// A scan as text.
 pub(crate) fn scan(engine: &Engine, lo: &str, hi: Option<&str>, reverse: bool, at: u64) -> String {
     let mut out = Vec::new();
-    let range = ScanRange { relation: TABLE, lo: lo.as_bytes(), hi: hi.map(str::as_bytes), reverse };
+    let range =
+        ScanRange { relation: TABLE, lo: lo.as_bytes(), hi: hi.map(str::as_bytes), reverse };
     let end = engine
         .view(SHARD)
         .scan(range, Timestamp(at), None, &mut |key, version, value| {
-            out.push(format!("{}@{version}={}", String::from_utf8_lossy(key), String::from_utf8_lossy(value)));
+            out.push(format!(
+                "{}@{version}={}",
+                String::from_utf8_lossy(key),
+                String::from_utf8_lossy(value)
+            ));
             ControlFlow::Continue(())
         })
         .unwrap();
@@ -102,13 +132,25 @@ fn everywhere(dir: &Path, engine: Arc<Engine>, check: impl Fn(&Engine)) -> Arc<E
 fn versions_are_seen_by_their_snapshots() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
-    engine.append(&[write(10, vec![put("a", "1"), put("b", "1")]), write(20, vec![put("a", "2"), delete("b")])]).unwrap();
+    engine
+        .append(&[
+            write(10, vec![put("a", "1"), put("b", "1")]),
+            write(20, vec![put("a", "2"), delete("b")]),
+        ])
+        .unwrap();
     everywhere(dir.path(), engine, |engine| {
         assert_eq!(
-            ["a@9", "a@10", "a@19", "a@20"].map(|read| get(engine, &read[..1], read[2..].parse().unwrap())),
+            ["a@9", "a@10", "a@19", "a@20"].map(|read| get(
+                engine,
+                &read[..1],
+                read[2..].parse().unwrap()
+            )),
             ["-", "10=1", "10=1", "20=2"]
         );
-        assert_eq!((get(engine, "b", 19), get(engine, "b", 20)), ("10=1".to_owned(), "-".to_owned()));
+        assert_eq!(
+            (get(engine, "b", 19), get(engine, "b", 20)),
+            ("10=1".to_owned(), "-".to_owned())
+        );
         assert_eq!(scan(engine, "", None, false, 19), "a@10=1 b@10=1");
         assert_eq!(scan(engine, "", None, true, 19), "b@10=1 a@10=1");
         assert_eq!(scan(engine, "", None, false, 20), "a@20=2");
@@ -147,23 +189,38 @@ fn a_transaction_shows_itself_only_to_itself_until_it_commits() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     engine.append(&[write(10, vec![put("a", "old"), put("b", "old")])]).unwrap();
-    engine.append_buffered(&[provisional(5, 20, vec![put("a", "new"), delete("b"), put("c", "new")])]).unwrap();
+    engine
+        .append_buffered(&[provisional(5, 20, vec![put("a", "new"), delete("b"), put("c", "new")])])
+        .unwrap();
     engine.append_buffered(&[provisional(5, 25, vec![put("c", "newer")])]).unwrap();
     engine.append(&[]).unwrap();
     let engine = everywhere(dir.path(), engine, |engine| {
         assert_eq!(
-            (get(engine, "a", 30), get_as(engine, "a", 30, Some(5)), get_as(engine, "a", 19, Some(5))),
+            (
+                get(engine, "a", 30),
+                get_as(engine, "a", 30, Some(5)),
+                get_as(engine, "a", 19, Some(5))
+            ),
             ("10=old".into(), "own=new".into(), "10=old".into())
         );
         assert_eq!(
-            (get_as(engine, "b", 30, Some(5)), get_as(engine, "c", 24, Some(5)), get_as(engine, "c", 30, Some(5))),
+            (
+                get_as(engine, "b", 30, Some(5)),
+                get_as(engine, "c", 24, Some(5)),
+                get_as(engine, "c", 30, Some(5))
+            ),
             ("-".into(), "own=new".into(), "own=newer".into())
         );
         assert_eq!(scan(engine, "", None, false, 30), "a@10=old b@10=old");
         assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Open);
     });
     assert_eq!(
-        engine.recovered().unwrap().iter().map(|one| (one.id, one.state.clone(), one.keys.len())).collect::<Vec<_>>(),
+        engine
+            .recovered()
+            .unwrap()
+            .iter()
+            .map(|one| (one.id, one.state.clone(), one.keys.len()))
+            .collect::<Vec<_>>(),
         [(TransactionId(5), TransactionState::Open, 0)]
     );
     engine.append(&[prepare(5, 30)]).unwrap();
@@ -172,21 +229,37 @@ fn a_transaction_shows_itself_only_to_itself_until_it_commits() {
             (get(engine, "a", 29), get(engine, "a", 30), get_as(engine, "a", 30, Some(5))),
             ("10=old".into(), "?5".into(), "own=new".into())
         );
-        assert_eq!((scan(engine, "", None, false, 30), scan(engine, "", None, true, 30)), ("?5".into(), "?5".into()));
+        assert_eq!(
+            (scan(engine, "", None, false, 30), scan(engine, "", None, true, 30)),
+            ("?5".into(), "?5".into())
+        );
         assert_eq!(scan(engine, "", None, false, 29), "a@10=old b@10=old");
         let participants = vec![GroupId(1), GroupId(2)];
-        assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Prepared { at: Timestamp(30), participants });
+        assert_eq!(
+            engine.transaction_state(TransactionId(5)),
+            TransactionState::Prepared { at: Timestamp(30), participants }
+        );
     });
-    let [recovered] = &engine.recovered().unwrap()[..] else { panic!("one transaction is prepared") };
+    let [recovered] = &engine.recovered().unwrap()[..] else {
+        panic!("one transaction is prepared")
+    };
     assert_eq!(recovered.keys, ["a", "b", "c"].map(|key| (SHARD, TABLE, Bytes::from(key))));
     engine.append(&[decide(5, Some(40))]).unwrap();
     everywhere(dir.path(), engine, |engine| {
         assert_eq!(
-            (get(engine, "a", 39), get(engine, "a", 40), get(engine, "b", 40), get(engine, "c", 40)),
+            (
+                get(engine, "a", 39),
+                get(engine, "a", 40),
+                get(engine, "b", 40),
+                get(engine, "c", 40)
+            ),
             ("10=old".into(), "40=new".into(), "-".into(), "40=newer".into())
         );
         assert_eq!(scan(engine, "", None, true, 40), "c@40=newer a@40=new");
-        assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Committed(Timestamp(40)));
+        assert_eq!(
+            engine.transaction_state(TransactionId(5)),
+            TransactionState::Committed(Timestamp(40))
+        );
     });
 }
 
@@ -194,9 +267,16 @@ fn a_transaction_shows_itself_only_to_itself_until_it_commits() {
 fn an_aborted_transaction_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
-    engine.append(&[write(10, vec![put("a", "old")]), provisional(5, 20, vec![put("a", "new"), put("b", "new")])]).unwrap();
+    engine
+        .append(&[
+            write(10, vec![put("a", "old")]),
+            provisional(5, 20, vec![put("a", "new"), put("b", "new")]),
+        ])
+        .unwrap();
     engine.checkpoint().unwrap();
-    engine.append(&[decide(5, None), provisional(5, 21, vec![put("c", "late")]), prepare(5, 22)]).unwrap();
+    engine
+        .append(&[decide(5, None), provisional(5, 21, vec![put("c", "late")]), prepare(5, 22)])
+        .unwrap();
     everywhere(dir.path(), engine, |engine| {
         assert_eq!(scan(engine, "", None, false, 99), "a@10=old");
         assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Aborted);
@@ -209,7 +289,9 @@ fn a_forbidden_vote_stays_forbidden() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     engine.append(&[decide(9, None)]).unwrap();
-    let engine = everywhere(dir.path(), engine, |engine| assert_eq!(engine.transaction_state(TransactionId(9)), TransactionState::Aborted));
+    let engine = everywhere(dir.path(), engine, |engine| {
+        assert_eq!(engine.transaction_state(TransactionId(9)), TransactionState::Aborted)
+    });
     engine.append(&[prepare(9, 50), decide(9, Some(60))]).unwrap();
     assert_eq!(engine.transaction_state(TransactionId(9)), TransactionState::Aborted);
 }
@@ -219,17 +301,27 @@ fn dropped_ranges_hide_what_came_before_in_every_layer() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     let drop_range = |lo: &'static str, hi: Option<&'static str>| {
-        vec![(SHARD, Record::DropRange { relation: TABLE, lo: Bytes::from(lo), hi: hi.map(Bytes::from) })]
+        vec![(
+            SHARD,
+            Record::DropRange { relation: TABLE, lo: Bytes::from(lo), hi: hi.map(Bytes::from) },
+        )]
     };
     engine.append(&[write(10, vec![put("a", "1"), put("b", "1"), put("c", "1")])]).unwrap();
     engine.checkpoint().unwrap();
     engine
-        .append(&[write(11, vec![put("b", "2"), put("bb", "2")]), drop_range("b", Some("c")), write(9, vec![put("bz", "moved in")])])
+        .append(&[
+            write(11, vec![put("b", "2"), put("bb", "2")]),
+            drop_range("b", Some("c")),
+            write(9, vec![put("bz", "moved in")]),
+        ])
         .unwrap();
     let engine = everywhere(dir.path(), engine, |engine| {
         assert_eq!(scan(engine, "", None, false, 99), "a@10=1 bz@9=moved in c@10=1");
         assert_eq!(scan(engine, "", None, true, 99), "c@10=1 bz@9=moved in a@10=1");
-        assert_eq!((get(engine, "b", 99), get(engine, "b", 10), get(engine, "bz", 99)), ("-".into(), "-".into(), "9=moved in".into()));
+        assert_eq!(
+            (get(engine, "b", 99), get(engine, "b", 10), get(engine, "bz", 99)),
+            ("-".into(), "-".into(), "9=moved in".into())
+        );
     });
     engine.append(&[drop_range("", None)]).unwrap();
     everywhere(dir.path(), engine, |engine| assert_eq!(scan(engine, "", None, false, 99), ""));
@@ -243,8 +335,14 @@ fn a_copied_old_version_does_not_hide_a_newer_one() {
     engine.checkpoint().unwrap();
     engine.append(&[write(50, vec![put("k", "old")])]).unwrap();
     everywhere(dir.path(), engine, |engine| {
-        assert_eq!((get(engine, "k", 100), get(engine, "k", 55)), ("60=new".into(), "50=old".into()));
-        assert_eq!((scan(engine, "", None, false, 100), scan(engine, "", None, true, 55)), ("k@60=new".into(), "k@50=old".into()));
+        assert_eq!(
+            (get(engine, "k", 100), get(engine, "k", 55)),
+            ("60=new".into(), "50=old".into())
+        );
+        assert_eq!(
+            (scan(engine, "", None, false, 100), scan(engine, "", None, true, 55)),
+            ("k@60=new".into(), "k@50=old".into())
+        );
     });
 }
 
@@ -254,15 +352,23 @@ fn versions_that_no_snapshot_needs_go() {
     let engine = open(dir.path());
     engine.append(&[write(10, vec![put("a", "1"), put("b", "1")])]).unwrap();
     engine.checkpoint().unwrap();
-    engine.append(&[write(20, vec![put("a", "2"), delete("b")]), write(30, vec![put("a", "3")])]).unwrap();
+    engine
+        .append(&[write(20, vec![put("a", "2"), delete("b")]), write(30, vec![put("a", "3")])])
+        .unwrap();
     engine.set_oldest_snapshot(Timestamp(20));
     engine.checkpoint().unwrap();
     // 10 is gone, 20 is still what a snapshot at 20 sees.
-    assert_eq!((get(&engine, "a", 15), get(&engine, "a", 25), get(&engine, "a", 30)), ("-".into(), "20=2".into(), "30=3".into()));
+    assert_eq!(
+        (get(&engine, "a", 15), get(&engine, "a", 25), get(&engine, "a", 30)),
+        ("-".into(), "20=2".into(), "30=3".into())
+    );
     engine.set_oldest_snapshot(Timestamp(30));
     engine.checkpoint().unwrap();
     // Nothing touched the key: the sweep did it.
-    assert_eq!((get(&engine, "a", 25), get(&engine, "a", 30), get(&engine, "b", 15)), ("-".into(), "30=3".into(), "-".into()));
+    assert_eq!(
+        (get(&engine, "a", 25), get(&engine, "a", 30), get(&engine, "b", 15)),
+        ("-".into(), "30=3".into(), "-".into())
+    );
 }
 
 #[test]
@@ -273,7 +379,10 @@ fn a_big_transaction_goes_to_the_base_tagged_and_loses_its_tags_in_time() {
     engine.checkpoint().unwrap();
     engine.append(&[provisional(5, 21, vec![put("a", "2")]), decide(5, Some(30))]).unwrap();
     let check = |engine: &Engine| {
-        assert_eq!((get(engine, "a", 29), get(engine, "a", 30), get(engine, "b", 30)), ("-".into(), "30=2".into(), "30=1".into()));
+        assert_eq!(
+            (get(engine, "a", 29), get(engine, "a", 30), get(engine, "b", 30)),
+            ("-".into(), "30=2".into(), "30=1".into())
+        );
         assert_eq!(scan(engine, "", None, true, 30), "b@30=1 a@30=2");
     };
     let engine = everywhere(dir.path(), engine, check);
@@ -281,27 +390,50 @@ fn a_big_transaction_goes_to_the_base_tagged_and_loses_its_tags_in_time() {
     engine.checkpoint().unwrap();
     check(&engine);
     engine.append(&[write(40, vec![put("b", "2")])]).unwrap();
-    everywhere(dir.path(), engine, |engine| assert_eq!(scan(engine, "", None, false, 50), "a@30=2 b@40=2"));
+    everywhere(dir.path(), engine, |engine| {
+        assert_eq!(scan(engine, "", None, false, 50), "a@30=2 b@40=2")
+    });
 }
 
 #[test]
 fn loaded_rows_stay_as_they_are_after_a_commit_and_go_after_an_abort() {
     let dir = tempfile::tempdir().unwrap();
-    let reopen = || Engine::open(EngineOptions { memtable_bytes_max: 512 << 10, ..options(dir.path()) }).unwrap();
+    let reopen = || {
+        Engine::open(EngineOptions { memtable_bytes_max: 512 << 10, ..options(dir.path()) })
+            .unwrap()
+    };
     let (engine, value) = (reopen(), "v".repeat(100));
-    let rows = |prefix: &str, count: usize| (0..count).map(|key| put(&format!("{prefix}{key:05}"), &value)).collect();
+    let rows = |prefix: &str, count: usize| {
+        (0..count).map(|key| put(&format!("{prefix}{key:05}"), &value)).collect()
+    };
     let tagged_rows = |engine: &Engine, lo: &str, hi: &str, id: u64| {
-        let (range, mut count) = (ScanRange { relation: TABLE, lo: lo.as_bytes(), hi: Some(hi.as_bytes()), reverse: false }, 0);
+        let (range, mut count) = (
+            ScanRange {
+                relation: TABLE,
+                lo: lo.as_bytes(),
+                hi: Some(hi.as_bytes()),
+                reverse: false,
+            },
+            0,
+        );
         let mut visit = |_: &[u8], at, _: &[u8]| {
             count += usize::from(at == Timestamp::MAX);
             ControlFlow::Continue(())
         };
-        engine.view(SHARD).scan(range, Timestamp(99), Some(OwnWrites::all(TransactionId(id))), &mut visit).unwrap();
+        engine
+            .view(SHARD)
+            .scan(range, Timestamp(99), Some(OwnWrites::all(TransactionId(id))), &mut visit)
+            .unwrap();
         count
     };
-    engine.append(&[provisional(5, 20, rows("a", 3_000)), provisional(6, 21, rows("b", 10_000))]).unwrap();
+    engine
+        .append(&[provisional(5, 20, rows("a", 3_000)), provisional(6, 21, rows("b", 10_000))])
+        .unwrap();
     engine.checkpoint().unwrap();
-    assert_eq!((tagged_rows(&engine, "a", "b", 5), tagged_rows(&engine, "b", "c", 6)), (3_000, 10_000));
+    assert_eq!(
+        (tagged_rows(&engine, "a", "b", 5), tagged_rows(&engine, "b", "c", 6)),
+        (3_000, 10_000)
+    );
     engine.append(&[decide(5, Some(30)), decide(6, None)]).unwrap();
     engine.shut_down().unwrap();
     drop(engine);
@@ -311,7 +443,13 @@ fn loaded_rows_stay_as_they_are_after_a_commit_and_go_after_an_abort() {
     assert!(tagged_rows(&engine, "a", "b", 5) > 2_900 && tagged_rows(&engine, "b", "c", 6) == 0);
     assert_eq!(scan(&engine, "", None, false, 40).matches("@30=").count(), 3_000);
     let range = ScanRange { relation: TABLE, lo: b"a02", hi: None, reverse: false };
-    assert_eq!([29, 30].map(|since| engine.view(SHARD).has_changed(range, Timestamp(since), TransactionId(9)).unwrap()), [true, false]);
+    assert_eq!(
+        [29, 30].map(|since| engine
+            .view(SHARD)
+            .has_changed(range, Timestamp(since), TransactionId(9))
+            .unwrap()),
+        [true, false]
+    );
 }
 
 #[test]
@@ -326,7 +464,10 @@ fn a_scan_stops_and_goes_on() {
             seen.push(key.to_vec());
             ControlFlow::Break(())
         };
-        assert_eq!(engine.view(SHARD).scan(range, Timestamp(99), None, &mut one).unwrap(), ScanEnd::Stopped);
+        assert_eq!(
+            engine.view(SHARD).scan(range, Timestamp(99), None, &mut one).unwrap(),
+            ScanEnd::Stopped
+        );
         assert_eq!(seen, [if reverse { b"c" } else { b"a" }]);
     }
     assert_eq!(scan(&engine, "c", Some("a"), false, 99), "");
@@ -338,7 +479,11 @@ fn an_undecided_key_ends_a_scan_after_the_rows_before_it() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     engine
-        .append(&[write(10, vec![put("a", "1"), put("b", "1"), put("c", "1")]), provisional(5, 11, vec![put("b", "2")]), prepare(5, 12)])
+        .append(&[
+            write(10, vec![put("a", "1"), put("b", "1"), put("c", "1")]),
+            provisional(5, 11, vec![put("b", "2")]),
+            prepare(5, 12),
+        ])
         .unwrap();
     everywhere(dir.path(), engine, |engine| {
         assert_eq!(scan(engine, "", None, false, 20), "a@10=1 ?5");
@@ -358,7 +503,10 @@ fn metadata_is_the_last_written() {
     engine.checkpoint().unwrap();
     engine.append(&[set("x", Some("2")), set("y", None)]).unwrap();
     everywhere(dir.path(), engine, |engine| {
-        assert_eq!((engine.metadata(SHARD, b"x"), engine.metadata(SHARD, b"y")), (Some(Bytes::from("2")), None));
+        assert_eq!(
+            (engine.metadata(SHARD, b"x"), engine.metadata(SHARD, b"y")),
+            (Some(Bytes::from("2")), None)
+        );
         assert_eq!(engine.metadata(ShardId(0), b"x"), None);
     });
 }
@@ -382,8 +530,14 @@ fn the_log_is_readable_until_it_is_released() {
     assert_eq!(engine.read_log(positions[50], 1).unwrap(), all[50..51]);
     assert_eq!(engine.read_log(positions[50], 10_000).unwrap(), all[50..54]);
     assert_eq!(engine.read_log(positions[100], 10_000).unwrap(), []);
-    assert!(matches!(engine.read_log(LogPosition(positions[50].0 + 1), 1), Err(StorageError::Corrupt { .. })));
-    assert!(matches!(engine.read_log(LogPosition(positions[100].0 + 1), 1), Err(StorageError::NoSuchPosition { .. })));
+    assert!(matches!(
+        engine.read_log(LogPosition(positions[50].0 + 1), 1),
+        Err(StorageError::Corrupt { .. })
+    ));
+    assert!(matches!(
+        engine.read_log(LogPosition(positions[100].0 + 1), 1),
+        Err(StorageError::NoSuchPosition { .. })
+    ));
     engine.checkpoint().unwrap();
     assert_eq!(engine.log_start(), LogPosition(0));
     engine.hold_log(positions[60]);
@@ -402,7 +556,10 @@ fn buffered_frames_are_not_in_the_durable_log_yet() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     let end = engine.append_buffered(&[provisional(5, 20, vec![put("a", "1")])]).unwrap();
-    assert_eq!((engine.log_end(), engine.read_log(LogPosition(0), 99).unwrap().len()), (LogPosition(0), 0));
+    assert_eq!(
+        (engine.log_end(), engine.read_log(LogPosition(0), 99).unwrap().len()),
+        (LogPosition(0), 0)
+    );
     assert_eq!(get_as(&engine, "a", 20, Some(5)), "own=1");
     engine.append(&[]).unwrap();
     assert_eq!((engine.log_end(), engine.read_log(LogPosition(0), 99).unwrap().len()), (end, 1));
@@ -414,7 +571,10 @@ fn a_directory_is_open_once_and_ours() {
     let engine = open(dir.path());
     let error = Engine::open(options(dir.path())).unwrap_err();
     assert_eq!(error.sqlstate(), SqlState::OBJECT_IN_USE);
-    assert_eq!(error.to_string(), format!("data directory \"{}\" is in use by another process", dir.path().display()));
+    assert_eq!(
+        error.to_string(),
+        format!("data directory \"{}\" is in use by another process", dir.path().display())
+    );
     engine.shut_down().unwrap();
     assert!(matches!(engine.append(&[write(1, vec![])]), Err(StorageError::ShutDown)));
     drop(engine);
@@ -437,7 +597,12 @@ fn fewer_shards_than_before_are_refused() {
         engine.append(&[vec![(ShardId(4), Record::Write { at: Timestamp(1), changes: vec![] })]]),
         Err(StorageError::NoSuchShard { .. })
     ));
-    engine.append(&[vec![(ShardId(3), Record::Write { at: Timestamp(1), changes: vec![put("a", "1")] })]]).unwrap();
+    engine
+        .append(&[vec![(
+            ShardId(3),
+            Record::Write { at: Timestamp(1), changes: vec![put("a", "1")] },
+        )]])
+        .unwrap();
     drop(engine);
     let fewer = || EngineOptions { shards: 2, ..options(dir.path()) };
     assert!(matches!(Engine::open(fewer()), Err(StorageError::TooFewShards { .. })));
@@ -448,9 +613,15 @@ fn fewer_shards_than_before_are_refused() {
 #[test]
 fn full_memtables_are_folded_in_the_background() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = Engine::open(EngineOptions { memtable_bytes_max: 100 << 10, segment_bytes: 1 << 20, ..options(dir.path()) }).unwrap();
+    let engine = Engine::open(EngineOptions {
+        memtable_bytes_max: 100 << 10,
+        segment_bytes: 1 << 20,
+        ..options(dir.path())
+    })
+    .unwrap();
     for at in 1..=200u64 {
-        let changes = (0..50).map(|row| put(&format!("{at:03}-{row:02}"), "some value of a row")).collect();
+        let changes =
+            (0..50).map(|row| put(&format!("{at:03}-{row:02}"), "some value of a row")).collect();
         engine.append(&[write(at, changes)]).unwrap();
         assert!(engine.stats().memtable_bytes < 500 << 10, "{:?}", engine.stats());
     }
@@ -465,14 +636,23 @@ fn full_memtables_are_folded_in_the_background() {
 fn a_view_stays_valid_across_checkpoints() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
-    engine.append(&[write(10, vec![put("a", "1")]), provisional(5, 11, vec![put("b", "1")]), decide(5, Some(12))]).unwrap();
+    engine
+        .append(&[
+            write(10, vec![put("a", "1")]),
+            provisional(5, 11, vec![put("b", "1")]),
+            decide(5, Some(12)),
+        ])
+        .unwrap();
     let view = engine.view(SHARD);
     for at in 20..40 {
         engine.append(&[write(at, vec![put("a", "2"), delete("b")])]).unwrap();
         engine.set_oldest_snapshot(Timestamp(at));
         engine.checkpoint().unwrap();
     }
-    let row = |version, value: &'static str| ReadOutcome::Row { version: Timestamp(version), value: Bytes::from(value) };
+    let row = |version, value: &'static str| ReadOutcome::Row {
+        version: Timestamp(version),
+        value: Bytes::from(value),
+    };
     assert_eq!(view.get(TABLE, b"a", Timestamp(15), None).unwrap(), row(10, "1"));
     assert_eq!(view.get(TABLE, b"b", Timestamp(15), None).unwrap(), row(12, "1"));
     assert_eq!(get(&engine, "a", 99), "39=2");

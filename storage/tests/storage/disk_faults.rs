@@ -1,4 +1,5 @@
-//! Damaged files, lack of space and descriptors, the migration from format 1, and decoders of any bytes.
+//! Damaged files, lack of space and descriptors, the migration from format 1, and decoders of any
+//! bytes.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -44,13 +45,30 @@ fn value(row: u32) -> Bytes {
 }
 
 /// Even rows are in one shard, odd ones in the other.
-fn changes(relation: RelationId, rows: Range<u32>, at: u64, value: impl Fn(u32) -> Option<Bytes>) -> Frame {
-    let change = |row: u32| Change { relation, key: Bytes::copy_from_slice(&row.to_be_bytes()), value: value(row), before: None };
-    let of_shard = |shard: ShardId| rows.clone().filter(|row| row % 2 == shard.0).map(change).collect();
-    SHARDS.map(|shard| (shard, Record::Write { at: Timestamp(at), changes: of_shard(shard) })).to_vec()
+fn changes(
+    relation: RelationId,
+    rows: Range<u32>,
+    at: u64,
+    value: impl Fn(u32) -> Option<Bytes>,
+) -> Frame {
+    let change = |row: u32| Change {
+        relation,
+        key: Bytes::copy_from_slice(&row.to_be_bytes()),
+        value: value(row),
+        before: None,
+    };
+    let of_shard =
+        |shard: ShardId| rows.clone().filter(|row| row % 2 == shard.0).map(change).collect();
+    SHARDS
+        .map(|shard| (shard, Record::Write { at: Timestamp(at), changes: of_shard(shard) }))
+        .to_vec()
 }
 
-fn insert(engine: &Engine, relation: RelationId, rows: Range<u32>) -> Result<LogPosition, StorageError> {
+fn insert(
+    engine: &Engine,
+    relation: RelationId,
+    rows: Range<u32>,
+) -> Result<LogPosition, StorageError> {
     engine.append(&[changes(relation, rows, 10, |row| Some(value(row)))])
 }
 
@@ -59,7 +77,11 @@ fn delete(engine: &Engine, relation: RelationId, rows: Range<u32>) {
 }
 
 fn drop_table(engine: &Engine, relation: RelationId) {
-    engine.append(&[SHARDS.map(|shard| (shard, Record::DropRange { relation, lo: Bytes::new(), hi: None })).to_vec()]).unwrap();
+    engine
+        .append(&[SHARDS
+            .map(|shard| (shard, Record::DropRange { relation, lo: Bytes::new(), hi: None }))
+            .to_vec()])
+        .unwrap();
 }
 
 /// The rows of a relation, in order. Each must have its value.
@@ -90,10 +112,14 @@ fn has(engine: &Engine, relation: RelationId, expected: Range<u32>) -> bool {
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 fn read_files(dir: &Path) -> Files {
-    let entries = ["", "log", "base"].into_iter().flat_map(|part| fs::read_dir(dir.join(part)).unwrap());
-    let paths =
-        entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file() && !path.ends_with("RESERVE") && !path.ends_with("LOCK"));
-    paths.map(|path| (path.strip_prefix(dir).unwrap().to_path_buf(), fs::read(&path).unwrap())).collect()
+    let entries =
+        ["", "log", "base"].into_iter().flat_map(|part| fs::read_dir(dir.join(part)).unwrap());
+    let paths = entries
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.is_file() && !path.ends_with("RESERVE") && !path.ends_with("LOCK"));
+    paths
+        .map(|path| (path.strip_prefix(dir).unwrap().to_path_buf(), fs::read(&path).unwrap()))
+        .collect()
 }
 
 fn directory_with(files: &Files) -> tempfile::TempDir {
@@ -123,7 +149,8 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 /// A seeded source of numbers below a bound.
 fn random(mut state: u64) -> impl FnMut(usize) -> usize {
     move |bound| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) as usize % bound
     }
 }

@@ -20,7 +20,8 @@ fn options(dir: &Path) -> EngineOptions {
     EngineOptions { shards: 2, segment_bytes: 4096, ..EngineOptions::new(dir) }
 }
 
-/// A frame that writes the key `at` in both shards. Its last byte is no zero, so that any cut is one.
+/// A frame that writes the key `at` in both shards. Its last byte is no zero, so that any cut is
+/// one.
 fn frame(at: u64) -> Frame {
     let change = Change {
         relation: TABLE,
@@ -28,13 +29,16 @@ fn frame(at: u64) -> Frame {
         value: Some(Bytes::from(vec![b'v'; 40])),
         before: Some(Bytes::from("before")),
     };
-    SHARDS.map(|shard| (shard, Record::Write { at: Timestamp(at), changes: vec![change.clone()] })).to_vec()
+    SHARDS
+        .map(|shard| (shard, Record::Write { at: Timestamp(at), changes: vec![change.clone()] }))
+        .to_vec()
 }
 
 /// Which of the frames up to 100 are there; a frame must be there in both shards or in none.
 fn frames(engine: &Engine) -> Vec<u64> {
     let is_there = |shard: ShardId, at: u64| {
-        engine.view(shard).get(TABLE, at.to_string().as_bytes(), Timestamp(at), None).unwrap() != ReadOutcome::Missing
+        engine.view(shard).get(TABLE, at.to_string().as_bytes(), Timestamp(at), None).unwrap()
+            != ReadOutcome::Missing
     };
     (1..=100)
         .filter(|at| {
@@ -46,7 +50,8 @@ fn frames(engine: &Engine) -> Vec<u64> {
 }
 
 fn segments(dir: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<_> = fs::read_dir(dir.join("log")).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut paths: Vec<_> =
+        fs::read_dir(dir.join("log")).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
 }
@@ -59,7 +64,8 @@ fn five_frames() -> (tempfile::TempDir, Vec<u64>) {
     (dir, ends)
 }
 
-/// As [`five_frames`], but the power failed during the last sync: the witness knows of four frames. Also returns the witness.
+/// As [`five_frames`], but the power failed during the last sync: the witness knows of four frames.
+/// Also returns the witness.
 fn five_frames_of_which_four_are_synced() -> (tempfile::TempDir, Vec<u64>, Vec<u8>) {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::open(options(dir.path())).unwrap();
@@ -110,7 +116,12 @@ fn a_damaged_frame_that_was_acknowledged_is_an_error_even_if_it_is_the_last() {
         let start = ends.iter().rev().find(|end| **end <= at).copied().unwrap_or(0);
         let error = Engine::open(options(dir.path())).unwrap_err();
         assert_eq!(error.sqlstate(), SqlState::DATA_CORRUPTED);
-        assert!(error.to_string().starts_with(&format!("\"{}\" is corrupt at byte {start}: ", path.display())), "byte {at}: {error}");
+        assert!(
+            error
+                .to_string()
+                .starts_with(&format!("\"{}\" is corrupt at byte {start}: ", path.display())),
+            "byte {at}: {error}"
+        );
         // Nothing was changed by the refusal.
         assert_eq!(fs::read(&path).unwrap(), bytes);
     }
@@ -131,21 +142,29 @@ fn a_witness_that_is_behind_leaves_it_to_later_frames_to_show_damage() {
     let mut bytes = fs::read(&path).unwrap();
     bytes[30] ^= 1;
     fs::write(&path, bytes).unwrap();
-    assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Corrupt { offset: 0, .. })));
+    assert!(matches!(
+        Engine::open(options(dir.path())),
+        Err(StorageError::Corrupt { offset: 0, .. })
+    ));
 }
 
 #[test]
 fn a_write_that_fails_and_is_voided_never_reappears() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FaultDisk::new();
-    let engine = Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) }).unwrap();
+    let engine =
+        Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) })
+            .unwrap();
     engine.append(&[frame(1)]).unwrap();
     disk.fail_once_at(disk.operations());
     assert_eq!(engine.append(&[frame(2), frame(3)]).unwrap_err().sqlstate(), SqlState::DISK_FULL);
     engine.append(&[frame(4)]).unwrap();
     // If the disk also refuses to void it, the outcome is unknown.
     disk.fail_at(FaultPoint { after: disk.operations(), torn_permille: 1_000 });
-    assert_eq!(engine.append(&[frame(5)]).unwrap_err().sqlstate(), SqlState::STATEMENT_COMPLETION_UNKNOWN);
+    assert_eq!(
+        engine.append(&[frame(5)]).unwrap_err().sqlstate(),
+        SqlState::STATEMENT_COMPLETION_UNKNOWN
+    );
     drop(engine);
     assert_eq!(frames(&Engine::open(options(dir.path())).unwrap()), [1, 4, 5]);
 }
@@ -211,20 +230,28 @@ fn a_log_that_ends_before_the_checkpoint_is_an_error() {
     fs::write(&path, b"").unwrap();
     assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Corrupt { .. })));
     fs::remove_file(&path).unwrap();
-    assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Missing { path: missing }) if missing == path));
+    assert!(
+        matches!(Engine::open(options(dir.path())), Err(StorageError::Missing { path: missing }) if missing == path)
+    );
 }
 
 #[test]
 fn a_full_disk_refuses_what_has_no_room_until_there_is_some() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FaultDisk::new();
-    let engine = Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) }).unwrap();
+    let engine =
+        Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) })
+            .unwrap();
     engine.append(&[frame(1)]).unwrap();
     disk.set_full(true);
     // What the log's file has got already can be used.
     let mut written = vec![1];
-    let refused = (2..).find_map(|n| engine.append(&[frame(n)]).map(|_| written.push(n)).err()).unwrap();
-    assert_eq!((refused.sqlstate(), refused.hint().as_deref()), (SqlState::DISK_FULL, Some("Check free disk space.")));
+    let refused =
+        (2..).find_map(|n| engine.append(&[frame(n)]).map(|_| written.push(n)).err()).unwrap();
+    assert_eq!(
+        (refused.sqlstate(), refused.hint().as_deref()),
+        (SqlState::DISK_FULL, Some("Check free disk space."))
+    );
     assert_eq!(engine.append(&[frame(0)]).unwrap_err().sqlstate(), SqlState::DISK_FULL);
     assert_eq!(frames(&engine), written);
     engine.append(&[]).unwrap();
@@ -239,7 +266,9 @@ fn a_full_disk_refuses_what_has_no_room_until_there_is_some() {
 fn after_a_failed_sync_nothing_is_appended_any_more() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FaultDisk::new();
-    let engine = Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) }).unwrap();
+    let engine =
+        Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) })
+            .unwrap();
     engine.append(&[frame(1)]).unwrap();
     // The next write works, its sync does not.
     disk.fail_at(FaultPoint { after: disk.operations() + 1, torn_permille: 0 });
@@ -252,14 +281,21 @@ fn after_a_failed_sync_nothing_is_appended_any_more() {
     assert!(engine.checkpoint().is_err());
     drop(engine);
     // What was written and not acknowledged may be there; what was never written is not.
-    assert!([&[1][..], &[1, 2]].contains(&&frames(&Engine::open(options(dir.path())).unwrap())[..]));
+    assert!(
+        [&[1][..], &[1, 2]].contains(&&frames(&Engine::open(options(dir.path())).unwrap())[..])
+    );
 }
 
 #[test]
 fn a_full_disk_for_checkpoints_ends_in_an_error_and_not_in_full_memory() {
     let dir = tempfile::tempdir().unwrap();
     let limit = 64 << 10;
-    let engine = Engine::open(EngineOptions { memtable_bytes_max: limit, segment_bytes: 64 << 20, ..options(dir.path()) }).unwrap();
+    let engine = Engine::open(EngineOptions {
+        memtable_bytes_max: limit,
+        segment_bytes: 64 << 20,
+        ..options(dir.path())
+    })
+    .unwrap();
     // A directory in the way of the base files: they cannot be made, while the log goes on.
     fs::create_dir(dir.path().join("base/0.redb.new")).unwrap();
     let mut at = 0;
@@ -286,13 +322,28 @@ fn frames_larger_than_a_segment_are_whole() {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::open(options(dir.path())).unwrap();
     let value = Bytes::from((0..3_000_000u32).map(|byte| byte as u8).collect::<Vec<_>>());
-    let change = Change { relation: TABLE, key: Bytes::from("big"), value: Some(value.clone()), before: None };
-    let big = vec![(ShardId(0), Record::Provisional { transaction: TransactionId(1), at: Timestamp(1), changes: vec![change] })];
+    let change = Change {
+        relation: TABLE,
+        key: Bytes::from("big"),
+        value: Some(value.clone()),
+        before: None,
+    };
+    let big = vec![(
+        ShardId(0),
+        Record::Provisional {
+            transaction: TransactionId(1),
+            at: Timestamp(1),
+            changes: vec![change],
+        },
+    )];
     engine.append(&[frame(1), big.clone(), frame(2), big, frame(3)]).unwrap();
     assert_eq!(engine.read_log(LogPosition(0), usize::MAX).unwrap().len(), 5);
     drop(engine);
     let engine = Engine::open(options(dir.path())).unwrap();
     assert_eq!(frames(&engine), [1, 2, 3]);
-    let found = engine.view(ShardId(0)).get(TABLE, b"big", Timestamp(1), Some(OwnWrites::all(TransactionId(1)))).unwrap();
+    let found = engine
+        .view(ShardId(0))
+        .get(TABLE, b"big", Timestamp(1), Some(OwnWrites::all(TransactionId(1))))
+        .unwrap();
     assert_eq!(found, ReadOutcome::Row { version: Timestamp::MAX, value });
 }

@@ -1,4 +1,5 @@
-//! The storage engine through its public interface: examples, random operations against a model, and disk faults.
+//! The storage engine through its public interface: examples, random operations against a model,
+//! and disk faults.
 
 mod basics;
 mod disk_faults;

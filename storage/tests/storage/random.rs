@@ -17,12 +17,16 @@ use storage::{Engine, EngineOptions, StorageError};
 
 fn options(dir: &Path) -> EngineOptions {
     // Blocks of columns are as small as can be, and some must go.
-    let small = EngineOptions { column_block_rows: 3, column_cache_bytes: 16 << 10, ..EngineOptions::new(dir) };
+    let small = EngineOptions {
+        column_block_rows: 3,
+        column_cache_bytes: 16 << 10,
+        ..EngineOptions::new(dir)
+    };
     EngineOptions { shards: SHARDS, segment_bytes: 2048, base_cache_bytes: 1 << 20, ..small }
 }
 
-/// Runs a history without failures, checking after each step. With little memory, checkpoints run in the background all the time,
-/// and on the way through recovery.
+/// Runs a history without failures, checking after each step. With little memory, checkpoints run
+/// in the background all the time, and on the way through recovery.
 fn run(steps: &[Step], memtable_bytes_max: usize) -> Result<(), TestCaseError> {
     let dir = tempfile::tempdir().unwrap();
     let options = |dir: &Path| EngineOptions { memtable_bytes_max, ..options(dir) };
@@ -36,12 +40,15 @@ fn run(steps: &[Step], memtable_bytes_max: usize) -> Result<(), TestCaseError> {
         } else {
             apply(&engine, &model, step, frame).unwrap();
         }
-        model.check(&engine).map_err(|what| TestCaseError::fail(format!("after step {number} {step:?}: {what}")))?;
+        model
+            .check(&engine)
+            .map_err(|what| TestCaseError::fail(format!("after step {number} {step:?}: {what}")))?;
     }
     Ok(())
 }
 
-/// The states that an engine may be in after a crash: the acknowledged one, and those of later frames that were not durable.
+/// The states that an engine may be in after a crash: the acknowledged one, and those of later
+/// frames that were not durable.
 struct Crash {
     dir: tempfile::TempDir,
     possible: Vec<Model>,
@@ -53,7 +60,8 @@ fn run_to_failure(steps: &[Step], fault: Option<FaultPoint>, disk: &FaultDisk) -
     if let Some(fault) = fault {
         disk.fail_at(fault);
     }
-    let open = || Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) });
+    let open =
+        || Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) });
     let mut model = Model::default();
     let mut possible = vec![model.clone()];
     let Ok(mut engine) = open() else { return Crash { dir, possible } };
@@ -69,7 +77,8 @@ fn run_to_failure(steps: &[Step], fault: Option<FaultPoint>, disk: &FaultDisk) -
             continue;
         }
         let frame = model.take(step);
-        let durable = matches!(step, Step::Checkpoint | Step::Compact) || frame.as_ref().is_some_and(|(_, durable)| *durable);
+        let durable = matches!(step, Step::Checkpoint | Step::Compact)
+            || frame.as_ref().is_some_and(|(_, durable)| *durable);
         possible.push(model.clone());
         if apply(&engine, &model, step, frame).is_err() {
             return Crash { dir, possible };
@@ -83,12 +92,16 @@ fn run_to_failure(steps: &[Step], fault: Option<FaultPoint>, disk: &FaultDisk) -
 
 /// Opens what the crash left, and checks that it is one of the possible states and works on.
 fn check_after_crash(crash: &Crash, more: &[Step]) -> Result<(), TestCaseError> {
-    let mut engine =
-        Engine::open(options(crash.dir.path())).map_err(|error| TestCaseError::fail(format!("opening after the crash: {error}")))?;
-    let checked: Vec<_> = crash.possible.iter().map(|model| (model, model.check(&engine))).collect();
+    let mut engine = Engine::open(options(crash.dir.path()))
+        .map_err(|error| TestCaseError::fail(format!("opening after the crash: {error}")))?;
+    let checked: Vec<_> =
+        crash.possible.iter().map(|model| (model, model.check(&engine))).collect();
     // The newest that fits: an older one may look the same.
     let Some((model, _)) = checked.iter().rev().find(|(_, result)| result.is_ok()) else {
-        let what: Vec<_> = checked.iter().map(|(model, result)| format!("clock {}: {:?}", model.clock(), result)).collect();
+        let what: Vec<_> = checked
+            .iter()
+            .map(|(model, result)| format!("clock {}: {:?}", model.clock(), result))
+            .collect();
         return Err(TestCaseError::fail(format!("no possible state:\n{}", what.join("\n"))));
     };
     let mut model = (*model).clone();
@@ -101,7 +114,9 @@ fn check_after_crash(crash: &Crash, more: &[Step]) -> Result<(), TestCaseError> 
             apply(&engine, &model, step, frame).unwrap();
         }
     }
-    model.check(&engine).map_err(|what| TestCaseError::fail(format!("some steps after the crash: {what}")))
+    model
+        .check(&engine)
+        .map_err(|what| TestCaseError::fail(format!("some steps after the crash: {what}")))
 }
 
 fn crash(steps: &[Step], fault: FaultPoint, lose: u64) -> Result<bool, TestCaseError> {
@@ -116,15 +131,18 @@ fn crash(steps: &[Step], fault: FaultPoint, lose: u64) -> Result<bool, TestCaseE
         lose % 4 == 1 || (lose % 4 >= 2 && bits >> 63 == 1)
     })
     .unwrap();
-    check_after_crash(&crash, after).map_err(|error| TestCaseError::fail(format!("{fault:?}: {error}")))?;
+    check_after_crash(&crash, after)
+        .map_err(|error| TestCaseError::fail(format!("{fault:?}: {error}")))?;
     Ok(failed)
 }
 
-/// Runs a history in which one operation fails for lack of space. A step that fails with 53100 works the second time, without a restart.
+/// Runs a history in which one operation fails for lack of space. A step that fails with 53100
+/// works the second time, without a restart.
 fn hiccup(steps: &[Step], at: u64) -> Result<(), TestCaseError> {
     let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
     disk.fail_once_at(at);
-    let open = || Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) });
+    let open =
+        || Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) });
     let mut engine = open().or_else(|_| open()).unwrap();
     let mut model = Model::default();
     // Readers of earlier states, which must not keep a base from being written again.
@@ -139,14 +157,24 @@ fn hiccup(steps: &[Step], at: u64) -> Result<(), TestCaseError> {
                 // A failed sync of the log needs a restart, which is the other tests' subject.
                 return Ok(());
             }
-            prop_assert_eq!(error.sqlstate(), SqlState::DISK_FULL, "step {} {:?}: {}", number, step, error);
-            apply(&engine, &model, step, frame).map_err(|error| TestCaseError::fail(format!("step {number} {step:?}: {error}")))?;
+            prop_assert_eq!(
+                error.sqlstate(),
+                SqlState::DISK_FULL,
+                "step {} {:?}: {}",
+                number,
+                step,
+                error
+            );
+            apply(&engine, &model, step, frame)
+                .map_err(|error| TestCaseError::fail(format!("step {number} {step:?}: {error}")))?;
         }
         if at.is_multiple_of(6) {
             views.push(engine.view(ShardId(0)));
         }
         if (before..disk.operations()).contains(&at) || number + 1 == steps.len() {
-            model.check(&engine).map_err(|what| TestCaseError::fail(format!("after step {number} {step:?}: {what}")))?;
+            model.check(&engine).map_err(|what| {
+                TestCaseError::fail(format!("after step {number} {step:?}: {what}"))
+            })?;
         }
     }
     drop((engine, views));
@@ -186,7 +214,11 @@ proptest! {
 /// One history of all kinds of steps, failing at each of its operations in turn.
 #[test]
 fn every_operation_may_be_the_last() {
-    let rows = |seed: u8| (0..5).map(|row| (seed.wrapping_mul(37).wrapping_add(row * 11), seed, row == 3)).collect::<Vec<_>>();
+    let rows = |seed: u8| {
+        (0..5)
+            .map(|row| (seed.wrapping_mul(37).wrapping_add(row * 11), seed, row == 3))
+            .collect::<Vec<_>>()
+    };
     let mut steps = Vec::new();
     for round in 0..2u8 {
         steps.extend([
@@ -205,7 +237,13 @@ fn every_operation_may_be_the_last() {
         ]);
     }
     let mut after = 0;
-    while crash(&steps, FaultPoint { after, torn_permille: u32::try_from(after % 7 * 140).unwrap() }, after).unwrap() {
+    while crash(
+        &steps,
+        FaultPoint { after, torn_permille: u32::try_from(after % 7 * 140).unwrap() },
+        after,
+    )
+    .unwrap()
+    {
         after += 1;
     }
     assert!(after > 100, "only {after} operations");

@@ -19,10 +19,19 @@ fn filled(directory: &Path) -> (Arc<Engine>, LogPosition) {
     engine.checkpoint().unwrap();
     let held = engine.log_end();
     engine.hold_log(held);
-    let metadata = (ShardId(0), Record::Metadata { key: "position".into(), value: Some("7".into()) });
+    let metadata =
+        (ShardId(0), Record::Metadata { key: "position".into(), value: Some("7".into()) });
     engine.append(&[write(20, vec![put("a", "2"), delete("b")]), vec![metadata]]).unwrap();
-    engine.append(&[provisional(21, 22, vec![put("open", "1")]), provisional(23, 24, vec![put("voted", "1")]), prepare(23, 25)]).unwrap();
-    engine.append(&[provisional(26, 27, vec![put("c", "1")]), prepare(26, 28), decide(26, Some(29))]).unwrap();
+    engine
+        .append(&[
+            provisional(21, 22, vec![put("open", "1")]),
+            provisional(23, 24, vec![put("voted", "1")]),
+            prepare(23, 25),
+        ])
+        .unwrap();
+    engine
+        .append(&[provisional(26, 27, vec![put("c", "1")]), prepare(26, 28), decide(26, Some(29))])
+        .unwrap();
     (engine, held)
 }
 
@@ -41,15 +50,21 @@ fn import(directory: &Path, chunks: &[Bytes]) -> Result<bool, StorageError> {
 fn contents(engine: &Engine, held: LogPosition) -> String {
     let scans = [9, 10, 20, 24, 25, 29, 50].map(|at| scan(engine, "", None, false, at));
     let states = [21, 23, 26].map(|id| engine.transaction_state(TransactionId(id)));
-    let log = (engine.read_log(held, usize::MAX).unwrap(), engine.log_end(), engine.last_timestamp());
+    let log =
+        (engine.read_log(held, usize::MAX).unwrap(), engine.log_end(), engine.last_timestamp());
     let own = get_as(engine, "open", 50, Some(21));
-    format!("{scans:?}\n{states:?}\n{own}\n{:?}\n{:?}\n{log:?}", engine.recovered().unwrap(), engine.metadata_with_prefix(ShardId(0), b""))
+    format!(
+        "{scans:?}\n{states:?}\n{own}\n{:?}\n{:?}\n{log:?}",
+        engine.recovered().unwrap(),
+        engine.metadata_with_prefix(ShardId(0), b"")
+    )
 }
 
 #[test]
 fn a_copy_has_all_of_its_moment_and_goes_on_alike() {
     let directory = tempfile::tempdir().unwrap();
-    let ((source, held), path) = (filled(&directory.path().join("source")), directory.path().join("copy"));
+    let ((source, held), path) =
+        (filled(&directory.path().join("source")), directory.path().join("copy"));
     let (export, expected) = (Export::begin(&source).unwrap(), contents(&source, held));
     assert_eq!(export.metadata(b"position"), Some(&b"7"[..]));
     let later = [decide(23, Some(30)), decide(21, None), write(40, vec![put("a", "3")])];
@@ -72,10 +87,12 @@ fn a_copy_has_all_of_its_moment_and_goes_on_alike() {
 #[test]
 fn a_chunk_that_is_damaged_missing_or_repeated_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let ((source, _), path) = (filled(&directory.path().join("source")), directory.path().join("copy"));
+    let ((source, _), path) =
+        (filled(&directory.path().join("source")), directory.path().join("copy"));
     let whole = chunks(Export::begin(&source).unwrap());
     for at in 0..whole.len() {
-        let (mut damaged, mut missing, mut repeated) = (whole.clone(), whole.clone(), whole.clone());
+        let (mut damaged, mut missing, mut repeated) =
+            (whole.clone(), whole.clone(), whole.clone());
         let mut bytes = whole[at].to_vec();
         bytes[whole[at].len() / 2] ^= 1;
         damaged[at] = bytes.into();

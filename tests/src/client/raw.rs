@@ -21,7 +21,8 @@ pub struct Message {
 impl Message {
     /// A field of an error or a notice, with its bytes escaped.
     pub fn field(&self, code: u8) -> String {
-        let found = self.body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[code]));
+        let found =
+            self.body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[code]));
         found.unwrap_or_default().escape_ascii().to_string()
     }
 }
@@ -30,7 +31,9 @@ impl Message {
 impl std::fmt::Debug for Message {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.kind {
-            'E' | 'N' => write!(f, "{} {} {}", self.field(b'V'), self.field(b'C'), self.field(b'M')),
+            'E' | 'N' => {
+                write!(f, "{} {} {}", self.field(b'V'), self.field(b'C'), self.field(b'M'))
+            }
             kind => write!(f, "{kind} {}", self.body.escape_ascii()),
         }
     }
@@ -67,7 +70,11 @@ impl<S: Read + Write> Raw<S> {
     pub fn receive(&mut self) -> Option<Message> {
         let mut header = [0; 5];
         if let Err(error) = self.0.read_exact(&mut header) {
-            assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "the server neither answers nor closes the connection");
+            assert_ne!(
+                error.kind(),
+                std::io::ErrorKind::WouldBlock,
+                "the server neither answers nor closes the connection"
+            );
             return None;
         }
         let [kind, length @ ..] = header;

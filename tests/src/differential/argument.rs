@@ -1,4 +1,5 @@
-//! The forms that a value takes in a statement: a literal of no type, a typed one, a parameter, a column.
+//! The forms that a value takes in a statement: a literal of no type, a typed one, a parameter, a
+//! column.
 
 use super::random::Random;
 use super::values::{TABLE, Values, column, quote, sql_name};

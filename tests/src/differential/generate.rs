@@ -48,7 +48,8 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
 /// What both servers have before the statements run.
 pub fn tables(values: &Values) -> Vec<String> {
     let text = super::data("tables.sql");
-    let mut all: Vec<String> = text.split(";\n").map(str::trim).filter(|sql| !sql.is_empty()).map(str::to_owned).collect();
+    let mut all: Vec<String> =
+        text.split(";\n").map(str::trim).filter(|sql| !sql.is_empty()).map(str::to_owned).collect();
     all.extend(values.table());
     all.extend(casts::tables(values));
     all

@@ -1,14 +1,17 @@
 //! The accepted differences from PostgreSQL, read from `known.txt`.
 //!
-//! A paragraph is a cause. Its first line is the sentence that docs/compatibility.md shows, and each further line is a case:
+//! A paragraph is a cause. Its first line is the sentence that docs/compatibility.md shows, and
+//! each further line is a case:
 //!
 //! ```text
 //! STATEMENT ### POSTGRESQL ### PARTITA [### TOLERANCE]
 //! ```
 //!
-//! The first three fields are regular expressions (`*` matches anything) for `[feature] statement` and for the two answers, as reports show them.
-//! A case without a [`Tolerance`] applies only when a server returned an error. A case with one applies only when both succeeded and their results
-//! differ in nothing else, so no pattern can excuse a wrong value by accident. No case excuses a lost connection.
+//! The first three fields are regular expressions (`*` matches anything) for `[feature] statement`
+//! and for the two answers, as reports show them. A case without a [`Tolerance`] applies only when
+//! a server returned an error. A case with one applies only when both succeeded and their results
+//! differ in nothing else, so no pattern can excuse a wrong value by accident. No case excuses a
+//! lost connection.
 
 use regex::Regex;
 
@@ -37,7 +40,13 @@ impl Known {
     pub fn read() -> Self {
         let text = super::data("known.txt");
         let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("# ")).collect();
-        Self(lines.split(|line| line.is_empty()).filter(|lines| !lines.is_empty()).map(cause).collect())
+        Self(
+            lines
+                .split(|line| line.is_empty())
+                .filter(|lines| !lines.is_empty())
+                .map(cause)
+                .collect(),
+        )
     }
 
     /// The index of the first cause that explains a difference.
@@ -50,10 +59,16 @@ impl Case {
     fn explains(&self, difference: &Difference) -> bool {
         let statement = format!("[{}] {}", difference.feature, difference.statement);
         let texts = [&statement, &difference.postgresql, &difference.partita];
-        let matches = self.patterns.iter().zip(texts).all(|(regex, text)| regex.as_ref().is_none_or(|regex| regex.is_match(text)));
+        let matches = self
+            .patterns
+            .iter()
+            .zip(texts)
+            .all(|(regex, text)| regex.as_ref().is_none_or(|regex| regex.is_match(text)));
         let answers = &difference.answers;
         let has_error = answers.postgresql.error.is_some() || answers.partita.error.is_some();
-        matches && answers.partita.lost.is_none() && self.tolerance.map_or(has_error, |tolerance| !has_error && tolerance.covers(answers))
+        matches
+            && answers.partita.lost.is_none()
+            && self.tolerance.map_or(has_error, |tolerance| !has_error && tolerance.covers(answers))
     }
 }
 
@@ -64,9 +79,18 @@ fn cause(lines: &[&str]) -> Cause {
 
 fn case(line: &str) -> Case {
     let parts: Vec<&str> = line.split(" ### ").map(str::trim).collect();
-    assert!(matches!(parts.len(), 3 | 4), "not STATEMENT ### POSTGRESQL ### PARTITA [### TOLERANCE]: {line}");
-    let regex = |part: &str| (part != "*").then(|| Regex::new(&format!("(?s){part}")).unwrap_or_else(|error| panic!("{line}: {error}")));
-    let tolerance = parts.get(3).map(|name| Tolerance::named(name).unwrap_or_else(|| panic!("unknown tolerance: {line}")));
+    assert!(
+        matches!(parts.len(), 3 | 4),
+        "not STATEMENT ### POSTGRESQL ### PARTITA [### TOLERANCE]: {line}"
+    );
+    let regex = |part: &str| {
+        (part != "*").then(|| {
+            Regex::new(&format!("(?s){part}")).unwrap_or_else(|error| panic!("{line}: {error}"))
+        })
+    };
+    let tolerance = parts
+        .get(3)
+        .map(|name| Tolerance::named(name).unwrap_or_else(|| panic!("unknown tolerance: {line}")));
     Case { patterns: [regex(parts[0]), regex(parts[1]), regex(parts[2])], tolerance }
 }
 
@@ -82,9 +106,18 @@ mod tests {
     const FLOAT8: u32 = 701;
     const NUMERIC: u32 = 1700;
 
-    fn is_excused(known: &Known, feature: &str, sql: &str, ty: u32, postgresql: &[&str], partita: &[&str]) -> bool {
-        let statement =
-            Statement { protocol: Protocol::Simple, ..Statement::new(feature, sql.to_owned(), vec![], &mut Random::new(1, "")) };
+    fn is_excused(
+        known: &Known,
+        feature: &str,
+        sql: &str,
+        ty: u32,
+        postgresql: &[&str],
+        partita: &[&str],
+    ) -> bool {
+        let statement = Statement {
+            protocol: Protocol::Simple,
+            ..Statement::new(feature, sql.to_owned(), vec![], &mut Random::new(1, ""))
+        };
         let answers = answers(ty, false, postgresql, partita);
         let mut report = Report::default();
         report.add(&statement, &answers.postgresql, &answers.partita);
@@ -99,7 +132,12 @@ mod tests {
         assert!(excused("SELECT sum(DISTINCT n) FROM g", NUMERIC, "4.4", "4.40"));
         assert!(!excused("SELECT stddev(f) FROM g", FLOAT8, "0.3", "0.3000001"));
         assert!(!excused("SELECT sum(f) FROM g", FLOAT8, "33.5", "34"));
-        assert!(!excused("SELECT sum(a) FROM g", INT8, "7000000000000000000", "7000000000000000001"));
+        assert!(!excused(
+            "SELECT sum(a) FROM g",
+            INT8,
+            "7000000000000000000",
+            "7000000000000000001"
+        ));
         assert!(!excused("SELECT sum(n) FROM g", NUMERIC, "4.4", "4.40"));
         assert!(!excused("SELECT avg(DISTINCT n) FROM g", NUMERIC, "4.4", "4.5"));
         assert!(!excused("SELECT max(n) FROM g", NUMERIC, "4.4", "2.25"));
@@ -108,10 +146,23 @@ mod tests {
     #[test]
     fn wrong_cube_roots_and_set_operations_are_not_excused() {
         let known = Known::read();
-        let root = |found| is_excused(&known, "9.3 mathematics", "SELECT cbrt(27)", FLOAT8, &["3"], &[found]);
+        let root = |found| {
+            is_excused(&known, "9.3 mathematics", "SELECT cbrt(27)", FLOAT8, &["3"], &[found])
+        };
         assert!(root("3.0000000000000004") && !root("3.0001"));
-        let union = |found| is_excused(&known, "SELECT: set operations", "SELECT n FROM g UNION SELECT 0", NUMERIC, &["0", "1"], found);
-        assert!(union(&["0.00", "1"]) && !union(&["0", "2"]) && !union(&["0"]) && !union(&["1", "0"]));
+        let union = |found| {
+            is_excused(
+                &known,
+                "SELECT: set operations",
+                "SELECT n FROM g UNION SELECT 0",
+                NUMERIC,
+                &["0", "1"],
+                found,
+            )
+        };
+        assert!(
+            union(&["0.00", "1"]) && !union(&["0", "2"]) && !union(&["0"]) && !union(&["1", "0"])
+        );
     }
 
     #[test]
@@ -122,7 +173,9 @@ mod tests {
 
     #[test]
     fn the_compatibility_page_lists_every_cause() {
-        let page = std::fs::read_to_string(crate::workspace_directory().join("docs/compatibility.md")).unwrap();
+        let page =
+            std::fs::read_to_string(crate::workspace_directory().join("docs/compatibility.md"))
+                .unwrap();
         for cause in Known::read().0 {
             assert!(page.contains(&cause.title), "docs/compatibility.md lacks: {}", cause.title);
         }

@@ -9,7 +9,8 @@ use postgres_protocol::message::frontend;
 use super::statement::{Protocol, Statement};
 use crate::client::{Address, Client, Report};
 
-/// How many statements are under way at a time: few enough for what is sent to fit in a socket's buffer, so that nobody waits for nobody.
+/// How many statements are under way at a time: few enough for what is sent to fit in a socket's
+/// buffer, so that nobody waits for nobody.
 const BATCH: usize = 32;
 const TEXT: i16 = 0;
 const BINARY: i16 = 1;
@@ -91,7 +92,8 @@ fn write(statement: &Statement, out: &mut BytesMut) {
         buffer.extend_from_slice(value.as_bytes());
         Ok(IsNull::No)
     };
-    frontend::bind("", "", [TEXT], &statement.parameters, value, [format], out).unwrap_or_else(|_| panic!("a value that is too long"));
+    frontend::bind("", "", [TEXT], &statement.parameters, value, [format], out)
+        .unwrap_or_else(|_| panic!("a value that is too long"));
     frontend::execute("", 0, out).unwrap();
     frontend::sync(out);
 }
@@ -114,15 +116,24 @@ fn read(client: &mut Client) -> Outcome {
 /// Takes a message; true for the last.
 fn take(message: Message, outcome: &mut Outcome) -> std::io::Result<bool> {
     match message {
-        Message::ParameterDescription(body) => outcome.parameters = Some(body.parameters().collect()?),
+        Message::ParameterDescription(body) => {
+            outcome.parameters = Some(body.parameters().collect()?)
+        }
         Message::RowDescription(body) => {
             let column = |f: postgres_protocol::message::backend::Field<'_>| {
-                Ok(Column { name: f.name().to_owned(), type_oid: f.type_oid(), typmod: f.type_modifier() })
+                Ok(Column {
+                    name: f.name().to_owned(),
+                    type_oid: f.type_oid(),
+                    typmod: f.type_modifier(),
+                })
             };
             outcome.columns = Some(body.fields().map(column).collect()?);
         }
         Message::DataRow(body) => {
-            let row = body.ranges().map(|range| Ok(range.map(|range| body.buffer()[range].to_vec()))).collect()?;
+            let row = body
+                .ranges()
+                .map(|range| Ok(range.map(|range| body.buffer()[range].to_vec())))
+                .collect()?;
             outcome.rows.push(row);
         }
         Message::CommandComplete(body) => body.tag()?.clone_into(&mut outcome.tag),

@@ -10,7 +10,9 @@ pub struct Random(StdRng);
 impl Random {
     /// For one purpose: what one purpose asks for does not change the choices of another.
     pub fn new(seed: u64, purpose: &str) -> Self {
-        let mix = purpose.bytes().fold(seed ^ 0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        let mix = purpose.bytes().fold(seed ^ 0xcbf2_9ce4_8422_2325, |hash, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+        });
         Self(StdRng::seed_from_u64(mix))
     }
 

@@ -52,26 +52,42 @@ pub struct Report {
 impl Report {
     /// Compares what two servers answered to one statement.
     pub fn add(&mut self, statement: &Statement, postgresql: &Outcome, partita: &Outcome) {
-        if postgresql.lost.is_some() || postgresql.error.as_ref().is_some_and(|error| error.code == CANCELED) {
+        if postgresql.lost.is_some()
+            || postgresql.error.as_ref().is_some_and(|error| error.code == CANCELED)
+        {
             return;
         }
         let count = self.counts.entry(statement.feature.clone()).or_default();
         count.tried += 1;
-        let (mut expected, mut found) =
-            (comparable(statement, postgresql, &BTreeMap::new()), comparable(statement, partita, &self.user_types));
+        let (mut expected, mut found) = (
+            comparable(statement, postgresql, &BTreeMap::new()),
+            comparable(statement, partita, &self.user_types),
+        );
         align_errors(&mut expected, &mut found);
         if expected == found {
             count.equal += 1;
             return;
         }
         let code = |outcome: &Outcome| outcome.error.as_ref().map(|error| error.code.clone());
-        let refused = code(partita).as_deref() == Some(NOT_SUPPORTED) && code(postgresql).as_deref() != Some(NOT_SUPPORTED);
+        let refused = code(partita).as_deref() == Some(NOT_SUPPORTED)
+            && code(postgresql).as_deref() != Some(NOT_SUPPORTED);
         *(if refused { &mut count.refused } else { &mut count.different }) += 1;
         let (feature, statement_shown) = (statement.feature.clone(), statement.shown());
         let (postgresql, partita) = (shown(&expected), shown(&found));
-        let answers =
-            Answers { postgresql: expected, partita: found, binary: statement.protocol == Protocol::Binary, ordered: statement.ordered };
-        self.differences.push(Difference { feature, statement: statement_shown, postgresql, partita, refused, answers });
+        let answers = Answers {
+            postgresql: expected,
+            partita: found,
+            binary: statement.protocol == Protocol::Binary,
+            ordered: statement.ordered,
+        };
+        self.differences.push(Difference {
+            feature,
+            statement: statement_shown,
+            postgresql,
+            partita,
+            refused,
+            answers,
+        });
     }
 
     /// The differences that no cause names.
@@ -81,7 +97,10 @@ impl Report {
 
     /// The part of docs/compatibility.md.
     pub fn markdown(&self, known: &Known, signatures: &Signatures) -> String {
-        let mut out = format!("{BEGIN}\n\n| Feature | Statements | Equal | Different | Refused |\n| --- | ---: | ---: | ---: | ---: |\n");
+        let mut out = format!(
+            "{BEGIN}\n\n| Feature | Statements | Equal | Different | Refused |\n| --- | ---: | \
+             ---: | ---: | ---: |\n"
+        );
         let mut sum = Count::default();
         for (feature, count) in self.in_order() {
             line(&mut out, feature, count);
@@ -95,19 +114,35 @@ impl Report {
         for cause in self.differences.iter().filter_map(|difference| known.cause_of(difference)) {
             by_cause[cause] += 1;
         }
-        out.push_str("\nThe causes follow. A count of 0 means that only other seeds show the difference.\n\n| Cause | Statements |\n| --- | ---: |\n");
-        let mut causes: Vec<(usize, &str)> =
-            by_cause.into_iter().zip(&known.0).map(|(count, cause)| (count, cause.title.as_str())).collect();
+        out.push_str(
+            "\nThe causes follow. A count of 0 means that only other seeds show the \
+             difference.\n\n| Cause | Statements |\n| --- | ---: |\n",
+        );
+        let mut causes: Vec<(usize, &str)> = by_cause
+            .into_iter()
+            .zip(&known.0)
+            .map(|(count, cause)| (count, cause.title.as_str()))
+            .collect();
         causes.sort_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(b.1)));
         for (count, title) in causes {
             _ = writeln!(out, "| {title} | {count} |");
         }
-        out.push_str("\nThe statements do not call these functions from chapter 9 of PostgreSQL's manual:\n\n");
+        out.push_str(
+            "\nThe statements do not call these functions from chapter 9 of PostgreSQL's \
+             manual:\n\n",
+        );
         for (reason, names) in &signatures.left_out {
-            let names: Vec<String> = names.iter().flat_map(|line| line.split(' ')).map(|name| format!("`{name}`")).collect();
+            let names: Vec<String> = names
+                .iter()
+                .flat_map(|line| line.split(' '))
+                .map(|name| format!("`{name}`"))
+                .collect();
             _ = writeln!(out, "- {reason}: {}", names.join(", "));
         }
-        out.push_str("- Functions for text search (covered by tests/slt/text_search), XML, large objects and server administration\n");
+        out.push_str(
+            "- Functions for text search (covered by tests/slt/text_search), XML, large objects \
+             and server administration\n",
+        );
         _ = write!(out, "\n{END}");
         out
     }
@@ -115,10 +150,14 @@ impl Report {
     /// Sections of the manual by number, then the rest by name.
     fn in_order(&self) -> Vec<(&str, Count)> {
         let key = |name: &str| {
-            let number = name.strip_prefix("9.").and_then(|rest| rest.split(' ').next()).and_then(|number| number.parse::<u32>().ok());
+            let number = name
+                .strip_prefix("9.")
+                .and_then(|rest| rest.split(' ').next())
+                .and_then(|number| number.parse::<u32>().ok());
             (number.unwrap_or(u32::MAX), name.to_owned())
         };
-        let mut all: Vec<(&str, Count)> = self.counts.iter().map(|(name, count)| (name.as_str(), *count)).collect();
+        let mut all: Vec<(&str, Count)> =
+            self.counts.iter().map(|(name, count)| (name.as_str(), *count)).collect();
         all.sort_by_key(|(name, _)| key(name));
         all
     }
@@ -126,9 +165,16 @@ impl Report {
 
 /// PostgreSQL's numbers of the user types by Partita's.
 pub fn user_types(postgresql: &mut Client, partita: &mut Client) -> BTreeMap<u32, u32> {
-    let sql = "SELECT oid, typname FROM pg_type WHERE oid >= 16384 AND (typtype = 'e' OR typelem IN (SELECT oid FROM pg_type WHERE typtype = 'e')) ORDER BY typname";
+    let sql = "SELECT oid, typname FROM pg_type WHERE oid >= 16384 AND (typtype = 'e' OR typelem \
+               IN (SELECT oid FROM pg_type WHERE typtype = 'e')) ORDER BY typname";
     let ask = |client: &mut Client| -> Vec<u32> {
-        client.execute(sql).unwrap().rows.iter().map(|row| row[0].as_deref().unwrap().parse().unwrap()).collect()
+        client
+            .execute(sql)
+            .unwrap()
+            .rows
+            .iter()
+            .map(|row| row[0].as_deref().unwrap().parse().unwrap())
+            .collect()
     };
     let expected = ask(postgresql);
     ask(partita).into_iter().zip(expected).collect()
@@ -136,13 +182,19 @@ pub fn user_types(postgresql: &mut Client, partita: &mut Client) -> BTreeMap<u32
 
 /// Puts a new table in the place of the old one.
 pub fn replace_table(document: &str, table: &str) -> String {
-    let (before, rest) = document.split_once(BEGIN).unwrap_or_else(|| panic!("the document has no line {BEGIN}"));
-    let (_, after) = rest.split_once(END).unwrap_or_else(|| panic!("the document has no line {END}"));
+    let (before, rest) =
+        document.split_once(BEGIN).unwrap_or_else(|| panic!("the document has no line {BEGIN}"));
+    let (_, after) =
+        rest.split_once(END).unwrap_or_else(|| panic!("the document has no line {END}"));
     format!("{before}{table}{after}")
 }
 
 fn line(out: &mut String, feature: &str, count: Count) {
-    _ = writeln!(out, "| {feature} | {} | {} | {} | {} |", count.tried, count.equal, count.different, count.refused);
+    _ = writeln!(
+        out,
+        "| {feature} | {} | {} | {} | {} |",
+        count.tried, count.equal, count.different, count.refused
+    );
 }
 
 /// An error of constants may come before the statement is described, or after.
@@ -171,7 +223,8 @@ fn comparable(statement: &Statement, outcome: &Outcome, types: &BTreeMap<u32, u3
         (error.schema, error.table, error.column, error.constraint) = (None, None, None, None);
         error.severity.clear();
         outcome.rows.clear();
-        // In the simple protocol an error of the first row may come before or after the description of the rows.
+        // In the simple protocol an error of the first row may come before or after the description
+        // of the rows.
         if statement.protocol == Protocol::Simple {
             outcome.columns = None;
         }
@@ -191,16 +244,25 @@ fn shown(outcome: &Outcome) -> String {
     if let Some(error) = &outcome.error {
         _ = write!(out, "{error} ");
     }
-    if let Some(parameters) = outcome.parameters.as_ref().filter(|parameters| !parameters.is_empty()) {
+    if let Some(parameters) =
+        outcome.parameters.as_ref().filter(|parameters| !parameters.is_empty())
+    {
         _ = write!(out, "parameters {parameters:?} ");
     }
     if let Some(columns) = &outcome.columns {
-        let columns: Vec<String> = columns.iter().map(|c| format!("{} {}/{}", c.name, c.type_oid, c.typmod)).collect();
+        let columns: Vec<String> =
+            columns.iter().map(|c| format!("{} {}/{}", c.name, c.type_oid, c.typmod)).collect();
         _ = write!(out, "columns [{}] ", columns.join(", "));
     }
     if outcome.error.is_none() {
-        let cell = |cell: &Option<Vec<u8>>| cell.as_ref().map_or_else(|| "NULL".to_owned(), |cell| cell_shown(cell));
-        let rows: Vec<String> = outcome.rows.iter().map(|row| row.iter().map(cell).collect::<Vec<_>>().join(", ")).collect();
+        let cell = |cell: &Option<Vec<u8>>| {
+            cell.as_ref().map_or_else(|| "NULL".to_owned(), |cell| cell_shown(cell))
+        };
+        let rows: Vec<String> = outcome
+            .rows
+            .iter()
+            .map(|row| row.iter().map(cell).collect::<Vec<_>>().join(", "))
+            .collect();
         _ = write!(out, "{} ({})", outcome.tag, rows.join("; "));
     }
     if out.len() > SHOWN_BYTES_MAX {

@@ -1,4 +1,5 @@
-//! The functions, operators, casts and aggregates that PostgreSQL's catalogs list, and the section of the manual that each counts for.
+//! The functions, operators, casts and aggregates that PostgreSQL's catalogs list, and the section
+//! of the manual that each counts for.
 
 use std::collections::BTreeMap;
 
@@ -65,14 +66,17 @@ const POLYMORPHIC: [&str; 11] = [
     "any[]",
 ];
 
-const TYPE_NAME: &str =
-    "(SELECT CASE WHEN t.typelem <> 0 AND t.typlen = -1 THEN (SELECT typname FROM pg_type e WHERE e.oid = t.typelem)::text || '[]'
-    WHEN t.typname = 'char' THEN '\"char\"' ELSE t.typname::text END FROM pg_type t WHERE t.oid = x.o)";
+const TYPE_NAME: &str = "(SELECT CASE WHEN t.typelem <> 0 AND t.typlen = -1 THEN (SELECT typname \
+                         FROM pg_type e WHERE e.oid = t.typelem)::text || '[]'
+    WHEN t.typname = 'char' THEN '\"char\"' ELSE t.typname::text END FROM pg_type t WHERE t.oid = \
+                         x.o)";
 
 impl Signatures {
     /// Asks PostgreSQL.
     pub fn read(client: &mut Client, values: &Values) -> Self {
-        let takes = |signature: &Signature| signature.args.iter().all(|ty| values.has(ty) || POLYMORPHIC.contains(&ty.as_str()));
+        let takes = |signature: &Signature| {
+            signature.args.iter().all(|ty| values.has(ty) || POLYMORPHIC.contains(&ty.as_str()))
+        };
         let text = super::data("functions.txt");
         let sections = super::sections(&text);
         let mut section_of: BTreeMap<&str, &str> = BTreeMap::new();
@@ -90,12 +94,19 @@ impl Signatures {
         }
         let functions = functions(client);
         for name in section_of.keys() {
-            assert!(functions.iter().any(|f| f.name == *name), "PostgreSQL has no function {name}, which functions.txt names");
+            assert!(
+                functions.iter().any(|f| f.name == *name),
+                "PostgreSQL has no function {name}, which functions.txt names"
+            );
         }
         let named = |name: &str| {
-            section_of.contains_key(name) || left_out.iter().any(|(_, names): &(String, Vec<String>)| names.iter().any(|n| n == name))
+            section_of.contains_key(name)
+                || left_out
+                    .iter()
+                    .any(|(_, names): &(String, Vec<String>)| names.iter().any(|n| n == name))
         };
-        let mut internal: Vec<&str> = functions.iter().map(|f| f.name.as_str()).filter(|name| !named(name)).collect();
+        let mut internal: Vec<&str> =
+            functions.iter().map(|f| f.name.as_str()).filter(|name| !named(name)).collect();
         internal.dedup();
         let internal = internal.len();
         let mut calls: Vec<Signature> = Vec::new();
@@ -113,10 +124,13 @@ impl Signatures {
 fn functions(client: &mut Client) -> Vec<Signature> {
     let sql = format!(
         "SELECT proname, prokind, proretset, provariadic <> 0, pronargdefaults,
-            array_to_string(ARRAY(SELECT {TYPE_NAME} FROM unnest(proargtypes) WITH ORDINALITY x(o, n) ORDER BY n), ','),
-            coalesce((SELECT aggnumdirectargs FROM pg_aggregate a WHERE a.aggfnoid = p.oid AND aggkind <> 'n'), -1),
+            array_to_string(ARRAY(SELECT {TYPE_NAME} FROM unnest(proargtypes) WITH ORDINALITY x(o, \
+         n) ORDER BY n), ','),
+            coalesce((SELECT aggnumdirectargs FROM pg_aggregate a WHERE a.aggfnoid = p.oid AND \
+         aggkind <> 'n'), -1),
             (SELECT {TYPE_NAME} FROM (SELECT prorettype) x(o))
-         FROM pg_proc p WHERE pronamespace = 'pg_catalog'::regnamespace AND prokind <> 'p' ORDER BY 1, 6"
+         FROM pg_proc p WHERE pronamespace = 'pg_catalog'::regnamespace AND prokind <> 'p' ORDER \
+         BY 1, 6"
     );
     let read = |row: Vec<Option<String>>| {
         let cell = |at: usize| row[at].clone().unwrap_or_default();
@@ -144,7 +158,8 @@ fn functions(client: &mut Client) -> Vec<Signature> {
 
 fn operators(client: &mut Client) -> Vec<Signature> {
     let sql = format!(
-        "SELECT oprname, array_to_string(ARRAY(SELECT {TYPE_NAME} FROM unnest(ARRAY[oprleft, oprright]) WITH ORDINALITY x(o, n) WHERE o <> 0 ORDER BY n), ','),
+        "SELECT oprname, array_to_string(ARRAY(SELECT {TYPE_NAME} FROM unnest(ARRAY[oprleft, \
+         oprright]) WITH ORDINALITY x(o, n) WHERE o <> 0 ORDER BY n), ','),
             (SELECT {TYPE_NAME} FROM (SELECT oprresult) x(o))
          FROM pg_operator WHERE oprnamespace = 'pg_catalog'::regnamespace ORDER BY 1, 2"
     );

@@ -37,7 +37,11 @@ impl Settings {
                 "SET bytea_output = 'escape'",
                 "SET extra_float_digits = 0",
             ],
-            Self::Third => &["SET timezone = 'Europe/Berlin'", "SET datestyle = 'German, YMD'", "SET intervalstyle = 'iso_8601'"],
+            Self::Third => &[
+                "SET timezone = 'Europe/Berlin'",
+                "SET datestyle = 'German, YMD'",
+                "SET intervalstyle = 'iso_8601'",
+            ],
         }
     }
 }
@@ -57,14 +61,26 @@ pub struct Statement {
 
 impl Statement {
     /// A statement with the way it is sent chosen at random.
-    pub fn new(feature: &str, sql: String, parameters: Vec<Option<String>>, random: &mut Random) -> Self {
+    pub fn new(
+        feature: &str,
+        sql: String,
+        parameters: Vec<Option<String>>,
+        random: &mut Random,
+    ) -> Self {
         let protocol = match random.below(20) {
             0..=7 if parameters.is_empty() => Protocol::Simple,
             // Arrays in binary hold the numbers of user types, which are the servers' own.
             8..=11 if !sql.contains("mood") => Protocol::Binary,
             _ => Protocol::Extended,
         };
-        Self { feature: feature.to_owned(), sql, parameters, protocol, settings: Settings::Default, ordered: true }
+        Self {
+            feature: feature.to_owned(),
+            sql,
+            parameters,
+            protocol,
+            settings: Settings::Default,
+            ordered: true,
+        }
     }
 
     /// The same in a session of other settings.
@@ -88,7 +104,11 @@ impl Statement {
             Protocol::Extended => "extended",
             Protocol::Binary => "binary",
         };
-        let settings = if self.settings == Settings::Default { String::new() } else { format!(" {:?}", self.settings) };
+        let settings = if self.settings == Settings::Default {
+            String::new()
+        } else {
+            format!(" {:?}", self.settings)
+        };
         if self.parameters.is_empty() {
             format!("{} ({how}{settings})", self.sql)
         } else {

@@ -1,4 +1,5 @@
-//! The ways in which a known difference may let two successful results differ. Everything else in them must be equal.
+//! The ways in which a known difference may let two successful results differ. Everything else in
+//! them must be equal.
 
 use std::sync::LazyLock;
 
@@ -31,7 +32,8 @@ pub struct Answers {
 pub enum Tolerance {
     /// `floats within R`: finite floats differ by at most R times the larger magnitude.
     Floats(f64),
-    /// `numeric scale`: numerics, also in arrays and JSON, are equal but for trailing zeros after the point.
+    /// `numeric scale`: numerics, also in arrays and JSON, are equal but for trailing zeros after
+    /// the point.
     NumericScale,
     /// `type modifiers`: of the result columns.
     TypeModifiers,
@@ -39,9 +41,11 @@ pub enum Tolerance {
     SignOfNan,
     /// `array null flag`: the flag in the header of a binary array.
     ArrayNullFlag,
-    /// `user OIDs`: a binary `regclass` of a user's table, or the element type of a binary array of a user-defined type.
+    /// `user OIDs`: a binary `regclass` of a user's table, or the element type of a binary array of
+    /// a user-defined type.
     UserOids,
-    /// `any values`: only the columns and the number of rows are compared. For cases that name the arguments at fault.
+    /// `any values`: only the columns and the number of rows are compared. For cases that name the
+    /// arguments at fault.
     AnyValues,
 }
 
@@ -61,20 +65,26 @@ impl Tolerance {
 
     /// Whether two successful answers differ in nothing but this.
     pub fn covers(self, answers: &Answers) -> bool {
-        let [mut expected, mut found] = [&answers.postgresql, &answers.partita].map(|outcome| self.normalized(outcome, answers));
-        let (expected_rows, found_rows) = (std::mem::take(&mut expected.rows), std::mem::take(&mut found.rows));
+        let [mut expected, mut found] = [&answers.postgresql, &answers.partita]
+            .map(|outcome| self.normalized(outcome, answers));
+        let (expected_rows, found_rows) =
+            (std::mem::take(&mut expected.rows), std::mem::take(&mut found.rows));
         let types = column_types(&expected);
         let same_cell = |a: Option<&[u8]>, b: Option<&[u8]>, ty: u32| match (self, a, b) {
             (Self::AnyValues, ..) => true,
-            (Self::Floats(bound), Some(a), Some(b)) if a != b => {
-                float(a, ty, answers.binary).zip(float(b, ty, answers.binary)).is_some_and(|(a, b)| are_close(a, b, bound))
-            }
+            (Self::Floats(bound), Some(a), Some(b)) if a != b => float(a, ty, answers.binary)
+                .zip(float(b, ty, answers.binary))
+                .is_some_and(|(a, b)| are_close(a, b, bound)),
             _ => a == b,
         };
         expected == found
             && expected_rows.len() == found_rows.len()
             && expected_rows.iter().zip(&found_rows).all(|(a, b)| {
-                a.len() == b.len() && a.iter().zip(b).zip(&types).all(|((a, b), ty)| same_cell(a.as_deref(), b.as_deref(), *ty))
+                a.len() == b.len()
+                    && a.iter()
+                        .zip(b)
+                        .zip(&types)
+                        .all(|((a, b), ty)| same_cell(a.as_deref(), b.as_deref(), *ty))
             })
     }
 
@@ -97,20 +107,31 @@ impl Tolerance {
     }
 
     fn normalize_value(self, value: &mut Vec<u8>, ty: u32, binary: bool) {
-        static TRAILING_ZEROS: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\.0+\b|(\.\d*[1-9])0+\b").unwrap());
+        static TRAILING_ZEROS: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new(r"\.0+\b|(\.\d*[1-9])0+\b").unwrap());
         let is_user_oid = |at| word(value, at).is_some_and(|oid| oid >= FIRST_USER_OID);
         match (self, ty, binary) {
-            (Self::NumericScale, NUMERIC | NUMERIC_ARRAY, false) | (Self::NumericScale, JSON | JSONB, _) => {
+            (Self::NumericScale, NUMERIC | NUMERIC_ARRAY, false)
+            | (Self::NumericScale, JSON | JSONB, _) => {
                 *value = TRAILING_ZEROS.replace_all(value, &b"$1"[..]).into_owned();
             }
             (Self::NumericScale, NUMERIC, true) => erase_scale(value, 0),
-            (Self::NumericScale, NUMERIC_ARRAY, true) => {
-                array_elements(value).unwrap_or_default().into_iter().for_each(|at| erase_scale(value, at))
+            (Self::NumericScale, NUMERIC_ARRAY, true) => array_elements(value)
+                .unwrap_or_default()
+                .into_iter()
+                .for_each(|at| erase_scale(value, at)),
+            (Self::SignOfNan, _, true) if float(value, ty, binary).is_some_and(f64::is_nan) => {
+                value[0] &= 0x7f
             }
-            (Self::SignOfNan, _, true) if float(value, ty, binary).is_some_and(f64::is_nan) => value[0] &= 0x7f,
-            (Self::ArrayNullFlag, _, true) if array_elements(value).is_some() => value[4..8].fill(0),
+            (Self::ArrayNullFlag, _, true) if array_elements(value).is_some() => {
+                value[4..8].fill(0)
+            }
             (Self::UserOids, REGCLASS, true) if is_user_oid(0) => value.fill(0xff),
-            (Self::UserOids, FIRST_USER_OID.., true) if array_elements(value).is_some() && is_user_oid(8) => value[8..12].fill(0xff),
+            (Self::UserOids, FIRST_USER_OID.., true)
+                if array_elements(value).is_some() && is_user_oid(8) =>
+            {
+                value[8..12].fill(0xff)
+            }
             _ => {}
         }
     }
@@ -143,7 +164,8 @@ fn erase_scale(value: &mut [u8], at: usize) {
 
 /// The offsets of the non-NULL elements of a binary array; `None` if the value is not one.
 fn array_elements(value: &[u8]) -> Option<Vec<usize>> {
-    // The header holds the number of dimensions, the null flag and the element type, then a length and a lower bound for each dimension.
+    // The header holds the number of dimensions, the null flag and the element type, then a length
+    // and a lower bound for each dimension.
     let mut at = 12 + 8 * word(value, 0)? as usize;
     let mut elements = Vec::new();
     while at < value.len() {
@@ -167,14 +189,24 @@ pub(super) mod tests {
     use crate::differential::pipeline::Column;
 
     /// Two answers of one column, with a row for each value.
-    pub(in crate::differential) fn answers<V: AsRef<[u8]>>(ty: u32, binary: bool, postgresql: &[V], partita: &[V]) -> Answers {
+    pub(in crate::differential) fn answers<V: AsRef<[u8]>>(
+        ty: u32,
+        binary: bool,
+        postgresql: &[V],
+        partita: &[V],
+    ) -> Answers {
         let outcome = |values: &[V]| Outcome {
             columns: Some(vec![Column { name: "x".to_owned(), type_oid: ty, typmod: -1 }]),
             rows: values.iter().map(|value| vec![Some(value.as_ref().to_vec())]).collect(),
             tag: format!("SELECT {}", values.len()),
             ..Outcome::default()
         };
-        Answers { postgresql: outcome(postgresql), partita: outcome(partita), binary, ordered: true }
+        Answers {
+            postgresql: outcome(postgresql),
+            partita: outcome(partita),
+            binary,
+            ordered: true,
+        }
     }
 
     fn text(tolerance: Tolerance, ty: u32, a: &str, b: &str) -> bool {
@@ -182,7 +214,8 @@ pub(super) mod tests {
     }
 
     fn binary(tolerance: Tolerance, ty: u32, a: &[u32], b: &[u32]) -> bool {
-        let bytes = |words: &[u32]| words.iter().flat_map(|word| word.to_be_bytes()).collect::<Vec<u8>>();
+        let bytes =
+            |words: &[u32]| words.iter().flat_map(|word| word.to_be_bytes()).collect::<Vec<u8>>();
         tolerance.covers(&answers(ty, true, &[bytes(a)], &[bytes(b)]))
     }
 
@@ -192,7 +225,13 @@ pub(super) mod tests {
         assert!(text(close, FLOAT8, "0.3", "0.30000000000000004"));
         assert!(binary(close, FLOAT8, &[0x3ff0_0000, 0], &[0x3ff0_0000, 1]));
         assert!(!binary(close, FLOAT8, &[0x3ff0_0000, 0], &[0x3ff0_0001, 0]));
-        for (a, b) in [("0.3", "0.3000000001"), ("1", "-1"), ("0", "1e-300"), ("1", "NaN"), ("1e308", "Infinity")] {
+        for (a, b) in [
+            ("0.3", "0.3000000001"),
+            ("1", "-1"),
+            ("0", "1e-300"),
+            ("1", "NaN"),
+            ("1e308", "Infinity"),
+        ] {
             assert!(!text(close, FLOAT8, a, b), "{a} {b}");
         }
         assert!(!text(close, NUMERIC, "0.3", "0.30000000000000004"));
@@ -201,15 +240,23 @@ pub(super) mod tests {
     #[test]
     fn numerics_may_differ_only_in_trailing_zeros() {
         let scale = Tolerance::NumericScale;
-        assert!(text(scale, NUMERIC, "4.4", "4.40") && text(scale, NUMERIC_ARRAY, "{0,1.5}", "{0.00,1.50}"));
+        assert!(
+            text(scale, NUMERIC, "4.4", "4.40")
+                && text(scale, NUMERIC_ARRAY, "{0,1.5}", "{0.00,1.50}")
+        );
         for (a, b) in [("4.4", "4.04"), ("4.4", "4.401"), ("10", "1"), ("1.01", "11")] {
             assert!(!text(scale, NUMERIC, a, b), "{a} {b}");
         }
         // Two base-10000 digits: 4.4, 4.40 and 4.41.
-        let [short, long, other] = [(1, 4000), (2, 4000), (2, 4100)].map(|(scale, fraction)| [0x0002_0000, scale, 0x0004_0000 + fraction]);
+        let [short, long, other] = [(1, 4000), (2, 4000), (2, 4100)]
+            .map(|(scale, fraction)| [0x0002_0000, scale, 0x0004_0000 + fraction]);
         assert!(binary(scale, NUMERIC, &short, &long) && !binary(scale, NUMERIC, &short, &other));
-        let array = |element: [u32; 3]| [&[1, 1, NUMERIC, 2, 1, u32::MAX, 12][..], &element].concat();
-        assert!(binary(scale, NUMERIC_ARRAY, &array(short), &array(long)) && !binary(scale, NUMERIC_ARRAY, &array(short), &array(other)));
+        let array =
+            |element: [u32; 3]| [&[1, 1, NUMERIC, 2, 1, u32::MAX, 12][..], &element].concat();
+        assert!(
+            binary(scale, NUMERIC_ARRAY, &array(short), &array(long))
+                && !binary(scale, NUMERIC_ARRAY, &array(short), &array(other))
+        );
     }
 
     #[test]
@@ -219,7 +266,10 @@ pub(super) mod tests {
         assert!(!binary(Tolerance::ArrayNullFlag, 1007, &array(1, 23, 7), &array(0, 23, 8)));
         assert!(binary(Tolerance::UserOids, 16390, &array(0, 16391, 7), &array(0, 17000, 7)));
         assert!(!binary(Tolerance::UserOids, 16390, &array(0, 16391, 7), &array(0, 17000, 8)));
-        assert!(binary(Tolerance::UserOids, REGCLASS, &[16400], &[17000]) && !binary(Tolerance::UserOids, REGCLASS, &[1259], &[17000]));
+        assert!(
+            binary(Tolerance::UserOids, REGCLASS, &[16400], &[17000])
+                && !binary(Tolerance::UserOids, REGCLASS, &[1259], &[17000])
+        );
         assert!(binary(Tolerance::SignOfNan, FLOAT4, &[0xffc0_0000], &[0x7fc0_0000]));
         assert!(!binary(Tolerance::SignOfNan, FLOAT4, &[0xbf80_0000], &[0x3f80_0000]));
     }

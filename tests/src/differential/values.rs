@@ -17,7 +17,12 @@ impl Values {
     /// Reads the file.
     pub fn read() -> Self {
         let text = super::data("values.txt");
-        Self(super::sections(&text).into_iter().map(|(ty, lines)| (ty, lines.into_iter().map(unescape).collect())).collect())
+        Self(
+            super::sections(&text)
+                .into_iter()
+                .map(|(ty, lines)| (ty, lines.into_iter().map(unescape).collect()))
+                .collect(),
+        )
     }
 
     /// All types that have values.
@@ -52,8 +57,10 @@ impl Values {
 
     /// Creates the table and fills it.
     pub fn table(&self) -> Vec<String> {
-        let columns: Vec<String> = self.0.keys().map(|ty| format!("{} {}", column(ty), sql_name(ty))).collect();
-        let mut statements = vec![format!("CREATE TABLE {TABLE} (id int PRIMARY KEY, {})", columns.join(", "))];
+        let columns: Vec<String> =
+            self.0.keys().map(|ty| format!("{} {}", column(ty), sql_name(ty))).collect();
+        let mut statements =
+            vec![format!("CREATE TABLE {TABLE} (id int PRIMARY KEY, {})", columns.join(", "))];
         for row in 0..self.rows() {
             let value = |values: &Vec<String>| match row + 1 == self.rows() {
                 true => "NULL".to_owned(),
@@ -89,8 +96,14 @@ fn unescape(text: &str) -> String {
     let mut parts = text.split("\\u{");
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let (code, rest) = part.split_once('}').unwrap_or_else(|| panic!("no end of \\u{{ in {text}"));
-        out.push(u32::from_str_radix(code, 16).ok().and_then(char::from_u32).unwrap_or_else(|| panic!("no character {code}")));
+        let (code, rest) =
+            part.split_once('}').unwrap_or_else(|| panic!("no end of \\u{{ in {text}"));
+        out.push(
+            u32::from_str_radix(code, 16)
+                .ok()
+                .and_then(char::from_u32)
+                .unwrap_or_else(|| panic!("no character {code}")),
+        );
         out.push_str(rest);
     }
     out

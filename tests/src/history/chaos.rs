@@ -1,5 +1,5 @@
-//! What happens to a cluster while histories are made: processes are killed and started again, or paused for a while; some are started so that they
-//! die by themselves at a step of commit.
+//! What happens to a cluster while histories are made: processes are killed and started again, or
+//! paused for a while; some are started so that they die by themselves at a step of commit.
 
 use std::time::Duration;
 
@@ -19,15 +19,18 @@ pub struct Plan {
     pub away: std::ops::Range<u64>,
     /// How long a paused one stands still.
     pub paused: std::ops::Range<u64>,
-    /// How long one that is paused for longer than all time-outs stands still; one pause in eight is such.
+    /// How long one that is paused for longer than all time-outs stands still; one pause in eight
+    /// is such.
     pub paused_long: std::ops::Range<u64>,
 }
 
 impl Plan {
     /// For a minute's run.
-    pub const SHORT: Self = Self { calm: 100..1_500, away: 0..800, paused: 100..2_000, paused_long: 11_000..12_000 };
+    pub const SHORT: Self =
+        Self { calm: 100..1_500, away: 0..800, paused: 100..2_000, paused_long: 11_000..12_000 };
     /// For a long run.
-    pub const LONG: Self = Self { calm: 50..4_000, away: 0..3_000, paused: 50..5_000, paused_long: 11_000..25_000 };
+    pub const LONG: Self =
+        Self { calm: 50..4_000, away: 0..3_000, paused: 50..5_000, paused_long: 11_000..25_000 };
 }
 
 /// One of a cluster's processes.
@@ -39,14 +42,26 @@ enum Node {
 }
 
 /// Steps at which a process may be told to die, see `common::fail_point`.
-const WORKER_STEPS: [&str; 6] =
-    ["worker.before_vote", "worker.voted", "worker.before_decision", "worker.decided", "worker.before_commit", "worker.committed"];
-const COORDINATOR_STEPS: [&str; 4] = ["coordinator.before_votes", "coordinator.vote", "coordinator.voted", "coordinator.decided"];
+const WORKER_STEPS: [&str; 6] = [
+    "worker.before_vote",
+    "worker.voted",
+    "worker.before_decision",
+    "worker.decided",
+    "worker.before_commit",
+    "worker.committed",
+];
+const COORDINATOR_STEPS: [&str; 4] =
+    ["coordinator.before_votes", "coordinator.vote", "coordinator.voted", "coordinator.decided"];
 /// It dies one of the first times that it gets there.
 const TIMES_MAX: u32 = 40;
 
 /// Lets things happen until `length` is over; all processes run at the end. Answers what happened.
-pub fn disturb(cluster: &mut Cluster, plan: &Plan, random: &mut StdRng, goes_on: impl Fn() -> bool) -> Vec<String> {
+pub fn disturb(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    random: &mut StdRng,
+    goes_on: impl Fn() -> bool,
+) -> Vec<String> {
     let mut events = Vec::new();
     // Who may still die by itself.
     let mut armed: Vec<Node> = Vec::new();
@@ -95,7 +110,8 @@ fn process(cluster: &mut Cluster, node: Node) -> &mut crate::process::Process {
 /// Starts what has died by itself.
 fn revive(cluster: &mut Cluster, events: &mut Vec<String>) {
     let workers = (0..cluster.workers.len()).map(Node::Worker);
-    let nodes: Vec<Node> = workers.chain((0..cluster.coordinators.len()).map(Node::Coordinator)).collect();
+    let nodes: Vec<Node> =
+        workers.chain((0..cluster.coordinators.len()).map(Node::Coordinator)).collect();
     for node in nodes {
         if !process(cluster, node).is_running() {
             events.push(format!("{node:?} has died"));
@@ -116,7 +132,8 @@ fn die_at(node: Node, random: &mut StdRng) -> Option<String> {
 }
 
 fn restart(cluster: &mut Cluster, node: Node, die_at: Option<&str>) {
-    let environment: Vec<(&str, &str)> = die_at.iter().map(|step| ("PARTITA_FAIL_POINT", *step)).collect();
+    let environment: Vec<(&str, &str)> =
+        die_at.iter().map(|step| ("PARTITA_FAIL_POINT", *step)).collect();
     let started = match node {
         Node::Catalog => cluster.restart_catalog(),
         Node::Worker(at) => cluster.restart_worker_with(at, &environment),

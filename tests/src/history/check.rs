@@ -33,10 +33,12 @@ pub fn check(history: &History) -> Vec<Anomaly> {
 
 fn describe(history: &History, kind: Kind, cycle: &[(usize, Edge, usize)]) -> Anomaly {
     let count = history.transactions.len();
-    let transactions: Vec<usize> = cycle.iter().map(|(from, ..)| *from).filter(|from| *from < count).collect();
+    let transactions: Vec<usize> =
+        cycle.iter().map(|(from, ..)| *from).filter(|from| *from < count).collect();
     // Moments between two transactions are one edge.
     let edges = cycle.iter().filter(|(from, ..)| *from < count);
-    let what = edges.map(|(from, edge, _)| format!("{from} -{edge:?}->")).collect::<Vec<_>>().join(" ");
+    let what =
+        edges.map(|(from, edge, _)| format!("{from} -{edge:?}->")).collect::<Vec<_>>().join(" ");
     Anomaly { kind, transactions, what }
 }
 

@@ -24,7 +24,11 @@ impl<'a> Dependencies<'a> {
             history,
             writers: HashMap::new(),
             orders: HashMap::new(),
-            committed: history.transactions.iter().map(|t| t.outcome == Outcome::Committed).collect(),
+            committed: history
+                .transactions
+                .iter()
+                .map(|t| t.outcome == Outcome::Committed)
+                .collect(),
             anomalies: Vec::new(),
         };
         found.note_writers();
@@ -59,14 +63,20 @@ impl<'a> Dependencies<'a> {
         }
     }
 
-    /// A transaction without an answer whose append was seen has committed, and what it has read counts.
+    /// A transaction without an answer whose append was seen has committed, and what it has read
+    /// counts.
     fn settle_unknown(&mut self) {
-        let mut open: Vec<usize> = (0..self.committed.len()).filter(|at| self.committed[*at]).collect();
+        let mut open: Vec<usize> =
+            (0..self.committed.len()).filter(|at| self.committed[*at]).collect();
         while let Some(at) = open.pop() {
             for operation in &self.transaction(at).operations {
                 let Operation::Read { list, values } = operation else { continue };
-                for writer in values.iter().filter_map(|value| self.writers.get(&(*list, *value)).copied()) {
-                    if !self.committed[writer] && self.transaction(writer).outcome == Outcome::Unknown {
+                for writer in
+                    values.iter().filter_map(|value| self.writers.get(&(*list, *value)).copied())
+                {
+                    if !self.committed[writer]
+                        && self.transaction(writer).outcome == Outcome::Unknown
+                    {
                         self.committed[writer] = true;
                         open.push(writer);
                     }
@@ -76,7 +86,12 @@ impl<'a> Dependencies<'a> {
     }
 
     fn note_orders(&mut self) {
-        let committed = self.history.transactions.iter().zip(&self.committed).filter(|(_, committed)| **committed);
+        let committed = self
+            .history
+            .transactions
+            .iter()
+            .zip(&self.committed)
+            .filter(|(_, committed)| **committed);
         for operation in committed.flat_map(|(transaction, _)| &transaction.operations) {
             let Operation::Read { list, values } = operation else { continue };
             let longest = self.orders.entry(*list).or_insert(&[]);
@@ -114,17 +129,33 @@ impl<'a> Dependencies<'a> {
         if !order.starts_with(values) {
             let common = order.iter().zip(values).take_while(|(a, b)| a == b).count();
             let rest = |list: &[u64]| format!("{:?}", &list[common..list.len().min(common + 5)]);
-            let what = format!("list {list}: after {common} elements {} was read here and {} elsewhere", rest(values), rest(order));
+            let what = format!(
+                "list {list}: after {common} elements {} was read here and {} elsewhere",
+                rest(values),
+                rest(order)
+            );
             self.report(Kind::IncompatibleOrder, &[at], what);
         }
         for (place, value) in values.iter().enumerate() {
             if values[..place].contains(value) {
-                self.report(Kind::DuplicateElement, &[at], format!("list {list} has {value} twice"));
+                self.report(
+                    Kind::DuplicateElement,
+                    &[at],
+                    format!("list {list} has {value} twice"),
+                );
             }
             match self.writers.get(&(list, *value)).copied() {
-                None => self.report(Kind::GarbageRead, &[at], format!("nobody has appended {value} to list {list}")),
+                None => self.report(
+                    Kind::GarbageRead,
+                    &[at],
+                    format!("nobody has appended {value} to list {list}"),
+                ),
                 Some(writer) if self.transaction(writer).outcome == Outcome::Aborted => {
-                    self.report(Kind::G1a, &[at, writer], format!("{value} of list {list} was never committed"));
+                    self.report(
+                        Kind::G1a,
+                        &[at, writer],
+                        format!("{value} of list {list} was never committed"),
+                    );
                 }
                 Some(_) => {}
             }
@@ -132,21 +163,49 @@ impl<'a> Dependencies<'a> {
         let Some(last) = values.last() else { return };
         let Some(&writer) = self.writers.get(&(list, *last)) else { return };
         if writer != at && self.appends(writer, list).last() != Some(last) {
-            self.report(Kind::G1b, &[at, writer], format!("list {list} was read up to {last}, in the middle of a transaction"));
+            self.report(
+                Kind::G1b,
+                &[at, writer],
+                format!("list {list} was read up to {last}, in the middle of a transaction"),
+            );
         }
     }
 
-    /// A transaction sees its own appends at the end; one that keeps a snapshot sees nothing else that is new.
-    fn check_own(&mut self, at: usize, list: u32, values: &[u64], own: &[u64], before: Option<&[u64]>) {
+    /// A transaction sees its own appends at the end; one that keeps a snapshot sees nothing else
+    /// that is new.
+    fn check_own(
+        &mut self,
+        at: usize,
+        list: u32,
+        values: &[u64],
+        own: &[u64],
+        before: Option<&[u64]>,
+    ) {
         if !values.ends_with(own) {
-            self.report(Kind::Internal, &[at], format!("list {list} was read without the transaction's own {own:?} at its end"));
+            self.report(
+                Kind::Internal,
+                &[at],
+                format!("list {list} was read without the transaction's own {own:?} at its end"),
+            );
             return;
         }
         let others = &values[..values.len() - own.len()];
         let Some(before) = before else { return };
-        let is_right = if self.history.level == Level::ReadCommitted { others.starts_with(before) } else { others == before };
+        let is_right = if self.history.level == Level::ReadCommitted {
+            others.starts_with(before)
+        } else {
+            others == before
+        };
         if !is_right {
-            self.report(Kind::Internal, &[at], format!("list {list} had {} elements of others, and then {}", before.len(), others.len()));
+            self.report(
+                Kind::Internal,
+                &[at],
+                format!(
+                    "list {list} had {} elements of others, and then {}",
+                    before.len(),
+                    others.len()
+                ),
+            );
         }
     }
 
@@ -161,18 +220,28 @@ impl<'a> Dependencies<'a> {
     fn check_stale(&mut self) {
         let mut stale = Vec::new();
         // For each place of a list, which of the appends from there on was acknowledged first.
-        let first_ends: HashMap<u32, Vec<(u64, usize)>> =
-            self.orders.iter().map(|(list, order)| (*list, self.first_ends(*list, order))).collect();
+        let first_ends: HashMap<u32, Vec<(u64, usize)>> = self
+            .orders
+            .iter()
+            .map(|(list, order)| (*list, self.first_ends(*list, order)))
+            .collect();
         let mut newest: HashMap<u32, (u64, usize)> = HashMap::new();
-        for (at, transaction) in self.history.transactions.iter().enumerate().filter(|(at, _)| self.committed[*at]) {
+        for (at, transaction) in
+            self.history.transactions.iter().enumerate().filter(|(at, _)| self.committed[*at])
+        {
             for operation in &transaction.operations {
                 let Operation::Read { list, values } = operation else { continue };
                 let newest = newest.entry(*list).or_insert((transaction.began, at));
                 *newest = (*newest).max((transaction.began, at));
-                if let Some((ended, writer)) = first_ends.get(list).and_then(|ends| ends.get(values.len()))
+                if let Some((ended, writer)) =
+                    first_ends.get(list).and_then(|ends| ends.get(values.len()))
                     && *ended < transaction.began
                 {
-                    stale.push((at, *writer, format!("list {list} was read without what was acknowledged before")));
+                    stale.push((
+                        at,
+                        *writer,
+                        format!("list {list} was read without what was acknowledged before"),
+                    ));
                 }
             }
         }
@@ -182,7 +251,11 @@ impl<'a> Dependencies<'a> {
             let Some((began, reader)) = newest.get(list) else { continue };
             let is_seen = self.orders.get(list).is_some_and(|order| order.contains(value));
             if transaction.outcome == Outcome::Committed && transaction.ended < *began && !is_seen {
-                stale.push((*reader, *writer, format!("{value} was acknowledged, and nobody finds it in list {list}")));
+                stale.push((
+                    *reader,
+                    *writer,
+                    format!("{value} was acknowledged, and nobody finds it in list {list}"),
+                ));
             }
         }
         stale.sort_unstable();
@@ -191,33 +264,52 @@ impl<'a> Dependencies<'a> {
         }
     }
 
-    /// A commit that one read has seen is in every later read: of the same transaction, or of one that begins after the reader has ended.
+    /// A commit that one read has seen is in every later read: of the same transaction, or of one
+    /// that begins after the reader has ended.
     fn check_visible_in_part(&mut self) {
-        let readers: Vec<usize> = (0..self.committed.len()).filter(|at| self.committed[*at]).collect();
+        let readers: Vec<usize> =
+            (0..self.committed.len()).filter(|at| self.committed[*at]).collect();
         // For each writer, when the first of those that saw it ended, and who that was.
         let mut first_seen: HashMap<usize, (u64, usize)> = HashMap::new();
         for &at in &readers {
             let ended = (self.transaction(at).ended, at);
-            for writer in self.reads(at).flat_map(|(list, values)| self.other_writers(at, list, values)) {
-                first_seen.entry(writer).and_modify(|first| *first = ended.min(*first)).or_insert(ended);
+            for writer in
+                self.reads(at).flat_map(|(list, values)| self.other_writers(at, list, values))
+            {
+                first_seen
+                    .entry(writer)
+                    .and_modify(|first| *first = ended.min(*first))
+                    .or_insert(ended);
             }
         }
         let mut found = Vec::new();
         for at in readers {
             let (began, mut seen) = (self.transaction(at).began, HashSet::new());
             for (list, values) in self.reads(at) {
-                let missing = self.orders.get(&list).and_then(|order| order.strip_prefix(values)).unwrap_or_default();
+                let missing = self
+                    .orders
+                    .get(&list)
+                    .and_then(|order| order.strip_prefix(values))
+                    .unwrap_or_default();
                 let earlier = |writer: usize| match first_seen.get(&writer) {
                     _ if seen.contains(&writer) => Some([at, writer, at]),
                     Some((ended, reader)) if *ended < began => Some([at, writer, *reader]),
                     _ => None,
                 };
-                found.extend(self.other_writers(at, list, missing).find_map(earlier).map(|transactions| (transactions, list)));
+                found.extend(
+                    self.other_writers(at, list, missing)
+                        .find_map(earlier)
+                        .map(|transactions| (transactions, list)),
+                );
                 seen.extend(self.other_writers(at, list, values));
             }
         }
         for (transactions, list) in found {
-            self.report(Kind::VisibleInPart, &transactions, format!("list {list} was read without a commit that had been seen before"));
+            self.report(
+                Kind::VisibleInPart,
+                &transactions,
+                format!("list {list} was read without a commit that had been seen before"),
+            );
         }
     }
 
@@ -229,8 +321,16 @@ impl<'a> Dependencies<'a> {
     }
 
     /// Who, other than the reader, has appended these values.
-    fn other_writers(&self, reader: usize, list: u32, values: &[u64]) -> impl Iterator<Item = usize> {
-        values.iter().filter_map(move |value| self.writers.get(&(list, *value)).copied()).filter(move |writer| *writer != reader)
+    fn other_writers(
+        &self,
+        reader: usize,
+        list: u32,
+        values: &[u64],
+    ) -> impl Iterator<Item = usize> {
+        values
+            .iter()
+            .filter_map(move |value| self.writers.get(&(list, *value)).copied())
+            .filter(move |writer| *writer != reader)
     }
 
     fn first_ends(&self, list: u32, order: &[u64]) -> Vec<(u64, usize)> {
@@ -254,7 +354,8 @@ impl<'a> Dependencies<'a> {
     /// The graph of those that have committed. Nodes behind the transactions are moments.
     pub(crate) fn graph(&self) -> Graph {
         let count = self.history.transactions.len();
-        let mut ends: Vec<usize> = (0..count).filter(|at| self.transaction(*at).outcome == Outcome::Committed).collect();
+        let mut ends: Vec<usize> =
+            (0..count).filter(|at| self.transaction(*at).outcome == Outcome::Committed).collect();
         ends.sort_by_key(|at| self.transaction(*at).ended);
         let mut graph = Graph::new(count + ends.len());
         for (moment, at) in ends.iter().enumerate() {
@@ -264,7 +365,8 @@ impl<'a> Dependencies<'a> {
             }
         }
         for at in (0..count).filter(|at| self.committed[*at]) {
-            let before = ends.partition_point(|end| self.transaction(*end).ended < self.transaction(at).began);
+            let before = ends
+                .partition_point(|end| self.transaction(*end).ended < self.transaction(at).began);
             if before > 0 {
                 graph.add(count + before - 1, at, Edge::RealTime);
             }
@@ -272,7 +374,9 @@ impl<'a> Dependencies<'a> {
         }
         for (list, order) in &self.orders {
             for pair in order.windows(2) {
-                if let (Some(first), Some(second)) = (self.writers.get(&(*list, pair[0])), self.writers.get(&(*list, pair[1]))) {
+                if let (Some(first), Some(second)) =
+                    (self.writers.get(&(*list, pair[0])), self.writers.get(&(*list, pair[1])))
+                {
                     graph.add(*first, *second, Edge::WriteWrite);
                 }
             }
@@ -284,8 +388,11 @@ impl<'a> Dependencies<'a> {
         for operation in &self.transaction(at).operations {
             let Operation::Read { list, values } = operation else { continue };
             let is_own = |value: &u64| self.writers.get(&(*list, *value)) == Some(&at);
-            let others = values.len() - values.iter().rev().take_while(|value| is_own(value)).count();
-            if let Some(writer) = others.checked_sub(1).and_then(|last| self.writers.get(&(*list, values[last]))) {
+            let others =
+                values.len() - values.iter().rev().take_while(|value| is_own(value)).count();
+            if let Some(writer) =
+                others.checked_sub(1).and_then(|last| self.writers.get(&(*list, values[last])))
+            {
                 graph.add(*writer, at, Edge::WriteRead);
             }
             // The next element of somebody else: the own ones come from the same commit.

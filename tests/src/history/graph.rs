@@ -1,4 +1,5 @@
-//! Directed graphs whose edges have kinds: is there a cycle of certain kinds, and which is a short one?
+//! Directed graphs whose edges have kinds: is there a cycle of certain kinds, and which is a short
+//! one?
 
 use std::collections::VecDeque;
 
@@ -64,7 +65,9 @@ impl Graph {
     }
 
     fn next(&self, place: Place, kinds: Kinds) -> impl Iterator<Item = (Place, Edge)> + '_ {
-        let edges = self.edges[place / 2].iter().filter(move |(_, edge)| kinds.takes(*edge, place % 2 == 1));
+        let edges = self.edges[place / 2]
+            .iter()
+            .filter(move |(_, edge)| kinds.takes(*edge, place % 2 == 1));
         edges.map(|(to, edge)| (to * 2 + usize::from(*edge == Edge::ReadWrite), *edge))
     }
 
@@ -73,19 +76,35 @@ impl Graph {
         let components = self.components(kinds);
         let mut sizes = vec![0_usize; self.edges.len() * 2];
         components.iter().for_each(|component| sizes[*component] += 1);
-        let smallest = sizes.iter().enumerate().filter(|(_, size)| **size > 1).min_by_key(|(_, size)| **size)?.0;
+        let smallest = sizes
+            .iter()
+            .enumerate()
+            .filter(|(_, size)| **size > 1)
+            .min_by_key(|(_, size)| **size)?
+            .0;
         let places = (0..components.len()).filter(|place| components[*place] == smallest);
-        // A component may be large; a few of its places are enough to find a cycle that can be read.
+        // A component may be large; a few of its places are enough to find a cycle that can be
+        // read.
         const TRIED: usize = 200;
-        places.take(TRIED).filter_map(|place| self.shortest(place, kinds, &components)).min_by_key(Vec::len)
+        places
+            .take(TRIED)
+            .filter_map(|place| self.shortest(place, kinds, &components))
+            .min_by_key(Vec::len)
     }
 
     /// The shortest way from a place back to it.
-    fn shortest(&self, start: Place, kinds: Kinds, components: &[usize]) -> Option<Vec<(usize, Edge, usize)>> {
+    fn shortest(
+        &self,
+        start: Place,
+        kinds: Kinds,
+        components: &[usize],
+    ) -> Option<Vec<(usize, Edge, usize)>> {
         let mut came_from: Vec<Option<(Place, Edge)>> = vec![None; components.len()];
         let mut queue = VecDeque::from([start]);
         while let Some(place) = queue.pop_front() {
-            for (next, edge) in self.next(place, kinds).filter(|(next, _)| components[*next] == components[start]) {
+            for (next, edge) in
+                self.next(place, kinds).filter(|(next, _)| components[*next] == components[start])
+            {
                 if came_from[next].is_none() {
                     came_from[next] = Some((place, edge));
                     queue.push_back(next);
@@ -109,7 +128,8 @@ impl Graph {
     fn components(&self, kinds: Kinds) -> Vec<usize> {
         const UNSEEN: usize = usize::MAX;
         let count = self.edges.len() * 2;
-        let (mut index, mut low, mut component) = (vec![UNSEEN; count], vec![0; count], vec![UNSEEN; count]);
+        let (mut index, mut low, mut component) =
+            (vec![UNSEEN; count], vec![0; count], vec![UNSEEN; count]);
         let (mut stack, mut next_index, mut next_component) = (Vec::new(), 0, 0);
         for root in 0..count {
             if index[root] != UNSEEN {

@@ -1,4 +1,5 @@
-//! An operator who moves, splits and merges the partitions of the tables of [`super::run`] at random, salts their keys and changes their indexes.
+//! An operator who moves, splits and merges the partitions of the tables of [`super::run`] at
+//! random, salts their keys and changes their indexes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,7 +25,10 @@ pub const SWITCHES: [&[&str]; 3] = [
         "ALTER INDEX elements_list SET (maintenance = async)",
         "ALTER INDEX elements_list SET (scope = local)",
     ],
-    &["ALTER TABLE lists PARTITION BY HASH (id) WITH (partitions = 7)", "ALTER TABLE lists PARTITION BY HASH (id) WITH (partitions = 9)"],
+    &[
+        "ALTER TABLE lists PARTITION BY HASH (id) WITH (partitions = 7)",
+        "ALTER TABLE lists PARTITION BY HASH (id) WITH (partitions = 9)",
+    ],
 ];
 /// Between two of them. Partitions move only then.
 const SWITCH_PAUSE: Duration = Duration::from_millis(1_500);
@@ -34,27 +38,38 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// After this long the operator goes on, and leaves the plan running.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
-/// Goes on until `stop`, whatever fails, and for a while beyond it if nothing was done; returns the number of changes that it has seen done.
+/// Goes on until `stop`, whatever fails, and for a while beyond it if nothing was done; returns the
+/// number of changes that it has seen done.
 pub fn shuffle(addresses: &[Address], seed: u64, stop: &AtomicBool) -> usize {
     let (mut random, mut done) = (StdRng::seed_from_u64(seed), 0);
-    let mut attempt = || change(addresses.choose(&mut random).unwrap(), &mut random).unwrap_or(false);
+    let mut attempt =
+        || change(addresses.choose(&mut random).unwrap(), &mut random).unwrap_or(false);
     while wait::until(PAUSE, || stop.load(Ordering::Relaxed).then_some(())).is_none() {
         done += usize::from(attempt());
     }
-    if done > 0 { done } else { wait::until(RECOVERY_LIMIT, || attempt().then_some(1)).unwrap_or(0) }
+    if done > 0 {
+        done
+    } else {
+        wait::until(RECOVERY_LIMIT, || attempt().then_some(1)).unwrap_or(0)
+    }
 }
 
-/// Gives the tables what [`SWITCHES`] begin with. The accounts of a level stay spread over all partitions.
+/// Gives the tables what [`SWITCHES`] begin with. The accounts of a level stay spread over all
+/// partitions.
 pub fn prepare(client: &mut Client) -> Result<(), ClientError> {
     client.execute("CREATE INDEX elements_list ON elements (list)")?;
     client.execute("ALTER TABLE accounts PARTITION BY HASH (level) WITH (partitions = 9)")?;
-    (0..3).try_for_each(|level| client.execute(&format!("SELECT partita.salt_key('accounts', '{level}', 9)")).map(drop))
+    (0..3).try_for_each(|level| {
+        client.execute(&format!("SELECT partita.salt_key('accounts', '{level}', 9)")).map(drop)
+    })
 }
 
-/// Makes these changes until `stop`, whatever fails, and then one more; returns how many were done before that.
+/// Makes these changes until `stop`, whatever fails, and then one more; returns how many were done
+/// before that.
 pub fn switch(addresses: &[Address], changes: &[&str], stop: &AtomicBool) -> usize {
     let (mut done, mut turns) = (0, addresses.iter().cycle());
-    let mut attempt = |at: usize| Client::connect(turns.next().unwrap())?.execute(changes[at % changes.len()]);
+    let mut attempt =
+        |at: usize| Client::connect(turns.next().unwrap())?.execute(changes[at % changes.len()]);
     while wait::until(SWITCH_PAUSE, || stop.load(Ordering::Relaxed).then_some(())).is_none() {
         done += usize::from(attempt(done).is_ok());
     }
@@ -64,9 +79,11 @@ pub fn switch(addresses: &[Address], changes: &[&str], stop: &AtomicBool) -> usi
 
 /// Asserts that each index equals its table.
 pub fn check_indexes(address: &Address) {
-    let sql = "SELECT * FROM partita.verify_index('lists_alias') UNION ALL SELECT * FROM partita.verify_index('elements_list')";
+    let sql = "SELECT * FROM partita.verify_index('lists_alias') UNION ALL SELECT * FROM \
+               partita.verify_index('elements_list')";
     let faults = || Client::connect(address)?.execute(sql);
-    let faults = wait::until(RECOVERY_LIMIT, || faults().ok()).unwrap_or_else(|| faults().unwrap()).rows;
+    let faults =
+        wait::until(RECOVERY_LIMIT, || faults().ok()).unwrap_or_else(|| faults().unwrap()).rows;
     assert!(faults.is_empty(), "{faults:?}");
 }
 
@@ -75,12 +92,17 @@ fn change(address: &Address, random: &mut StdRng) -> Result<bool, ClientError> {
     client.set_limit(ANSWER_LIMIT);
     let relation = RELATIONS.choose(random).unwrap();
     let order = "substr(lower_bound, 6)::int NULLS FIRST";
-    let partitions =
-        format!("SELECT partition_id, group_id FROM partita.partitions WHERE relation = '{relation}'::regclass ORDER BY {order}");
+    let partitions = format!(
+        "SELECT partition_id, group_id FROM partita.partitions WHERE relation = \
+         '{relation}'::regclass ORDER BY {order}"
+    );
     let rows = client.execute(&partitions)?.rows;
-    let number = |place: usize, column: usize| rows[place][column].as_deref().unwrap().parse::<u64>().unwrap();
+    let number = |place: usize, column: usize| {
+        rows[place][column].as_deref().unwrap().parse::<u64>().unwrap()
+    };
     let place = random.random_range(0..rows.len());
-    let (id, other_worker) = (number(place, 0), (number(place, 1) + random.random_range(0..2)) % 3 + 1);
+    let (id, other_worker) =
+        (number(place, 0), (number(place, 1) + random.random_range(0..2)) % 3 + 1);
     let call = match random.random_range(0..4) {
         0 => format!("split_partition({id})"),
         1 if place > 0 => format!("merge_partitions({}, {id})", number(place - 1, 0)),

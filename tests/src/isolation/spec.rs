@@ -53,7 +53,9 @@ impl Spec {
         let mut spec = Self::default();
         let mut tokens = tokens(text).into_iter().peekable();
         while let Some(token) = tokens.next() {
-            let Token::Word(keyword) = token else { panic!("a block without a keyword: {token:?}") };
+            let Token::Word(keyword) = token else {
+                panic!("a block without a keyword: {token:?}")
+            };
             let mut block = || match tokens.next() {
                 Some(Token::Block(sql)) => sql,
                 other => panic!("{keyword} without its block, but {other:?}"),
@@ -65,17 +67,25 @@ impl Spec {
                 ("teardown", Some(session)) => session.teardown = Some(block()),
                 ("check", _) => spec.checks.push(block()),
                 ("step", session) => {
-                    let Some(Token::Word(name)) = tokens.next() else { panic!("a step without a name") };
-                    let Some(Token::Block(sql)) = tokens.next() else { panic!("step {name} without its block") };
+                    let Some(Token::Word(name)) = tokens.next() else {
+                        panic!("a step without a name")
+                    };
+                    let Some(Token::Block(sql)) = tokens.next() else {
+                        panic!("step {name} without its block")
+                    };
                     session.expect("a step belongs to a session").steps.push(Step { name, sql });
                 }
                 ("session", _) => {
-                    let Some(Token::Word(name)) = tokens.next() else { panic!("a session without a name") };
+                    let Some(Token::Word(name)) = tokens.next() else {
+                        panic!("a session without a name")
+                    };
                     spec.sessions.push(Session { name, ..Session::default() });
                 }
                 ("isolation" | "outcome" | "permutation", _) => {
                     let mut words = Vec::new();
-                    while let Some(Token::Word(word)) = tokens.next_if(|token| matches!(token, Token::Word(word) if !is_keyword(word))) {
+                    while let Some(Token::Word(word)) = tokens
+                        .next_if(|token| matches!(token, Token::Word(word) if !is_keyword(word)))
+                    {
                         words.push(word);
                     }
                     match keyword.as_str() {
@@ -95,13 +105,27 @@ impl Spec {
 
     /// The session and the step of that name.
     pub fn step(&self, name: &str) -> Option<(usize, &Step)> {
-        let all = self.sessions.iter().enumerate().flat_map(|(at, session)| session.steps.iter().map(move |step| (at, step)));
+        let all = self
+            .sessions
+            .iter()
+            .enumerate()
+            .flat_map(|(at, session)| session.steps.iter().map(move |step| (at, step)));
         all.into_iter().find(|(_, step)| step.name == name)
     }
 }
 
 fn is_keyword(word: &str) -> bool {
-    matches!(word, "setup" | "teardown" | "check" | "step" | "session" | "isolation" | "outcome" | "permutation")
+    matches!(
+        word,
+        "setup"
+            | "teardown"
+            | "check"
+            | "step"
+            | "session"
+            | "isolation"
+            | "outcome"
+            | "permutation"
+    )
 }
 
 fn tokens(text: &str) -> Vec<Token> {
@@ -136,12 +160,17 @@ mod tests {
     #[test]
     fn a_spec_is_read() {
         let spec = Spec::parse(
-            "# two sessions\nsetup { CREATE TABLE t (a int); }\nisolation \"read committed\" serializable\nsession one\nsetup { BEGIN; }\n\
-             step \"r1\" { SELECT 1; } step c1 { COMMIT; }\nsession two step r2 { SELECT 2; }\npermutation r1 \"r2\" c1\npermutation r2 r1 c1",
+            "# two sessions\nsetup { CREATE TABLE t (a int); }\nisolation \"read committed\" \
+             serializable\nsession one\nsetup { BEGIN; }\nstep \"r1\" { SELECT 1; } step c1 { \
+             COMMIT; }\nsession two step r2 { SELECT 2; }\npermutation r1 \"r2\" c1\npermutation \
+             r2 r1 c1",
         );
         assert_eq!(spec.isolation, ["read committed", "serializable"]);
         assert_eq!(spec.sessions[0].setup.as_deref(), Some("BEGIN;"));
         assert_eq!(spec.permutations, [["r1", "r2", "c1"], ["r2", "r1", "c1"]]);
-        assert_eq!(spec.step("r2").map(|(session, step)| (session, step.sql.as_str())), Some((1, "SELECT 2;")));
+        assert_eq!(
+            spec.step("r2").map(|(session, step)| (session, step.sql.as_str())),
+            Some((1, "SELECT 2;"))
+        );
     }
 }

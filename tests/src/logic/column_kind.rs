@@ -31,8 +31,8 @@ pub enum ColumnKind {
 }
 
 use ColumnKind::{
-    Array, Bigint, Boolean, Bytea, Char, Date, Double, Integer, Interval, Json, Jsonb, Numeric, Other, Real, Smallint, Text, Time,
-    Timestamp, Timestamptz, Uuid, Varchar,
+    Array, Bigint, Boolean, Bytea, Char, Date, Double, Integer, Interval, Json, Jsonb, Numeric,
+    Other, Real, Smallint, Text, Time, Timestamp, Timestamptz, Uuid, Varchar,
 };
 
 /// Each kind's letter and the oid of its type in PostgreSQL's catalog; 0 for those that have many.
@@ -61,7 +61,10 @@ const KINDS: [(ColumnKind, char, u32); 21] = [
 ];
 
 /// The oids of the arrays of the types above.
-const ARRAYS: [u32; 19] = [1000, 1005, 1007, 1016, 1021, 1022, 1231, 1009, 1015, 1014, 1182, 1183, 1115, 1185, 1187, 1001, 2951, 199, 3807];
+const ARRAYS: [u32; 19] = [
+    1000, 1005, 1007, 1016, 1021, 1022, 1231, 1009, 1015, 1014, 1182, 1183, 1115, 1185, 1187, 1001,
+    2951, 199, 3807,
+];
 
 impl ColumnKind {
     /// The kind of a type, by its oid.
@@ -69,7 +72,10 @@ impl ColumnKind {
         if ARRAYS.contains(&type_oid) {
             return Array;
         }
-        KINDS.iter().find(|(_, _, oid)| *oid == type_oid && type_oid != 0).map_or(Other, |(kind, _, _)| *kind)
+        KINDS
+            .iter()
+            .find(|(_, _, oid)| *oid == type_oid && type_oid != 0)
+            .map_or(Other, |(kind, _, _)| *kind)
     }
 }
 

@@ -1,12 +1,16 @@
-//! Repeats the queries of a logic test inside a cursor, a view, a function and CREATE TABLE AS. Each must return the rows and types of the query itself.
+//! Repeats the queries of a logic test inside a cursor, a view, a function and CREATE TABLE AS.
+//! Each must return the rows and types of the query itself.
 //!
-//! The repetitions follow the query on its own connection, in a transaction or savepoint that is rolled back. All four share one round trip. Only if that
-//! shows a difference does each run by itself, followed by a control: the bare query, in the same surroundings. If the control differs too, the context is
-//! not at fault (the query reads a catalog that shows the view, for example) and is left out. The cursor comes first and is read-only, so a query that
-//! writes fails there, before it can advance a sequence.
+//! The repetitions follow the query on its own connection, in a transaction or savepoint that is
+//! rolled back. All four share one round trip. Only if that shows a difference does each run by
+//! itself, followed by a control: the bare query, in the same surroundings. If the control differs
+//! too, the context is not at fault (the query reads a catalog that shows the view, for example)
+//! and is left out. The cursor comes first and is read-only, so a query that writes fails there,
+//! before it can advance a sequence.
 //!
-//! The same rules hold on PostgreSQL, where no failure is tolerated. Partita's known failures are listed ([`super::known_failures`]). Each file prints how
-//! many repetitions ran, and how many were left out for which reason.
+//! The same rules hold on PostgreSQL, where no failure is tolerated. Partita's known failures are
+//! listed ([`super::known_failures`]). Each file prints how many repetitions ran, and how many were
+//! left out for which reason.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -22,7 +26,8 @@ use crate::client::{Answer, Client, ClientError, Report};
 /// Begins a comment that exempts the next query; the reason follows.
 const EXEMPT: &str = " not repeated: ";
 
-/// The oids of `record`, `record[]`, `anyarray`, `void` and `cstring`. No column of a relation can have one of these types.
+/// The oids of `record`, `record[]`, `anyarray`, `void` and `cstring`. No column of a relation can
+/// have one of these types.
 const PSEUDO_TYPES: [u32; 5] = [2249, 2287, 2277, 2278, 2275];
 
 /// Lower oids are the same on every server.
@@ -30,14 +35,19 @@ const FIRST_INITDB_OID: u32 = 10_000;
 
 const READ_ONLY_TRANSACTION: &str = "25006";
 
-/// The errors of a session that may not use a context at all: it is read-only, lacks a privilege, or has `restrict_nonsystem_relation_kind` set.
+/// The errors of a session that may not use a context at all: it is read-only, lacks a privilege,
+/// or has `restrict_nonsystem_relation_kind` set.
 const FORBIDDEN: [&str; 3] = [READ_ONLY_TRANSACTION, "42501", "55000"];
 
 /// How PostgreSQL's messages begin when it refuses a valid query as the definition of a relation.
-const UNSTORABLE: [&str; 3] =
-    ["no collation was derived for column", "could not determine which collation to use for view column", "constant of the type regrole"];
+const UNSTORABLE: [&str; 3] = [
+    "no collation was derived for column",
+    "could not determine which collation to use for view column",
+    "constant of the type regrole",
+];
 
-static QUERY: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?i)^[\s(]*(select|values|table|with)\b").unwrap());
+static QUERY: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(?i)^[\s(]*(select|values|table|with)\b").unwrap());
 
 /// Functions whose effect neither a read-only transaction prevents nor a rollback undoes.
 static LASTING_EFFECT: LazyLock<Regex> = LazyLock::new(|| {
@@ -66,16 +76,29 @@ impl Context {
         }
     }
 
-    /// The statements that wrap a query. Its columns get new names, because its own need not be distinct.
+    /// The statements that wrap a query. Its columns get new names, because its own need not be
+    /// distinct.
     fn definition(self, query: &Query<'_>) -> String {
         let sql = query.sql;
-        let column = |(at, ty)| if self == Self::Function { format!("context_{at} {ty}") } else { format!("context_{at}") };
-        let columns = query.type_names.iter().enumerate().map(column).collect::<Vec<_>>().join(", ");
+        let column = |(at, ty)| {
+            if self == Self::Function {
+                format!("context_{at} {ty}")
+            } else {
+                format!("context_{at}")
+            }
+        };
+        let columns =
+            query.type_names.iter().enumerate().map(column).collect::<Vec<_>>().join(", ");
         match self {
-            Self::Cursor => format!("SET LOCAL transaction_read_only = on; DECLARE context_cursor CURSOR FOR {sql}\n;"),
+            Self::Cursor => format!(
+                "SET LOCAL transaction_read_only = on; DECLARE context_cursor CURSOR FOR {sql}\n;"
+            ),
             Self::View => format!("CREATE TEMP VIEW context_view ({columns}) AS {sql}\n;"),
             Self::Function => {
-                format!("CREATE FUNCTION pg_temp.context_function() RETURNS TABLE ({columns}) LANGUAGE sql AS $context${sql}\n$context$;")
+                format!(
+                    "CREATE FUNCTION pg_temp.context_function() RETURNS TABLE ({columns}) \
+                     LANGUAGE sql AS $context${sql}\n$context$;"
+                )
             }
             Self::Table => format!("CREATE TEMP TABLE context_table ({columns}) AS {sql}\n;"),
         }
@@ -106,7 +129,8 @@ struct Query<'a> {
 impl Query<'_> {
     /// Whether an answer is the query's. A table keeps no order.
     fn matches(&self, answer: &Answer, context: Context) -> bool {
-        let (mut expected, mut found): (Vec<_>, Vec<_>) = (self.answer.rows.iter().collect(), answer.rows.iter().collect());
+        let (mut expected, mut found): (Vec<_>, Vec<_>) =
+            (self.answer.rows.iter().collect(), answer.rows.iter().collect());
         if !self.is_ordered || context == Context::Table {
             expected.sort();
             found.sort();
@@ -126,7 +150,9 @@ fn type_names(client: &mut Client, oids: &[u32]) -> Result<Vec<String>, ClientEr
         if let Some(known) = BUILT_IN.lock().unwrap().get(oid) {
             return Ok(known.clone());
         }
-        let name = client.value(&format!("SELECT pg_catalog.format_type({oid}, NULL)"))?.unwrap_or_default();
+        let name = client
+            .value(&format!("SELECT pg_catalog.format_type({oid}, NULL)"))?
+            .unwrap_or_default();
         if *oid < FIRST_INITDB_OID {
             BUILT_IN.lock().unwrap().insert(*oid, name.clone());
         }
@@ -163,14 +189,22 @@ pub(super) struct Repetitions {
 
 impl Repetitions {
     pub(super) fn new(known: KnownFailures) -> Self {
-        Self { known, is_exempt: false, next: None, counts: BTreeMap::new(), differences: Vec::new() }
+        Self {
+            known,
+            is_exempt: false,
+            next: None,
+            counts: BTreeMap::new(),
+            differences: Vec::new(),
+        }
     }
 
     /// Takes note of the record that runs next.
     pub(super) fn announce(&mut self, record: &Record<ColumnKind>) {
         self.next = None;
         match record {
-            Record::Comment(lines) => self.is_exempt |= lines.iter().any(|line| line.starts_with(EXEMPT)),
+            Record::Comment(lines) => {
+                self.is_exempt |= lines.iter().any(|line| line.starts_with(EXEMPT))
+            }
             Record::Query { loc, sql, expected, .. } => {
                 let is_exempt = std::mem::take(&mut self.is_exempt);
                 let (is_ordered, left_out) = match expected {
@@ -178,8 +212,14 @@ impl Repetitions {
                     QueryExpect::Error(_) => (false, Some("expects an error")),
                     _ if is_exempt => (false, Some("exempt")),
                     _ if LASTING_EFFECT.is_match(sql) => (false, Some("lasting effect")),
-                    QueryExpect::Results { results, .. } if results.iter().any(|line| line.ends_with(OPEN_END)) => (false, Some("varies")),
-                    QueryExpect::Results { sort_mode, .. } => (matches!(sort_mode, None | Some(SortMode::NoSort)), None),
+                    QueryExpect::Results { results, .. }
+                        if results.iter().any(|line| line.ends_with(OPEN_END)) =>
+                    {
+                        (false, Some("varies"))
+                    }
+                    QueryExpect::Results { sort_mode, .. } => {
+                        (matches!(sort_mode, None | Some(SortMode::NoSort)), None)
+                    }
                 };
                 self.next = Some(Announced { line: loc.line(), is_ordered, left_out });
             }
@@ -187,14 +227,30 @@ impl Repetitions {
         }
     }
 
-    /// Repeats the announced query, which has just given these answers. `Err`: the connection is lost.
-    pub(super) fn repeat(&mut self, client: &mut Client, sql: &str, answers: &[Answer]) -> Result<(), ClientError> {
-        let Some(Announced { line, is_ordered, left_out }) = self.next.take() else { return Ok(()) };
+    /// Repeats the announced query, which has just given these answers. `Err`: the connection is
+    /// lost.
+    pub(super) fn repeat(
+        &mut self,
+        client: &mut Client,
+        sql: &str,
+        answers: &[Answer],
+    ) -> Result<(), ClientError> {
+        let Some(Announced { line, is_ordered, left_out }) = self.next.take() else {
+            return Ok(());
+        };
         let outcomes = match (left_out, answers) {
             (None, [_]) if is_serializable(client)? => all_left_out("serializable"),
             (None, [answer]) => {
                 let type_names = type_names(client, &types(answer))?;
-                outcomes(client, &Query { sql: sql.trim_end().trim_end_matches(';'), answer, type_names, is_ordered })?
+                outcomes(
+                    client,
+                    &Query {
+                        sql: sql.trim_end().trim_end_matches(';'),
+                        answer,
+                        type_names,
+                        is_ordered,
+                    },
+                )?
             }
             (None, []) => all_left_out("fails by itself"),
             (None, _) => all_left_out("several statements"),
@@ -204,7 +260,8 @@ impl Repetitions {
             let counted = match outcome {
                 Outcome::Differs(_) if self.known.excuses(sql, context) => "known failure",
                 Outcome::Differs(difference) => {
-                    self.differences.push(format!("line {line}, in a {}: {sql}\n{difference}", context.name()));
+                    self.differences
+                        .push(format!("line {line}, in a {}: {sql}\n{difference}", context.name()));
                     "different"
                 }
                 Outcome::LeftOut(reason) => reason,
@@ -225,13 +282,18 @@ impl Repetitions {
 impl fmt::Display for Repetitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "same {}", self.counts.get("same").unwrap_or(&0))?;
-        self.counts.iter().filter(|(outcome, _)| **outcome != "same").try_for_each(|(outcome, count)| write!(f, ", {outcome} {count}"))
+        self.counts
+            .iter()
+            .filter(|(outcome, _)| **outcome != "same")
+            .try_for_each(|(outcome, count)| write!(f, ", {outcome} {count}"))
     }
 }
 
-/// Whether a serializable transaction is open. A savepoint does not undo its conflicts, so a repetition could make it fail at commit.
+/// Whether a serializable transaction is open. A savepoint does not undo its conflicts, so a
+/// repetition could make it fail at commit.
 fn is_serializable(client: &mut Client) -> Result<bool, ClientError> {
-    Ok(client.transaction_status() == 'T' && client.value("SHOW transaction_isolation")?.as_deref() == Some("serializable"))
+    Ok(client.transaction_status() == 'T'
+        && client.value("SHOW transaction_isolation")?.as_deref() == Some("serializable"))
 }
 
 fn all_left_out(reason: &'static str) -> Vec<Outcome> {
@@ -240,7 +302,8 @@ fn all_left_out(reason: &'static str) -> Vec<Outcome> {
 
 /// The outcome for each of [`Context::ALL`].
 fn outcomes(client: &mut Client, query: &Query<'_>) -> Result<Vec<Outcome>, ClientError> {
-    let fits_relation = !query.type_names.is_empty() && !types(query.answer).iter().any(|oid| PSEUDO_TYPES.contains(oid));
+    let fits_relation = !query.type_names.is_empty()
+        && !types(query.answer).iter().any(|oid| PSEUDO_TYPES.contains(oid));
     let contexts = if fits_relation { &Context::ALL[..] } else { &[Context::Cursor] };
     let mut outcomes = all_left_out("pseudo-type or no column");
     let mut script = "SAVEPOINT context_writable;".to_owned();
@@ -249,15 +312,22 @@ fn outcomes(client: &mut Client, query: &Query<'_>) -> Result<Vec<Outcome>, Clie
         write!(script, "{}{}{end}", context.definition(query), context.reading(query)).unwrap();
     }
     let all_match = |answers: Vec<Answer>| {
-        answers.len() == contexts.len() && contexts.iter().zip(&answers).all(|(context, answer)| query.matches(answer, *context))
+        answers.len() == contexts.len()
+            && contexts
+                .iter()
+                .zip(&answers)
+                .all(|(context, answer)| query.matches(answer, *context))
     };
     if rolled_back(client, &script)?.is_ok_and(all_match) {
         outcomes[..contexts.len()].fill(Outcome::Same);
         return Ok(outcomes);
     }
     match rolled_back(client, &format!("SET LOCAL transaction_read_only = on; {}\n;", query.sql))? {
-        Err(report) if report.code == READ_ONLY_TRANSACTION => return Ok(all_left_out("writes or locks")),
-        Ok(answers) if answers.last().is_some_and(|answer| query.matches(answer, Context::Cursor)) => {}
+        Err(report) if report.code == READ_ONLY_TRANSACTION => {
+            return Ok(all_left_out("writes or locks"));
+        }
+        Ok(answers)
+            if answers.last().is_some_and(|answer| query.matches(answer, Context::Cursor)) => {}
         _ => return Ok(all_left_out("not repeatable")),
     }
     for (outcome, context) in outcomes.iter_mut().zip(contexts) {
@@ -267,7 +337,11 @@ fn outcomes(client: &mut Client, query: &Query<'_>) -> Result<Vec<Outcome>, Clie
 }
 
 /// Runs a query in one context.
-fn outcome_in(client: &mut Client, query: &Query<'_>, context: Context) -> Result<Outcome, ClientError> {
+fn outcome_in(
+    client: &mut Client,
+    query: &Query<'_>,
+    context: Context,
+) -> Result<Outcome, ClientError> {
     let script = |query: &Query<'_>| context.definition(query) + context.reading(query);
     let answer = match rolled_back(client, &script(query))? {
         Ok(mut answers) => answers.pop().unwrap_or_default(),
@@ -275,34 +349,59 @@ fn outcome_in(client: &mut Client, query: &Query<'_>, context: Context) -> Resul
             return Ok(Outcome::LeftOut("cannot be stored"));
         }
         Err(report) => {
-            let trivial = Query { sql: "SELECT 1", type_names: vec!["integer".to_owned()], ..*query };
+            let trivial =
+                Query { sql: "SELECT 1", type_names: vec!["integer".to_owned()], ..*query };
             let is_forbidden = FORBIDDEN.contains(&report.code.as_str())
-                && rolled_back(client, &script(&trivial))?.is_err_and(|again| again.code == report.code);
-            return Ok(if is_forbidden { Outcome::LeftOut("forbidden") } else { Outcome::Differs(format!("    {report}")) });
+                && rolled_back(client, &script(&trivial))?
+                    .is_err_and(|again| again.code == report.code);
+            return Ok(if is_forbidden {
+                Outcome::LeftOut("forbidden")
+            } else {
+                Outcome::Differs(format!("    {report}"))
+            });
         }
     };
     if query.matches(&answer, context) {
         return Ok(Outcome::Same);
     }
     let control = rolled_back(client, &format!("{}{}\n;", context.definition(query), query.sql))?;
-    if control.is_ok_and(|answers| answers.last().is_some_and(|control| !query.matches(control, context))) {
+    if control
+        .is_ok_and(|answers| answers.last().is_some_and(|control| !query.matches(control, context)))
+    {
         return Ok(Outcome::LeftOut("sees the context"));
     }
-    Ok(Outcome::Differs(format!("    expected {}\n    found    {}", shown(query.answer), shown(&answer))))
+    Ok(Outcome::Differs(format!(
+        "    expected {}\n    found    {}",
+        shown(query.answer),
+        shown(&answer)
+    )))
 }
 
 fn shown(answer: &Answer) -> String {
-    format!("types {:?}, rows {:?}", types(answer), answer.rows.iter().map(|row| written_row(row)).collect::<Vec<_>>())
+    format!(
+        "types {:?}, rows {:?}",
+        types(answer),
+        answer.rows.iter().map(|row| written_row(row)).collect::<Vec<_>>()
+    )
 }
 
 /// Runs statements and undoes them. Returns the answers that have rows, or the server's error.
-fn rolled_back(client: &mut Client, script: &str) -> Result<Result<Vec<Answer>, Box<Report>>, ClientError> {
+fn rolled_back(
+    client: &mut Client,
+    script: &str,
+) -> Result<Result<Vec<Answer>, Box<Report>>, ClientError> {
     let before = client.transaction_status();
-    let (begin, end) = if before == 'I' { ("BEGIN;", "ROLLBACK") } else { ("SAVEPOINT context;", "ROLLBACK TO context; RELEASE context") };
+    let (begin, end) = if before == 'I' {
+        ("BEGIN;", "ROLLBACK")
+    } else {
+        ("SAVEPOINT context;", "ROLLBACK TO context; RELEASE context")
+    };
     // By itself, because a syntax error in the script would keep it from running.
     client.execute(begin)?;
     match client.execute_all(&format!("{script}{end}")) {
-        Ok(answers) => Ok(Ok(answers.into_iter().filter(|answer| answer.columns.is_some()).collect())),
+        Ok(answers) => {
+            Ok(Ok(answers.into_iter().filter(|answer| answer.columns.is_some()).collect()))
+        }
         Err(ClientError::Server(report)) => client.execute(end).map(|_| Err(report)),
         Err(lost) => Err(lost),
     }

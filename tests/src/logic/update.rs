@@ -10,7 +10,8 @@ use crate::client::Address;
 
 /// Runs a file on PostgreSQL and writes it anew with the answers.
 pub fn update_file(path: &Path, address: &Address) -> Result<(), String> {
-    let records = sqllogictest::parse_file::<ColumnKind>(path).map_err(|error| error.to_string())?;
+    let records =
+        sqllogictest::parse_file::<ColumnKind>(path).map_err(|error| error.to_string())?;
     let mut runner = runner(address, Engine::Postgresql, None);
     let mut text = String::new();
     for record in records {
@@ -30,42 +31,68 @@ fn with_output(record: Record<ColumnKind>, output: RecordOutput<ColumnKind>) -> 
     match (record, output) {
         (Record::Statement { loc, conditions, connection, sql, expected, retry }, output) => {
             let expected = match (output, expected) {
-                (RecordOutput::Statement { error: Some(error), .. }, StatementExpect::Error(expected)) => {
-                    StatementExpect::Error(kept_or_told(expected, &*error))
+                (
+                    RecordOutput::Statement { error: Some(error), .. },
+                    StatementExpect::Error(expected),
+                ) => StatementExpect::Error(kept_or_told(expected, &*error)),
+                (RecordOutput::Statement { error: Some(error), .. }, _) => {
+                    StatementExpect::Error(told(&*error))
                 }
-                (RecordOutput::Statement { error: Some(error), .. }, _) => StatementExpect::Error(told(&*error)),
-                (RecordOutput::Statement { count, .. }, StatementExpect::Count(_)) => StatementExpect::Count(count),
+                (RecordOutput::Statement { count, .. }, StatementExpect::Count(_)) => {
+                    StatementExpect::Count(count)
+                }
                 _ => StatementExpect::Ok,
             };
             Record::Statement { loc, conditions, connection, sql, expected, retry }
         }
-        (Record::Query { loc, conditions, connection, sql, expected, retry }, RecordOutput::Query { types, rows, error }) => {
+        (
+            Record::Query { loc, conditions, connection, sql, expected, retry },
+            RecordOutput::Query { types, rows, error },
+        ) => {
             let expected = match (error, expected) {
-                (Some(error), QueryExpect::Error(expected)) => QueryExpect::Error(kept_or_told(expected, &*error)),
+                (Some(error), QueryExpect::Error(expected)) => {
+                    QueryExpect::Error(kept_or_told(expected, &*error))
+                }
                 (Some(error), QueryExpect::Results { .. }) => QueryExpect::Error(told(&*error)),
                 (None, expected) => with_results(expected, types, &rows),
             };
             Record::Query { loc, conditions, connection, sql, expected, retry }
         }
-        (Record::Query { loc, conditions, connection, sql, retry, .. }, RecordOutput::Statement { count, error }) => {
-            let expected = error.map_or(StatementExpect::Count(count), |error| StatementExpect::Error(told(&*error)));
+        (
+            Record::Query { loc, conditions, connection, sql, retry, .. },
+            RecordOutput::Statement { count, error },
+        ) => {
+            let expected = error.map_or(StatementExpect::Count(count), |error| {
+                StatementExpect::Error(told(&*error))
+            });
             Record::Statement { loc, conditions, connection, sql, expected, retry }
         }
         (record, _) => record,
     }
 }
 
-fn with_results(expected: QueryExpect<ColumnKind>, types: Vec<ColumnKind>, rows: &[Vec<String>]) -> QueryExpect<ColumnKind> {
+fn with_results(
+    expected: QueryExpect<ColumnKind>,
+    types: Vec<ColumnKind>,
+    rows: &[Vec<String>],
+) -> QueryExpect<ColumnKind> {
     let (sort_mode, label) = match expected {
         QueryExpect::Results { sort_mode, label, .. } => (sort_mode, label),
         QueryExpect::Error(_) => (None, None),
     };
-    QueryExpect::Results { types, sort_mode, result_mode: None, label, results: rows.iter().map(|row| row.concat()).collect() }
+    QueryExpect::Results {
+        types,
+        sort_mode,
+        result_mode: None,
+        label,
+        results: rows.iter().map(|row| row.concat()).collect(),
+    }
 }
 
 /// A pattern that was written by hand stays: it is there for what may differ.
 fn kept_or_told(expected: ExpectedError, error: &dyn std::error::Error) -> ExpectedError {
-    let is_kept = matches!(expected, ExpectedError::Inline(_)) && expected.is_match(&error.to_string());
+    let is_kept =
+        matches!(expected, ExpectedError::Inline(_)) && expected.is_match(&error.to_string());
     if is_kept { expected } else { told(error) }
 }
 

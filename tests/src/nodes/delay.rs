@@ -25,12 +25,20 @@ impl Delay {
     /// One for the node at that address, without any delay yet.
     pub(super) fn before(node: String) -> Self {
         let listener = TcpListener::bind((node.split_once(':').unwrap().0, 0)).unwrap();
-        let delay = Self { address: listener.local_addr().unwrap().to_string(), millis: Arc::default(), is_closed: Arc::default() };
+        let delay = Self {
+            address: listener.local_addr().unwrap().to_string(),
+            millis: Arc::default(),
+            is_closed: Arc::default(),
+        };
         let (millis, is_closed) = (Arc::clone(&delay.millis), Arc::clone(&delay.is_closed));
         std::thread::spawn(move || {
-            for caller in listener.incoming().flatten().take_while(|_| !is_closed.load(Ordering::SeqCst)) {
+            for caller in
+                listener.incoming().flatten().take_while(|_| !is_closed.load(Ordering::SeqCst))
+            {
                 let (node, millis) = (node.clone(), Arc::clone(&millis));
-                std::thread::spawn(move || TcpStream::connect(node).map(|node| forward(&caller, &node, &millis)));
+                std::thread::spawn(move || {
+                    TcpStream::connect(node).map(|node| forward(&caller, &node, &millis))
+                });
             }
         });
         delay
@@ -58,7 +66,10 @@ fn forward(mut caller: &TcpStream, mut node: &TcpStream, millis: &AtomicU64) {
         scope.spawn(move || {
             let mut buffer = vec![0; 1 << 16];
             while let Ok(length @ 1..) = node.read(&mut buffer) {
-                _ = pieces.send((clock.monotonic() + Duration::from_millis(millis.load(Ordering::SeqCst)), buffer[..length].to_vec()));
+                _ = pieces.send((
+                    clock.monotonic() + Duration::from_millis(millis.load(Ordering::SeqCst)),
+                    buffer[..length].to_vec(),
+                ));
             }
         });
         for (at, piece) in due {

@@ -1,4 +1,5 @@
-//! Who gets in without TLS: passwords, the default policy, rules, what a role and a database allow, Unix sockets.
+//! Who gets in without TLS: passwords, the default policy, rules, what a role and a database allow,
+//! Unix sockets.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -27,7 +28,12 @@ fn host(address: &Address) -> String {
 
 /// A server that asks everybody for a password, and how its superuser connects.
 fn with_passwords(directory: &TempDir) -> (Partita, String) {
-    let partita = Partita::start_with(directory.path(), &["--auth", "password"], &[("PARTITA_PASSWORD", "first")]).unwrap();
+    let partita = Partita::start_with(
+        directory.path(),
+        &["--auth", "password"],
+        &[("PARTITA_PASSWORD", "first")],
+    )
+    .unwrap();
     let superuser = format!("{} password=first", host(partita.address()));
     (partita, superuser)
 }
@@ -52,19 +58,29 @@ fn passwords_are_checked() {
     let directory = directory();
     let (partita, superuser) = with_passwords(&directory);
     let host = host(partita.address());
-    let roles = "CREATE USER plain PASSWORD 'one' VALID UNTIL 'infinity'; CREATE USER prepared PASSWORD U&'I\\00ADX';
-        CREATE ROLE locked PASSWORD 'one'; SET password_encryption = md5; CREATE USER old PASSWORD 'two'";
+    let roles = "CREATE USER plain PASSWORD 'one' VALID UNTIL 'infinity'; CREATE USER prepared \
+                 PASSWORD U&'I\\00ADX';
+        CREATE ROLE locked PASSWORD 'one'; SET password_encryption = md5; CREATE USER old PASSWORD \
+                 'two'";
     psql::run(&superuser, roles).unwrap();
     refused(&host, "no password supplied");
-    for login in ["user=plain password=one", "user=prepared password=\u{2168}", "user=old password=two"] {
+    for login in
+        ["user=plain password=one", "user=prepared password=\u{2168}", "user=old password=two"]
+    {
         admitted(&format!("{host} {login}"));
     }
     refused(&format!("{host} user=old password=one"), FAILED);
-    refused(&format!("{host} user=locked password=one"), "role \"locked\" is not permitted to log in");
+    refused(
+        &format!("{host} user=locked password=one"),
+        "role \"locked\" is not permitted to log in",
+    );
     let plain = format!("{host} user=plain password=one");
-    for reading in
-        ["TABLE pg_authid", "TABLE pg_shadow", "COPY (TABLE pg_authid) TO STDOUT", "CREATE TEMP VIEW v AS TABLE pg_authid; TABLE v"]
-    {
+    for reading in [
+        "TABLE pg_authid",
+        "TABLE pg_shadow",
+        "COPY (TABLE pg_authid) TO STDOUT",
+        "CREATE TEMP VIEW v AS TABLE pg_authid; TABLE v",
+    ] {
         assert!(psql::run(&plain, reading).unwrap_err().contains("permission denied"), "{reading}");
     }
     psql::run(&plain, "ALTER ROLE plain PASSWORD 'new'").unwrap();
@@ -85,19 +101,32 @@ fn all_failures_look_alike_and_are_slow_and_logged() {
     let port = partita.address().port;
     psql::run(
         &superuser,
-        "CREATE USER wrong PASSWORD 'other'; CREATE USER bare; CREATE USER late PASSWORD 'guess' VALID UNTIL '2001-01-01'",
+        "CREATE USER wrong PASSWORD 'other'; CREATE USER bare; CREATE USER late PASSWORD 'guess' \
+         VALID UNTIL '2001-01-01'",
     )
     .unwrap();
-    let reasons = [("wrong", "is wrong"), ("bare", "has no password"), ("late", "has expired"), ("unknown", "does not exist")];
+    let reasons = [
+        ("wrong", "is wrong"),
+        ("bare", "has no password"),
+        ("late", "has expired"),
+        ("unknown", "does not exist"),
+    ];
     let mut salts = Vec::new();
     for (user, reason) in reasons {
         let (salt, last) = scram(port, user, "guess");
         assert_eq!(last, format!("FATAL 28P01 {FAILED} for user \\\"{user}\\\""));
         assert!(salt.len() == 31 && salt.ends_with(",i=4096") && !salts.contains(&salt), "{salt}");
-        assert!(partita.process.log_end().lines().any(|line| [user, reason, "127.0.0.1"].iter().all(|word| line.contains(word))));
+        assert!(
+            partita
+                .process
+                .log_end()
+                .lines()
+                .any(|line| [user, reason, "127.0.0.1"].iter().all(|word| line.contains(word)))
+        );
         salts.push(salt);
     }
-    // Many connections at once guess no faster than eight in a second. A lower bound holds on any machine.
+    // Many connections at once guess no faster than eight in a second. A lower bound holds on any
+    // machine.
     let clock = SystemClock::new();
     std::thread::scope(|scope| {
         for _ in 0..9 {
@@ -118,9 +147,20 @@ fn a_connection_that_has_not_authenticated_gets_little() {
         assert_eq!(raw.receive().unwrap().kind, 'R');
         raw
     };
-    let initial = |first: &[u8]| message(b'p', &[b"SCRAM-SHA-256\0\0\0\0", &[u8::try_from(first.len()).unwrap()][..], first].concat());
+    let initial = |first: &[u8]| {
+        message(
+            b'p',
+            &[b"SCRAM-SHA-256\0\0\0\0", &[u8::try_from(first.len()).unwrap()][..], first].concat(),
+        )
+    };
     let unoffered_binding = initial(b"p=tls-server-end-point,,n=,r=a");
-    for bytes in [b"Q\x10\0\0\0".to_vec(), b"p\0\x10\0\0".to_vec(), message(b'p', b""), initial(b"n,,"), unoffered_binding] {
+    for bytes in [
+        b"Q\x10\0\0\0".to_vec(),
+        b"p\0\x10\0\0".to_vec(),
+        message(b'p', b""),
+        initial(b"n,,"),
+        unoffered_binding,
+    ] {
         let mut raw = challenged();
         raw.write(&bytes);
         assert_eq!(raw.until_ready()[0].field(b'C'), "08P01", "{}", bytes.escape_ascii());
@@ -136,15 +176,21 @@ fn a_connection_that_has_not_authenticated_gets_little() {
 fn other_machines_need_a_password_once_the_superuser_has_one() {
     let directory = directory();
     let open = || Partita::start_with(directory.path(), &["--listen", "0.0.0.0:0"], &[]).unwrap();
-    let warnings = |partita: &Partita| partita.process.log_end().matches("without a password").count();
+    let warnings =
+        |partita: &Partita| partita.process.log_end().matches("without a password").count();
     let partita = open();
     assert_eq!(warnings(&partita), 1);
     // This machine's own address on its network is not loopback.
-    let addresses = Command::new("hostname").arg("-I").output().map(|output| output.stdout).unwrap_or_default();
-    let own = String::from_utf8(addresses).unwrap().split_whitespace().find_map(|word| word.parse::<std::net::Ipv4Addr>().ok());
+    let addresses =
+        Command::new("hostname").arg("-I").output().map(|output| output.stdout).unwrap_or_default();
+    let own = String::from_utf8(addresses)
+        .unwrap()
+        .split_whitespace()
+        .find_map(|word| word.parse::<std::net::Ipv4Addr>().ok());
     let remote = own.map(|own| format!("host={own} port={}", partita.address().port));
     remote.iter().for_each(|remote| admitted(remote));
-    psql::run(&host(partita.address()), "ALTER ROLE postgres PASSWORD 'secret'; CREATE USER other").unwrap();
+    psql::run(&host(partita.address()), "ALTER ROLE postgres PASSWORD 'secret'; CREATE USER other")
+        .unwrap();
     admitted(&host(partita.address()));
     match remote {
         Some(remote) => {
@@ -161,12 +207,23 @@ fn other_machines_need_a_password_once_the_superuser_has_one() {
 #[test]
 fn the_first_matching_rule_decides_and_sighup_reloads() {
     let directory = directory();
-    let (config, sockets) = (directory.path().join("partita.toml"), directory.path().to_str().unwrap());
+    let (config, sockets) =
+        (directory.path().join("partita.toml"), directory.path().to_str().unwrap());
     let write = |rules: &[&str]| std::fs::write(&config, format!("hba = {rules:?}")).unwrap();
-    let start = || Partita::start_with(directory.path(), &["--config", config.to_str().unwrap(), "--socket-dir", sockets], &[]);
-    for wrong in
-        ["host all all ldap", "host all all ::1/128 ldap", "local all all cert", "hostssl all all all cert", "local @file all trust"]
-    {
+    let start = || {
+        Partita::start_with(
+            directory.path(),
+            &["--config", config.to_str().unwrap(), "--socket-dir", sockets],
+            &[],
+        )
+    };
+    for wrong in [
+        "host all all ldap",
+        "host all all ::1/128 ldap",
+        "local all all cert",
+        "hostssl all all all cert",
+        "local @file all trust",
+    ] {
         write(&[wrong]);
         assert!(start().unwrap_err().contains("hba"), "{wrong}");
     }
@@ -179,12 +236,18 @@ fn the_first_matching_rule_decides_and_sighup_reloads() {
         "host postgres +staff 127.0.0.1/32 scram-sha-256",
     ]);
     let partita = start().unwrap();
-    let (host, local) = (host(partita.address()), format!("host={sockets} port={}", partita.address().port));
-    let roles = "CREATE ROLE staff; CREATE USER banned IN ROLE staff; CREATE USER ann PASSWORD 'a' IN ROLE staff;
+    let (host, local) =
+        (host(partita.address()), format!("host={sockets} port={}", partita.address().port));
+    let roles = "CREATE ROLE staff; CREATE USER banned IN ROLE staff; CREATE USER ann PASSWORD \
+                 'a' IN ROLE staff;
         SET password_encryption = md5; CREATE USER old PASSWORD 'a' IN ROLE staff";
     psql::run(&local, roles).unwrap();
     psql::run(&local, "CREATE DATABASE ann").unwrap();
-    refused(&host, "no pg_hba.conf entry for host \"127.0.0.1\", user \"postgres\", database \"postgres\", no encryption");
+    refused(
+        &host,
+        "no pg_hba.conf entry for host \"127.0.0.1\", user \"postgres\", database \"postgres\", \
+         no encryption",
+    );
     refused(&format!("{local} user=ann"), "no pg_hba.conf entry for host \"[local]\"");
     refused(&format!("{host} user=banned"), "pg_hba.conf rejects connection");
     refused(&format!("{host} user=ann"), "no password supplied");
@@ -194,7 +257,10 @@ fn the_first_matching_rule_decides_and_sighup_reloads() {
 
     write(&["host all all all"]);
     partita.process.signal(Signal::Hangup);
-    wait::until(PROCESS_LIMIT, || partita.process.log_end().contains("rules stay in use").then_some(())).unwrap();
+    wait::until(PROCESS_LIMIT, || {
+        partita.process.log_end().contains("rules stay in use").then_some(())
+    })
+    .unwrap();
     admitted(&local);
     write(&["host all all all trust"]);
     partita.process.signal(Signal::Hangup);
@@ -219,10 +285,17 @@ fn privileges_and_limits_hold_at_every_coordinator() {
     run("GRANT CONNECT ON DATABASE shop TO staff");
     admitted(&ann);
 
-    let roles = "SELECT current_user; SET ROLE NONE; SELECT current_user; RESET ROLE; SELECT current_user";
-    assert_eq!(psql::run(&format!("{ann} options=-crole=staff"), roles).unwrap(), "staff\nann\nstaff");
+    let roles =
+        "SELECT current_user; SET ROLE NONE; SELECT current_user; RESET ROLE; SELECT current_user";
+    assert_eq!(
+        psql::run(&format!("{ann} options=-crole=staff"), roles).unwrap(),
+        "staff\nann\nstaff"
+    );
     refused(&format!("{ann} options=-crole=postgres"), "permission denied to set role");
-    refused(&format!("{ann} options=-csession_replication_role=replica"), "permission denied to set parameter");
+    refused(
+        &format!("{ann} options=-csession_replication_role=replica"),
+        "permission denied to set parameter",
+    );
     for (stored, current) in [("staff", "staff"), ("postgres", "ann")] {
         run(&format!("ALTER ROLE ann SET role = {stored}"));
         assert_eq!(psql::run(&ann, "SELECT current_user").unwrap(), current);
@@ -244,12 +317,21 @@ fn privileges_and_limits_hold_at_every_coordinator() {
 fn a_unix_socket_is_replaced_only_when_nobody_listens() {
     let directory = directory();
     let sockets = directory.path().to_str().unwrap();
-    let mut partita = Partita::start_with(directory.path(), &["--socket-dir", sockets], &[]).unwrap();
+    let mut partita =
+        Partita::start_with(directory.path(), &["--socket-dir", sockets], &[]).unwrap();
     let port = partita.address().port;
-    let (path, local) = (directory.path().join(format!(".s.PGSQL.{port}")), format!("host={sockets} port={port}"));
-    let own = "SELECT inet_client_addr(), client_addr, client_port FROM pg_stat_activity WHERE pid = pg_backend_pid()";
+    let (path, local) =
+        (directory.path().join(format!(".s.PGSQL.{port}")), format!("host={sockets} port={port}"));
+    let own = "SELECT inet_client_addr(), client_addr, client_port FROM pg_stat_activity WHERE \
+               pid = pg_backend_pid()";
     assert_eq!(psql::run(&local, own).unwrap(), "||-1");
-    let again = || Partita::start_with(directory.path(), &["--socket-dir", sockets, "--listen", &format!("127.0.0.1:{port}")], &[]);
+    let again = || {
+        Partita::start_with(
+            directory.path(),
+            &["--socket-dir", sockets, "--listen", &format!("127.0.0.1:{port}")],
+            &[],
+        )
+    };
     partita.process.kill();
     assert!(path.exists());
     let partita = again().unwrap();
@@ -264,12 +346,21 @@ fn a_unix_socket_is_replaced_only_when_nobody_listens() {
 #[test]
 fn psql_needs_no_host() {
     let directory = directory();
-    let mut command = tests::partita::command(&["--data", directory.path().join("data").to_str().unwrap(), "--listen", "127.0.0.1:0"]);
-    let started = tests::process::Process::start_ready(command.env_remove("PARTITA_SOCKET_DIR"), &directory.path().join("log"));
+    let mut command = tests::partita::command(&[
+        "--data",
+        directory.path().join("data").to_str().unwrap(),
+        "--listen",
+        "127.0.0.1:0",
+    ]);
+    let started = tests::process::Process::start_ready(
+        command.env_remove("PARTITA_SOCKET_DIR"),
+        &directory.path().join("log"),
+    );
     let (mut process, ready) = started.unwrap();
     let port = tests::partita::client_address(&ready).port;
     // Debian's libpq looks in a directory that only some users can write to.
-    let is_everywhere = std::path::Path::new(&format!("/var/run/postgresql/.s.PGSQL.{port}")).exists();
+    let is_everywhere =
+        std::path::Path::new(&format!("/var/run/postgresql/.s.PGSQL.{port}")).exists();
     admitted(&format!("host=/tmp port={port}"));
     if is_everywhere {
         admitted(&format!("port={port}"));

@@ -1,6 +1,10 @@
-//! Processes that die at a named step of commit (`common::fail_point`): everything or nothing is there, what the client was told holds, and no lock
-//! remains.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and prints how long it took")]
+//! Processes that die at a named step of commit (`common::fail_point`): everything or nothing is
+//! there, what the client was told holds, and no lock remains.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a test fails by panicking, and prints how long it took"
+)]
 
 use std::time::Duration;
 
@@ -11,7 +15,8 @@ use tests::process::PROCESS_LIMIT;
 use tests::wait;
 
 const ROWS: i64 = 30;
-/// A participant that has not voted waits ten seconds for a word of its coordinator; what else there is takes less.
+/// A participant that has not voted waits ten seconds for a word of its coordinator; what else
+/// there is takes less.
 const FREE_LIMIT: Duration = Duration::from_secs(14);
 const FAIL_POINT: &str = "PARTITA_FAIL_POINT";
 
@@ -30,8 +35,15 @@ fn start() -> (tempfile::TempDir, Cluster) {
     let mut cluster = Cluster::start(directory.path(), 3).unwrap();
     cluster.add_coordinator().unwrap();
     let mut client = connect(cluster.address());
-    run(&mut client, "create table t (id int primary key, v int not null) partition by hash (id) with (partitions = 12)");
-    run(&mut client, "create unique index t_v on t (v, id) with (scope = global, maintenance = sync)");
+    run(
+        &mut client,
+        "create table t (id int primary key, v int not null) partition by hash (id) with \
+         (partitions = 12)",
+    );
+    run(
+        &mut client,
+        "create unique index t_v on t (v, id) with (scope = global, maintenance = sync)",
+    );
     run(&mut client, &format!("insert into t select g, 0 from generate_series(1, {ROWS}) as g"));
     (directory, cluster)
 }
@@ -59,7 +71,11 @@ fn told(client: &mut Client, statements: &[&str]) -> Told {
     match client.execute(last) {
         Ok(_) => Told::Committed,
         Err(ClientError::Connection(_)) => Told::Nothing,
-        Err(ClientError::Server(report)) if ["40003", "08006", "57P01"].contains(&report.code.as_str()) => Told::Nothing,
+        Err(ClientError::Server(report))
+            if ["40003", "08006", "57P01"].contains(&report.code.as_str()) =>
+        {
+            Told::Nothing
+        }
         Err(ClientError::Server(_)) => Told::Refused,
     }
 }
@@ -73,17 +89,24 @@ fn settled(cluster: &Cluster, step: &str) -> i64 {
         client.execute("begin")?;
         let rows = client.execute("select v from t for update nowait")?.rows;
         client.execute("rollback")?;
-        let values: Vec<i64> = rows.iter().map(|row| row[0].as_deref().unwrap_or_default().parse().unwrap()).collect();
+        let values: Vec<i64> =
+            rows.iter().map(|row| row[0].as_deref().unwrap_or_default().parse().unwrap()).collect();
         assert_eq!(values.len() as i64, ROWS, "{step}");
-        assert!(values.windows(2).all(|pair| pair[0] == pair[1]), "{step}: half of a transaction is there: {values:?}");
+        assert!(
+            values.windows(2).all(|pair| pair[0] == pair[1]),
+            "{step}: half of a transaction is there: {values:?}"
+        );
         // The index says the same.
         let indexed = client.value(&format!("select count(*) from t where v = {}", values[0]))?;
         assert_eq!(indexed, Some(ROWS.to_string()), "{step}");
         Ok(values[0])
     };
-    let value = wait::until(FREE_LIMIT, || attempt().map_err(|error| last_error = error.to_string()).ok());
+    let value =
+        wait::until(FREE_LIMIT, || attempt().map_err(|error| last_error = error.to_string()).ok());
     println!("{step}: settled after {:?}", clock.monotonic());
-    value.unwrap_or_else(|| panic!("{step}: still locked after {FREE_LIMIT:?}: {last_error}\n{}", cluster.log_end()))
+    value.unwrap_or_else(|| {
+        panic!("{step}: still locked after {FREE_LIMIT:?}: {last_error}\n{}", cluster.log_end())
+    })
 }
 
 /// Holds what is there against what was told.
@@ -97,20 +120,31 @@ fn judge(cluster: &Cluster, step: &str, told: Told, before: i64) -> i64 {
     after
 }
 
-const BLOCK: [&str; 4] = ["begin", "update t set v = v + 1 where id <= 15", "update t set v = v + 1 where id > 15", "commit"];
+const BLOCK: [&str; 4] = [
+    "begin",
+    "update t set v = v + 1 where id <= 15",
+    "update t set v = v + 1 where id > 15",
+    "commit",
+];
 const STATEMENT: [&str; 1] = ["update t set v = v + 1"];
 
 #[test]
 fn a_coordinator_that_dies_at_any_step_leaves_one_outcome_and_no_lock() {
     let (_directory, mut cluster) = start();
     let mut value = 0;
-    for step in ["before_votes", "vote", "vote:2", "vote:3", "voted", "decided", "decided:2", "decided:3"] {
+    for step in
+        ["before_votes", "vote", "vote:2", "vote:3", "voted", "decided", "decided:2", "decided:3"]
+    {
         for statements in [&BLOCK[..], &STATEMENT[..]] {
             let name = format!("coordinator.{step}");
             cluster.restart_coordinator_with(1, &[(FAIL_POINT, &name)]).unwrap();
             let mut client = connect(cluster.address_of(1));
             let told = told(&mut client, statements);
-            assert_ne!(cluster.coordinators[1].process.wait(PROCESS_LIMIT), Some(0), "{name} was not reached");
+            assert_ne!(
+                cluster.coordinators[1].process.wait(PROCESS_LIMIT),
+                Some(0),
+                "{name} was not reached"
+            );
             value = judge(&cluster, &format!("{name} ({told:?})"), told, value);
         }
     }
@@ -126,7 +160,9 @@ fn a_worker_that_dies_at_any_step_keeps_what_was_told() {
             cluster.restart_worker_with(0, &[(FAIL_POINT, &name)]).unwrap();
             let mut client = connect(cluster.address());
             // The first statements find out where the worker is now.
-            assert!(wait::until(PROCESS_LIMIT, || client.execute("select v from t").ok()).is_some());
+            assert!(
+                wait::until(PROCESS_LIMIT, || client.execute("select v from t").ok()).is_some()
+            );
             let (told, ended) = std::thread::scope(|scope| {
                 let telling = scope.spawn(|| told(&mut client, statements));
                 let ended = cluster.workers[0].process.wait(PROCESS_LIMIT);
@@ -146,7 +182,9 @@ fn a_worker_that_dies_at_its_own_commit_is_asked_when_it_is_back() {
     let mut client = connect(cluster.address());
     run(&mut client, "create table one (id int primary key, v int not null)");
     run(&mut client, "insert into one values (1, 0)");
-    let owner = client.value("select worker from partita.partitions where relation = 'one'::regclass").unwrap();
+    let owner = client
+        .value("select worker from partita.partitions where relation = 'one'::regclass")
+        .unwrap();
     let owner: usize = owner.unwrap().parse().unwrap();
     for (step, expected) in [("before_commit", Told::Refused), ("committed", Told::Committed)] {
         cluster.restart_worker_with(owner - 1, &[(FAIL_POINT, &format!("worker.{step}"))]).unwrap();
@@ -154,14 +192,18 @@ fn a_worker_that_dies_at_its_own_commit_is_asked_when_it_is_back() {
         assert!(wait::until(PROCESS_LIMIT, || client.execute("select v from one").ok()).is_some());
         let before = client.value("select v from one").unwrap();
         let told = std::thread::scope(|scope| {
-            let telling = scope.spawn(|| told(&mut client, &["begin", "update one set v = v + 1 where id = 1", "commit"]));
+            let telling = scope.spawn(|| {
+                told(&mut client, &["begin", "update one set v = v + 1 where id = 1", "commit"])
+            });
             cluster.workers[owner - 1].process.wait(PROCESS_LIMIT);
             cluster.restart_worker(owner - 1).unwrap();
             telling.join().unwrap()
         });
         assert_eq!(told, expected, "{step}");
         let mut client = connect(cluster.address());
-        let after = wait::until(PROCESS_LIMIT, || client.value("select v from one where id = 1").ok()).unwrap();
+        let after =
+            wait::until(PROCESS_LIMIT, || client.value("select v from one where id = 1").ok())
+                .unwrap();
         assert_eq!(after == before, told == Told::Refused, "{step}");
     }
 }
@@ -172,26 +214,47 @@ fn schema_changes_and_rows_have_one_outcome_whenever_their_coordinator_dies() {
     let (_directory, mut cluster) = start();
     let mut value = 0;
     let mut number = 0;
-    for step in ["before_votes", "vote:2", "voted", "decided", "schema_prepared", "schema_rows_committed"] {
+    for step in
+        ["before_votes", "vote:2", "voted", "decided", "schema_prepared", "schema_rows_committed"]
+    {
         number += 1;
         let name = format!("coordinator.{step}");
         let made = format!("made_{number}");
-        let create = format!("create table {made} (id int primary key, v int) partition by hash (id) with (partitions = 12)");
+        let create = format!(
+            "create table {made} (id int primary key, v int) partition by hash (id) with \
+             (partitions = 12)"
+        );
         let insert = format!("insert into {made} select id, v from t");
         let alter = format!("alter table t add column c_{number} int default {number}");
         cluster.restart_coordinator_with(1, &[(FAIL_POINT, &name)]).unwrap();
         let mut client = connect(cluster.address_of(1));
-        let told = told(&mut client, &["begin", &create, &insert, &alter, "update t set v = v + 1", "commit"]);
-        assert_ne!(cluster.coordinators[1].process.wait(PROCESS_LIMIT), Some(0), "{name} was not reached");
+        let told = told(
+            &mut client,
+            &["begin", &create, &insert, &alter, "update t set v = v + 1", "commit"],
+        );
+        assert_ne!(
+            cluster.coordinators[1].process.wait(PROCESS_LIMIT),
+            Some(0),
+            "{name} was not reached"
+        );
         let after = judge(&cluster, &format!("{name} ({told:?})"), told, value);
         let committed = after == value + 1;
         value = after;
-        // Nothing else is in the way of the next schema change, and the changes are there with the rows or not at all.
+        // Nothing else is in the way of the next schema change, and the changes are there with the
+        // rows or not at all.
         let mut client = connect(cluster.address());
-        let free = wait::until(FREE_LIMIT, || client.execute(&format!("create table free_{number} (id int primary key)")).ok());
+        let free = wait::until(FREE_LIMIT, || {
+            client.execute(&format!("create table free_{number} (id int primary key)")).ok()
+        });
         assert!(free.is_some(), "{name}: schema changes are held up\n{}", cluster.log_end());
-        let rows = client.value(&format!("select count(*) from {made}")).map_err(|error| error.to_string());
-        let expected = if committed { Ok(Some(ROWS.to_string())) } else { Err(format!("42P01: relation \"{made}\" does not exist")) };
+        let rows = client
+            .value(&format!("select count(*) from {made}"))
+            .map_err(|error| error.to_string());
+        let expected = if committed {
+            Ok(Some(ROWS.to_string()))
+        } else {
+            Err(format!("42P01: relation \"{made}\" does not exist"))
+        };
         assert_eq!(rows, expected, "{name}");
         let column = client.value(&format!("select min(c_{number}) from t")).ok().flatten();
         assert_eq!(column, committed.then(|| number.to_string()), "{name}");
@@ -204,15 +267,23 @@ fn schema_changes_that_are_left_behind_go() {
     let (_directory, mut cluster) = start();
     for (number, step) in ["before_publish", "published", "shadow"].into_iter().enumerate() {
         let name = format!("coordinator.{step}");
-        let create = format!("create table made_{number} (id int primary key, v int unique) partition by hash (id) with (partitions = 12)");
+        let create = format!(
+            "create table made_{number} (id int primary key, v int unique) partition by hash (id) \
+             with (partitions = 12)"
+        );
         cluster.restart_coordinator_with(1, &[(FAIL_POINT, &name)]).unwrap();
         let mut client = connect(cluster.address_of(1));
         let index = format!("create index t_{number} on t (v)");
         let told = told(&mut client, &["begin", &create, &index, "commit"]);
-        assert_ne!(cluster.coordinators[1].process.wait(PROCESS_LIMIT), Some(0), "{name} was not reached");
+        assert_ne!(
+            cluster.coordinators[1].process.wait(PROCESS_LIMIT),
+            Some(0),
+            "{name} was not reached"
+        );
         let mut client = connect(cluster.address());
         let exists = |client: &mut Client, name: &str| {
-            client.value(&format!("select to_regclass('{name}') is not null")).unwrap() == Some("t".to_owned())
+            client.value(&format!("select to_regclass('{name}') is not null")).unwrap()
+                == Some("t".to_owned())
         };
         let made = exists(&mut client, &format!("made_{number}"));
         assert_eq!(made, exists(&mut client, &format!("t_{number}")), "{name}");
@@ -220,8 +291,13 @@ fn schema_changes_that_are_left_behind_go() {
         assert!(made || told != Told::Committed, "{name}: told that it committed");
         // What workers knew of it goes, so that the index is built and maintained no more.
         let left = "select count(*) from partita.open_schema_changes";
-        let gone = wait::until(Duration::from_secs(25), || (client.value(left).ok()? == Some("0".to_owned())).then_some(()));
-        assert!(gone.is_some(), "{name}: what the dead coordinator's transaction had in the catalog stays");
+        let gone = wait::until(Duration::from_secs(25), || {
+            (client.value(left).ok()? == Some("0".to_owned())).then_some(())
+        });
+        assert!(
+            gone.is_some(),
+            "{name}: what the dead coordinator's transaction had in the catalog stays"
+        );
         run(&mut client, &format!("create table if not exists made_{number} (id int primary key)"));
         run(&mut client, "update t set v = v + 1");
     }

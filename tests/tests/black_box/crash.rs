@@ -1,8 +1,14 @@
-//! The crash loop: clients write, a process is killed at a random moment and started again, and everything that was acknowledged is there.
+//! The crash loop: clients write, a process is killed at a random moment and started again, and
+//! everything that was acknowledged is there.
 //!
-//! `PARTITA_CRASH_SECONDS` says how long each loop runs (default 15), `PARTITA_CRASH_SEED` repeats the random choices of a run (not the moments at
-//! which processes are scheduled). The seed is printed.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and prints its seed")]
+//! `PARTITA_CRASH_SECONDS` says how long each loop runs (default 15), `PARTITA_CRASH_SEED` repeats
+//! the random choices of a run (not the moments at which processes are scheduled). The seed is
+//! printed.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a test fails by panicking, and prints its seed"
+)]
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,11 +44,18 @@ struct Loop {
 
 impl Loop {
     fn new(name: &str) -> Self {
-        let seed = number_from_environment("PARTITA_CRASH_SEED", rand::rng().random_range(0..1_000_000));
+        let seed =
+            number_from_environment("PARTITA_CRASH_SEED", rand::rng().random_range(0..1_000_000));
         println!("{name}: PARTITA_CRASH_SEED={seed}");
         let length = Duration::from_secs(number_from_environment("PARTITA_CRASH_SECONDS", 15));
         let writers = (1..=WRITERS).map(|number| Writer::new(number, seed)).collect();
-        Self { writers, random: StdRng::seed_from_u64(seed), clock: SystemClock::new(), length, rounds: 0 }
+        Self {
+            writers,
+            random: StdRng::seed_from_u64(seed),
+            clock: SystemClock::new(),
+            length,
+            rounds: 0,
+        }
     }
 
     fn prepare(&mut self, address: &Address, clause: &str) {
@@ -81,7 +94,8 @@ impl Loop {
                 None
             }
         });
-        let outcome = checked.unwrap_or_else(|| Err(format!("the server does not answer: {last_error}")));
+        let outcome =
+            checked.unwrap_or_else(|| Err(format!("the server does not answer: {last_error}")));
         assert!(outcome.is_ok(), "round {}: {}\n{}", self.rounds, outcome.unwrap_err(), log());
     }
 
@@ -105,7 +119,9 @@ impl Loop {
 fn write_until(writer: &mut Writer, address: &Address, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let Ok(mut client) = Client::connect(address) else {
-            _ = wait::until(Duration::from_millis(20), || stop.load(Ordering::Relaxed).then_some(()));
+            _ = wait::until(Duration::from_millis(20), || {
+                stop.load(Ordering::Relaxed).then_some(())
+            });
             continue;
         };
         while !stop.load(Ordering::Relaxed) && writer.step(&mut client).is_ok() {}
@@ -147,7 +163,8 @@ fn crash_one_process(name: &str, workers: u32) {
 }
 
 fn restart(directory: &Path, workers: u32) -> Partita {
-    Partita::start(directory, workers).unwrap_or_else(|told| panic!("it does not come back: {told}"))
+    Partita::start(directory, workers)
+        .unwrap_or_else(|told| panic!("it does not come back: {told}"))
 }
 
 #[test]

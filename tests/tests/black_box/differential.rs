@@ -1,12 +1,19 @@
 //! The statements of [`tests::differential`] on PostgreSQL 15 and on Partita.
 //!
-//! A run takes a slice of the statements, one in `PARTITA_DIFFERENTIAL_SLICE` (default 40; 1 takes all), and fails when a difference appears that
-//! `differential/known.txt` does not name. `PARTITA_DIFFERENTIAL_SEED` chooses other statements, `PARTITA_DIFFERENTIAL_FILTER` those whose feature or
-//! text has a word; `PARTITA_DIFFERENTIAL_OUTPUT` names a file that all differences are written to. Half of the statements run with the batch
-//! executor, unless `PARTITA_TEST_EXECUTOR` chooses one for all.
+//! A run takes a slice of the statements, one in `PARTITA_DIFFERENTIAL_SLICE` (default 40; 1 takes
+//! all), and fails when a difference appears that `differential/known.txt` does not name.
+//! `PARTITA_DIFFERENTIAL_SEED` chooses other statements, `PARTITA_DIFFERENTIAL_FILTER` those whose
+//! feature or text has a word; `PARTITA_DIFFERENTIAL_OUTPUT` names a file that all differences are
+//! written to. Half of the statements run with the batch executor, unless `PARTITA_TEST_EXECUTOR`
+//! chooses one for all.
 //!
-//! `UPDATE=1 cargo test --workspace --test black_box differential::` runs all of the first seed's and writes the table into docs/compatibility.md.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and tells what it counted")]
+//! `UPDATE=1 cargo test --workspace --test black_box differential::` runs all of the first seed's
+//! and writes the table into docs/compatibility.md.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a test fails by panicking, and tells what it counted"
+)]
 
 mod access_paths;
 mod joins;
@@ -42,17 +49,25 @@ const UNNAMED_SHOWN_MAX: usize = 40;
 #[test]
 fn postgresql_and_partita_answer_alike() {
     let update = std::env::var_os("UPDATE").is_some();
-    let seed = if update { FIRST_SEED } else { number_from_environment("PARTITA_DIFFERENTIAL_SEED", FIRST_SEED) };
+    let seed = if update {
+        FIRST_SEED
+    } else {
+        number_from_environment("PARTITA_DIFFERENTIAL_SEED", FIRST_SEED)
+    };
     let values = Values::read();
     let postgres = Postgres::start();
     let expected_at = postgres.create_database("differential");
     Client::connect(&expected_at).unwrap().execute(STATEMENT_TIMEOUT).unwrap();
     let directory = tempfile::Builder::new().prefix("partita-differential-").tempdir().unwrap();
     let partita = Partita::start(directory.path(), WORKERS).unwrap();
-    let (mut expected, mut found) = (Client::connect(&expected_at).unwrap(), Client::connect(partita.address()).unwrap());
+    let (mut expected, mut found) =
+        (Client::connect(&expected_at).unwrap(), Client::connect(partita.address()).unwrap());
     found.execute(PARTITA_STATEMENT_TIMEOUT).unwrap();
     for sql in tables(&values) {
-        expected.execute(&without_partita_clauses(&sql)).and_then(|_| found.execute(&sql)).unwrap_or_else(|error| panic!("{sql}: {error}"));
+        expected
+            .execute(&without_partita_clauses(&sql))
+            .and_then(|_| found.execute(&sql))
+            .unwrap_or_else(|error| panic!("{sql}: {error}"));
     }
     let signatures = Signatures::read(&mut expected, &values);
     let all = statements(&Source { values: &values, signatures: &signatures, seed });
@@ -67,35 +82,62 @@ fn postgresql_and_partita_answer_alike() {
     if update {
         let path = tests::workspace_directory().join("docs/compatibility.md");
         let document = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, replace_table(&document, &report.markdown(&known, &signatures))).unwrap();
+        std::fs::write(&path, replace_table(&document, &report.markdown(&known, &signatures)))
+            .unwrap();
     }
     let unnamed = report.unnamed(&known);
-    let shown: Vec<String> = unnamed.iter().take(UNNAMED_SHOWN_MAX).map(|difference| show(difference, None)).collect();
-    assert!(unnamed.is_empty(), "{} differences that differential/known.txt does not name:\n{}", unnamed.len(), shown.join("\n"));
+    let shown: Vec<String> =
+        unnamed.iter().take(UNNAMED_SHOWN_MAX).map(|difference| show(difference, None)).collect();
+    assert!(
+        unnamed.is_empty(),
+        "{} differences that differential/known.txt does not name:\n{}",
+        unnamed.len(),
+        shown.join("\n")
+    );
 }
 
 /// One statement in some, and of these those that the filter takes. Another seed takes others.
 fn slice(all: &[Statement], seed: u64) -> Vec<&Statement> {
-    let step = usize::try_from(number_from_environment("PARTITA_DIFFERENTIAL_SLICE", SLICE)).unwrap();
+    let step =
+        usize::try_from(number_from_environment("PARTITA_DIFFERENTIAL_SLICE", SLICE)).unwrap();
     let mut random = Random::new(seed, "slice");
     let filter = std::env::var("PARTITA_DIFFERENTIAL_FILTER").unwrap_or_default();
-    all.iter().filter(|_| random.below(step) == 0).filter(|s| s.feature.contains(&filter) || s.sql.contains(&filter)).collect()
+    all.iter()
+        .filter(|_| random.below(step) == 0)
+        .filter(|s| s.feature.contains(&filter) || s.sql.contains(&filter))
+        .collect()
 }
 
 /// Sessions that run side by side, each with a part of the statements.
 fn compare(statements: &[&Statement], postgresql: &Address, partita: &Address) -> Report {
-    let share = |first: usize| statements.iter().copied().skip(first).step_by(EXECUTORS.len()).collect();
+    let share =
+        |first: usize| statements.iter().copied().skip(first).step_by(EXECUTORS.len()).collect();
     let parts: Vec<Vec<&Statement>> = (0..EXECUTORS.len()).map(share).collect();
-    let user_types = user_types(&mut Client::connect(postgresql).unwrap(), &mut Client::connect(partita).unwrap());
-    let executors = EXECUTORS.map(|executor| Address { executor: forced_executor().or(Some(executor)), ..partita.clone() });
+    let user_types = user_types(
+        &mut Client::connect(postgresql).unwrap(),
+        &mut Client::connect(partita).unwrap(),
+    );
+    let executors = EXECUTORS.map(|executor| Address {
+        executor: forced_executor().or(Some(executor)),
+        ..partita.clone()
+    });
     let outcomes: Vec<Vec<(Outcome, Outcome)>> = std::thread::scope(|scope| {
         let sessions = parts.iter().zip(&executors);
-        let running: Vec<_> =
-            sessions.map(|(part, partita)| (scope.spawn(|| run(postgresql, part)), scope.spawn(|| run(partita, part)))).collect();
-        running.into_iter().map(|(expected, found)| expected.join().unwrap().into_iter().zip(found.join().unwrap()).collect()).collect()
+        let running: Vec<_> = sessions
+            .map(|(part, partita)| {
+                (scope.spawn(|| run(postgresql, part)), scope.spawn(|| run(partita, part)))
+            })
+            .collect();
+        running
+            .into_iter()
+            .map(|(expected, found)| {
+                expected.join().unwrap().into_iter().zip(found.join().unwrap()).collect()
+            })
+            .collect()
     });
     let mut report = Report { user_types, ..Report::default() };
-    for (statement, (expected, found)) in parts.iter().flatten().zip(outcomes.into_iter().flatten()) {
+    for (statement, (expected, found)) in parts.iter().flatten().zip(outcomes.into_iter().flatten())
+    {
         report.add(statement, &expected, &found);
     }
     report
@@ -103,12 +145,22 @@ fn compare(statements: &[&Statement], postgresql: &Address, partita: &Address) -
 
 fn tell(report: &Report, known: &Known) {
     for (feature, count) in &report.counts {
-        println!("{feature}: {} statements, {} equal, {} different, {} refused", count.tried, count.equal, count.different, count.refused);
+        println!(
+            "{feature}: {} statements, {} equal, {} different, {} refused",
+            count.tried, count.equal, count.different, count.refused
+        );
     }
     if let Some(path) = std::env::var_os("PARTITA_DIFFERENTIAL_OUTPUT") {
         let mut out = String::new();
         for difference in &report.differences {
-            _ = writeln!(out, "{}", show(difference, known.cause_of(difference).map(|cause| known.0[cause].title.as_str())));
+            _ = writeln!(
+                out,
+                "{}",
+                show(
+                    difference,
+                    known.cause_of(difference).map(|cause| known.0[cause].title.as_str())
+                )
+            );
         }
         std::fs::write(PathBuf::from(path), out).unwrap();
     }

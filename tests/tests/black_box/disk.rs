@@ -1,4 +1,5 @@
-//! A worker's disk as an operator meets it: flipped bits, lost and outdated files, a full disk, and the space of dropped tables.
+//! A worker's disk as an operator meets it: flipped bits, lost and outdated files, a full disk, and
+//! the space of dropped tables.
 //!
 //! `PARTITA_FLIPS` says how many bits are flipped (default 24), `PARTITA_FLIP_SEED` chooses others.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -34,12 +35,20 @@ fn start(directory: &Path) -> (Partita, Client) {
 }
 
 fn insert_accounts(client: &mut Client, from: u32, to: u32) {
-    client.execute(&format!("INSERT INTO accounts SELECT i, 'balance=' || (1000000 + i) FROM generate_series({from}, {to}) i")).unwrap();
+    client
+        .execute(&format!(
+            "INSERT INTO accounts SELECT i, 'balance=' || (1000000 + i) FROM \
+             generate_series({from}, {to}) i"
+        ))
+        .unwrap();
 }
 
 fn insert_wide(client: &mut Client, table: &str, from: u32, count: u32) -> Result<(), ClientError> {
     client
-        .execute(&format!("INSERT INTO {table} SELECT i, repeat('x', 8000) FROM generate_series({from}, {}) i", from + count - 1))
+        .execute(&format!(
+            "INSERT INTO {table} SELECT i, repeat('x', 8000) FROM generate_series({from}, {}) i",
+            from + count - 1
+        ))
         .map(drop)
 }
 
@@ -52,32 +61,53 @@ fn code(error: ClientError) -> String {
 
 fn files(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut all: Vec<_> = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
+    let mut all: Vec<_> =
+        entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
     all.sort();
     all
 }
 
 /// The worker's files whose contents matter, relative to the test's directory.
 fn worker_files(directory: &Path) -> Vec<PathBuf> {
-    let matter = files(&directory.join(WORKER)).into_iter().filter(|path| !path.ends_with("LOCK") && !path.ends_with("RESERVE"));
+    let matter = files(&directory.join(WORKER))
+        .into_iter()
+        .filter(|path| !path.ends_with("LOCK") && !path.ends_with("RESERVE"));
     matter.map(|path| path.strip_prefix(directory).unwrap().to_path_buf()).collect()
 }
 
 fn used_bytes(directory: &Path) -> u64 {
-    worker_files(directory).iter().filter_map(|path| fs::metadata(directory.join(path)).ok()).map(|file| file.blocks() * 512).sum()
+    worker_files(directory)
+        .iter()
+        .filter_map(|path| fs::metadata(directory.join(path)).ok())
+        .map(|file| file.blocks() * 512)
+        .sum()
 }
 
 fn copy_of(directory: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
-    assert!(Command::new("cp").arg("-a").arg(directory.join("data")).arg(copy.path()).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .arg(directory.join("data"))
+            .arg(copy.path())
+            .status()
+            .unwrap()
+            .success()
+    );
     copy
 }
 
-/// A killed server's directory with rows in the bases and in the log, and its answers. Also a copy of it from an earlier time.
+/// A killed server's directory with rows in the bases and in the log, and its answers. Also a copy
+/// of it from an earlier time.
 fn killed_with_rows() -> (tempfile::TempDir, Vec<Rows>, tempfile::TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let (server, mut client) = start(directory.path());
-    client.execute_all("CREATE TABLE accounts (id int PRIMARY KEY, note text); CREATE INDEX ON accounts (note)").unwrap();
+    client
+        .execute_all(
+            "CREATE TABLE accounts (id int PRIMARY KEY, note text); CREATE INDEX ON accounts \
+             (note)",
+        )
+        .unwrap();
     insert_accounts(&mut client, 1, 200);
     server.stop();
     let earlier = copy_of(directory.path());
@@ -97,12 +127,17 @@ fn name(path: &Path) -> &str {
     path.file_name().unwrap().to_str().unwrap()
 }
 
-/// Asserts that the start is refused with the file's name, or that each answer is right or XX001 with that name. Returns whether all were right.
+/// Asserts that the start is refused with the file's name, or that each answer is right or XX001
+/// with that name. Returns whether all were right.
 fn serves_all(directory: &Path, path: &Path, answers: &[Rows]) -> bool {
     let server = match Partita::start(directory, 1) {
         Ok(server) => server,
         Err(log) => {
-            assert!(log.contains(name(path)) && !log.contains("panicked"), "{}: {log}", path.display());
+            assert!(
+                log.contains(name(path)) && !log.contains("panicked"),
+                "{}: {log}",
+                path.display()
+            );
             return false;
         }
     };
@@ -110,8 +145,14 @@ fn serves_all(directory: &Path, path: &Path, answers: &[Rows]) -> bool {
     let mut are_right = true;
     for (query, expected) in QUERIES.iter().zip(answers) {
         match client.execute(query) {
-            Ok(answer) => assert!(answer.rows == *expected, "{}: a wrong answer to {query}", path.display()),
-            Err(ClientError::Server(report)) if report.code == "XX001" && report.message.contains(name(path)) => are_right = false,
+            Ok(answer) => {
+                assert!(answer.rows == *expected, "{}: a wrong answer to {query}", path.display())
+            }
+            Err(ClientError::Server(report))
+                if report.code == "XX001" && report.message.contains(name(path)) =>
+            {
+                are_right = false
+            }
             Err(error) => panic!("{}: {query}: {error}", path.display()),
         }
     }
@@ -161,7 +202,12 @@ fn a_missing_or_outdated_file_stops_the_start() {
 fn drop_and_truncate_give_disk_space_back_by_themselves() {
     let directory = tempfile::tempdir().unwrap();
     let (server, mut client) = start(directory.path());
-    client.execute_all("CREATE TABLE flushed (id int PRIMARY KEY, v text); CREATE TABLE logged (id int PRIMARY KEY, v text)").unwrap();
+    client
+        .execute_all(
+            "CREATE TABLE flushed (id int PRIMARY KEY, v text); CREATE TABLE logged (id int \
+             PRIMARY KEY, v text)",
+        )
+        .unwrap();
     insert_wide(&mut client, "flushed", 1, 1_000).unwrap();
     server.stop();
     let (_server, mut client) = start(directory.path());
@@ -178,7 +224,10 @@ struct SmallDisk(PathBuf);
 impl SmallDisk {
     fn mount(path: &Path, megabytes: u32) -> Option<Self> {
         fs::create_dir(path).unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"]).arg(path).output();
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"])
+            .arg(path)
+            .output();
         mounted.is_ok_and(|output| output.status.success()).then(|| Self(path.to_path_buf()))
     }
 }
@@ -196,9 +245,16 @@ fn on_a_full_disk_reads_go_on_and_a_drop_makes_room() {
         return tests::skip("a full disk under a worker: mounting a tmpfs needs root");
     };
     let (server, mut client) = start(directory.path());
-    client.execute_all("CREATE TABLE kept (id int PRIMARY KEY, v text); CREATE TABLE junk (id int PRIMARY KEY, v text)").unwrap();
+    client
+        .execute_all(
+            "CREATE TABLE kept (id int PRIMARY KEY, v text); CREATE TABLE junk (id int PRIMARY \
+             KEY, v text)",
+        )
+        .unwrap();
     insert_wide(&mut client, "kept", 1, 500).unwrap();
-    let refusal = |batch: u32| insert_wide(&mut client, "junk", batch * 100, 100).err().map(|error| (batch, error));
+    let refusal = |batch: u32| {
+        insert_wide(&mut client, "junk", batch * 100, 100).err().map(|error| (batch, error))
+    };
     let (batches, error) = (0..100).find_map(refusal).unwrap();
     assert_eq!(code(error), "53100");
     // Something else takes what is left, and the server is killed.
@@ -206,7 +262,10 @@ fn on_a_full_disk_reads_go_on_and_a_drop_makes_room() {
     drop(server);
 
     let (_server, mut client) = start(directory.path());
-    assert_eq!(client.value("SELECT count(*) FROM junk").unwrap(), Some((batches * 100).to_string()));
+    assert_eq!(
+        client.value("SELECT count(*) FROM junk").unwrap(),
+        Some((batches * 100).to_string())
+    );
     assert_eq!(code(insert_wide(&mut client, "kept", 501, 500).unwrap_err()), "53100");
     client.execute("DROP TABLE junk").unwrap();
     assert!(wait::until(LIMIT, || insert_wide(&mut client, "kept", 501, 500).ok()).is_some());

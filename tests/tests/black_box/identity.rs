@@ -1,4 +1,5 @@
-//! Directories and nodes in the wrong place are refused, with a message that says what does not match.
+//! Directories and nodes in the wrong place are refused, with a message that says what does not
+//! match.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
@@ -13,8 +14,8 @@ use tests::wait;
 
 /// Long enough for a machine that does much else.
 const SOON: Duration = Duration::from_secs(40);
-const TABLE: &str =
-    "create table t (id int primary key) partition by hash (id) with (partitions = 4); insert into t select generate_series(1, 100)";
+const TABLE: &str = "create table t (id int primary key) partition by hash (id) with (partitions \
+                     = 4); insert into t select generate_series(1, 100)";
 
 fn directory() -> TempDir {
     tempfile::Builder::new().prefix("partita-identity-").tempdir().unwrap()
@@ -32,7 +33,8 @@ fn run(address: &Address, sql: &str) {
 }
 
 fn count(address: &Address) -> Result<String, String> {
-    let counted = Client::connect(address).and_then(|mut client| client.value("select count(*) from t"));
+    let counted =
+        Client::connect(address).and_then(|mut client| client.value("select count(*) from t"));
     counted.map(Option::unwrap).map_err(|error| error.to_string())
 }
 
@@ -64,7 +66,8 @@ fn a_worker_of_another_cluster_is_refused() {
 #[test]
 fn an_old_copy_of_a_worker_is_refused() {
     let (directory, mut cluster) = cluster(1);
-    let [data, old, current] = ["worker-1", "old", "current"].map(|name| directory.path().join(name));
+    let [data, old, current] =
+        ["worker-1", "old", "current"].map(|name| directory.path().join(name));
     cluster.workers[0].process.kill();
     copy(&data, &old);
     cluster.restart_worker(0).unwrap();
@@ -85,12 +88,26 @@ fn an_old_copy_of_a_worker_is_refused() {
 #[test]
 fn an_empty_worker_does_not_take_the_address_of_a_lost_one() {
     let (directory, mut cluster) = cluster(2);
-    let address =
-        Client::connect(cluster.address()).unwrap().value("select max(address) from partita.workers where worker = 2").unwrap().unwrap();
+    let address = Client::connect(cluster.address())
+        .unwrap()
+        .value("select max(address) from partita.workers where worker = 2")
+        .unwrap()
+        .unwrap();
     cluster.workers[1].process.kill();
     let data = directory.path().join("empty");
-    let arguments = ["worker", "--data", data.to_str().unwrap(), "--rpc", &address, "--join", cluster.catalog_address()];
-    assert_says(partita::start(&arguments, &[], &directory.path().join("empty.log")), "is the address of worker 2");
+    let arguments = [
+        "worker",
+        "--data",
+        data.to_str().unwrap(),
+        "--rpc",
+        &address,
+        "--join",
+        cluster.catalog_address(),
+    ];
+    assert_says(
+        partita::start(&arguments, &[], &directory.path().join("empty.log")),
+        "is the address of worker 2",
+    );
     assert_says(count(cluster.address()), "worker 2");
 }
 
@@ -98,7 +115,8 @@ fn an_empty_worker_does_not_take_the_address_of_a_lost_one() {
 fn of_two_processes_with_one_identity_the_first_stops() {
     let (directory, mut cluster) = cluster(1);
     let [data, twin] = ["worker-1", "twin"].map(|name| directory.path().join(name));
-    let arguments = ["worker", "--data", twin.to_str().unwrap(), "--join", cluster.catalog_address()];
+    let arguments =
+        ["worker", "--data", twin.to_str().unwrap(), "--join", cluster.catalog_address()];
     // A copy from before the worker's last append is refused as an old one.
     let started = wait::until(SOON, || {
         copy(&data, &twin);
@@ -106,7 +124,11 @@ fn of_two_processes_with_one_identity_the_first_stops() {
     });
     assert!(started.is_some());
     assert_eq!(cluster.workers[0].process.wait(SOON), Some(1));
-    assert!(cluster.log_end().contains("another process has registered as worker 1"), "{}", cluster.log_end());
+    assert!(
+        cluster.log_end().contains("another process has registered as worker 1"),
+        "{}",
+        cluster.log_end()
+    );
 }
 
 #[test]
@@ -119,7 +141,8 @@ fn an_empty_catalog_serves_nobody_until_the_real_one_is_back() {
     cluster.restart_catalog().unwrap();
     let refused = wait::until(SOON, || {
         let error = client.execute("create table u (a int)").unwrap_err().to_string();
-        (error.contains("belongs to cluster") && cluster.log_end().contains("belongs to cluster")).then_some(())
+        (error.contains("belongs to cluster") && cluster.log_end().contains("belongs to cluster"))
+            .then_some(())
     });
     assert!(refused.is_some(), "{}", cluster.log_end());
     cluster.catalog.kill();
@@ -149,7 +172,8 @@ fn one_process_does_not_start_with_a_part_missing_or_old() {
     let directory = directory();
     let [data, old, current] = ["data", "old", "current"].map(|name| directory.path().join(name));
     let start = || Partita::start_with(directory.path(), &[], &[]);
-    let check = || command(&["check", "--data", data.to_str().unwrap()]).output().unwrap().status.code();
+    let check =
+        || command(&["check", "--data", data.to_str().unwrap()]).output().unwrap().status.code();
     Partita::start(directory.path(), 2).unwrap().stop();
     copy(&data, &old);
     let partita = start().unwrap();
@@ -157,9 +181,11 @@ fn one_process_does_not_start_with_a_part_missing_or_old() {
     assert_eq!(check(), Some(1), "the node must be stopped");
     partita.stop();
     copy(&data, &current);
-    for (part, words) in
-        [("catalog", "catalog's directory is an old copy"), ("worker-1", "old copy of worker 1"), ("worker-2", "old copy of worker 2")]
-    {
+    for (part, words) in [
+        ("catalog", "catalog's directory is an old copy"),
+        ("worker-1", "old copy of worker 1"),
+        ("worker-2", "old copy of worker 2"),
+    ] {
         std::fs::remove_dir_all(data.join(part)).unwrap();
         assert_eq!(check(), Some(1), "without {part}");
         assert_says(start(), "is missing or empty");
@@ -178,17 +204,38 @@ fn a_cluster_works_over_mutual_tls() {
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     assert!(command(&["certs", &path("certs"), "127.0.0.1"]).output().unwrap().status.success());
     let start = |arguments: &[&str]| {
-        partita::start(&[arguments, &["--cluster-tls", &path("certs")]].concat(), &[], &directory.path().join("log")).unwrap()
+        partita::start(
+            &[arguments, &["--cluster-tls", &path("certs")]].concat(),
+            &[],
+            &directory.path().join("log"),
+        )
+        .unwrap()
     };
     let (_catalog, join) = start(&["catalog", "--data", &path("catalog"), "--rpc", "127.0.0.1:0"]);
-    let _workers = ["one", "two"].map(|name| start(&["worker", "--data", &path(name), "--join", &join]));
+    let _workers =
+        ["one", "two"].map(|name| start(&["worker", "--data", &path(name), "--join", &join]));
     let (_coordinator, ready) = start(&["coordinator", "--listen", "127.0.0.1:0", "--join", &join]);
     let address = partita::client_address(&ready);
     run(&address, TABLE);
     assert_eq!(count(&address).unwrap(), "100");
 
     let mut without = command(&["worker", "--data", &path("three"), "--join", &join]);
-    let stranger = tests::process::Process::start(without.env("RUST_LOG", "warn"), &directory.path().join("stranger.log"));
-    assert!(wait::until(SOON, || stranger.log_end().contains("waiting for the catalog").then_some(())).is_some(), "{}", stranger.log_end());
-    assert_eq!(Client::connect(&address).unwrap().value("select count(*) from partita.workers").unwrap().as_deref(), Some("2"));
+    let stranger = tests::process::Process::start(
+        without.env("RUST_LOG", "warn"),
+        &directory.path().join("stranger.log"),
+    );
+    assert!(
+        wait::until(SOON, || stranger.log_end().contains("waiting for the catalog").then_some(()))
+            .is_some(),
+        "{}",
+        stranger.log_end()
+    );
+    assert_eq!(
+        Client::connect(&address)
+            .unwrap()
+            .value("select count(*) from partita.workers")
+            .unwrap()
+            .as_deref(),
+        Some("2")
+    );
 }

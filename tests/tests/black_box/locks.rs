@@ -1,4 +1,5 @@
-//! Locks under several clients at once: deadlocks over workers, queues with SKIP LOCKED, advisory locks over coordinators, clients that vanish.
+//! Locks under several clients at once: deadlocks over workers, queues with SKIP LOCKED, advisory
+//! locks over coordinators, clients that vanish.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::HashSet;
@@ -46,17 +47,23 @@ fn code(result: &Result<impl Sized, ClientError>) -> String {
 }
 
 fn create_rows(client: &mut Client) {
-    run(client, "create table t (id int primary key, v int) partition by hash (id) with (partitions = 12)");
+    run(
+        client,
+        "create table t (id int primary key, v int) partition by hash (id) with (partitions = 12)",
+    );
     run(client, "insert into t select g, 0 from generate_series(1, 100) as g");
 }
 
 /// Until somebody waits for a lock.
 fn until_waiting(client: &mut Client, count: i64) {
-    let waiting = wait::until(SOON, || (number(client, "select count(*) from partita.lock_waits") >= count).then_some(()));
+    let waiting = wait::until(SOON, || {
+        (number(client, "select count(*) from partita.lock_waits") >= count).then_some(())
+    });
     assert!(waiting.is_some(), "nobody waits");
 }
 
-/// Each client locks a row of its own and then its neighbour's: a circle over the workers. One fails, in time, and the others go on.
+/// Each client locks a row of its own and then its neighbour's: a circle over the workers. One
+/// fails, in time, and the others go on.
 #[test]
 fn a_deadlock_over_workers_has_one_victim() {
     let (_directory, partita) = start(3);
@@ -77,7 +84,10 @@ fn a_deadlock_over_workers_has_one_victim() {
                 .enumerate()
                 .map(|(n, client)| {
                     scope.spawn(move || {
-                        let result = client.execute(&format!("update t set v = v + 1 where id = {}", (n + 1) % size + 1));
+                        let result = client.execute(&format!(
+                            "update t set v = v + 1 where id = {}",
+                            (n + 1) % size + 1
+                        ));
                         let code = code(&result);
                         run(client, if result.is_ok() { "commit" } else { "rollback" });
                         code
@@ -121,12 +131,23 @@ fn a_queue_gives_each_job_to_one() {
     let (_directory, partita) = start(3);
     let address = partita.address();
     let mut admin = connect(address);
-    run(&mut admin, "create table jobs (id int primary key, state text) partition by hash (id) with (partitions = 12)");
-    run(&mut admin, &format!("insert into jobs select g, 'new' from generate_series(1, {JOBS}) as g"));
+    run(
+        &mut admin,
+        "create table jobs (id int primary key, state text) partition by hash (id) with \
+         (partitions = 12)",
+    );
+    run(
+        &mut admin,
+        &format!("insert into jobs select g, 'new' from generate_series(1, {JOBS}) as g"),
+    );
     // One who holds the first jobs all the time holds up nobody.
     let mut slow = connect(address);
     run(&mut slow, "begin");
-    let held = slow.execute("select id from jobs where state = 'new' order by id limit 2 for update").unwrap().rows.len();
+    let held = slow
+        .execute("select id from jobs where state = 'new' order by id limit 2 for update")
+        .unwrap()
+        .rows
+        .len();
     let done = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for n in 0..6 {
@@ -137,17 +158,25 @@ fn a_queue_gives_each_job_to_one() {
                 loop {
                     let taken = if n % 2 == 0 {
                         run(&mut client, "begin");
-                        let jobs =
-                            client.execute("select id from jobs where state = 'new' order by id for update skip locked limit 1").unwrap();
+                        let jobs = client
+                            .execute(
+                                "select id from jobs where state = 'new' order by id for update \
+                                 skip locked limit 1",
+                            )
+                            .unwrap();
                         let id = jobs.rows.first().and_then(|row| row[0].clone());
                         if let Some(id) = &id {
-                            run(&mut client, &format!("update jobs set state = 'done' where id = {id}"));
+                            run(
+                                &mut client,
+                                &format!("update jobs set state = 'done' where id = {id}"),
+                            );
                         }
                         run(&mut client, "commit");
                         id
                     } else {
-                        let sql = "update jobs set state = 'done' where id = \
-                                   (select id from jobs where state = 'new' order by id for update skip locked limit 1) returning id";
+                        let sql = "update jobs set state = 'done' where id = (select id from jobs \
+                                   where state = 'new' order by id for update skip locked limit \
+                                   1) returning id";
                         client.execute(sql).unwrap().rows.first().and_then(|row| row[0].clone())
                     };
                     match taken {
@@ -177,8 +206,12 @@ fn a_locked_row_is_looked_at_again() {
     run(&mut first, "begin");
     run(&mut first, "update t set v = 7 where id in (1, 2)");
     let rows = std::thread::scope(|scope| {
-        let waiting =
-            scope.spawn(|| connect(address).execute("select id, v from t where id < 4 and v < 7 order by id for update").unwrap().rows);
+        let waiting = scope.spawn(|| {
+            connect(address)
+                .execute("select id, v from t where id < 4 and v < 7 order by id for update")
+                .unwrap()
+                .rows
+        });
         until_waiting(&mut connect(address), 1);
         run(&mut first, "update t set v = 3 where id = 2");
         run(&mut first, "commit");
@@ -189,7 +222,8 @@ fn a_locked_row_is_looked_at_again() {
     partita.stop();
 }
 
-/// Limits and cancel requests end a wait at once, and the queue goes on without the one that has left.
+/// Limits and cancel requests end a wait at once, and the queue goes on without the one that has
+/// left.
 #[test]
 fn waits_end_when_they_shall() {
     let (_directory, partita) = start(3);
@@ -202,7 +236,11 @@ fn waits_end_when_they_shall() {
     let clock = SystemClock::new();
     for (setting, expected) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
         run(&mut client, &format!("set {setting} = '100ms'"));
-        for sql in ["update t set v = 2 where id = 1", "delete from t", "select * from t where id = 1 for share"] {
+        for sql in [
+            "update t set v = 2 where id = 1",
+            "delete from t",
+            "select * from t where id = 1 for share",
+        ] {
             assert_eq!(code(&client.execute(sql)), expected, "{sql}");
         }
         run(&mut client, &format!("set {setting} = 0"));
@@ -215,10 +253,22 @@ fn waits_end_when_they_shall() {
         let waiting = scope.spawn(|| code(&client.execute("update t set v = 2 where id = 1")));
         let mut admin = connect(address);
         until_waiting(&mut admin, 1);
-        assert_eq!(admin.value(&format!("select pg_blocking_pids({pid})")).unwrap().unwrap(), format!("{{{holder_pid}}}"));
-        let activity = format!("select wait_event_type || ' ' || wait_event || ' ' || state from pg_stat_activity where pid = {pid}");
+        assert_eq!(
+            admin.value(&format!("select pg_blocking_pids({pid})")).unwrap().unwrap(),
+            format!("{{{holder_pid}}}")
+        );
+        let activity = format!(
+            "select wait_event_type || ' ' || wait_event || ' ' || state from pg_stat_activity \
+             where pid = {pid}"
+        );
         assert_eq!(admin.value(&activity).unwrap().unwrap(), "Lock transactionid active");
-        assert_eq!(number(&mut admin, &format!("select count(*) from pg_locks where not granted and pid = {pid}")), 1);
+        assert_eq!(
+            number(
+                &mut admin,
+                &format!("select count(*) from pg_locks where not granted and pid = {pid}")
+            ),
+            1
+        );
         let clock = SystemClock::new();
         run(&mut admin, &format!("select pg_cancel_backend({pid})"));
         assert_eq!(waiting.join().unwrap(), "57014");
@@ -230,7 +280,8 @@ fn waits_end_when_they_shall() {
     partita.stop();
 }
 
-/// The locks of a client that is killed go within a second, whether it waited for a lock or was between two statements.
+/// The locks of a client that is killed go within a second, whether it waited for a lock or was
+/// between two statements.
 #[test]
 fn a_client_that_vanishes_lets_go() {
     let (_directory, partita) = start(3);
@@ -245,19 +296,30 @@ fn a_client_that_vanishes_lets_go() {
             .stdout(std::process::Stdio::null());
         command.spawn().unwrap()
     };
-    let is_locked =
-        |client: &mut Client, id: i32| code(&client.execute(&format!("select * from t where id = {id} for update nowait"))) == "55P03";
+    let is_locked = |client: &mut Client, id: i32| {
+        code(&client.execute(&format!("select * from t where id = {id} for update nowait")))
+            == "55P03"
+    };
     let mut idle = psql("begin; update t set v = 1 where id = 1");
     // A simple query of several statements is a block of its own: begin leaves it open.
-    assert!(wait::until(SOON, || is_locked(&mut admin, 1).then_some(())).is_some(), "the first client has locked nothing");
-    let mut waiting = psql("begin; update t set v = 1 where id = 2; select pg_advisory_lock(5); update t set v = 1 where id = 1");
+    assert!(
+        wait::until(SOON, || is_locked(&mut admin, 1).then_some(())).is_some(),
+        "the first client has locked nothing"
+    );
+    let mut waiting = psql(
+        "begin; update t set v = 1 where id = 2; select pg_advisory_lock(5); update t set v = 1 \
+         where id = 1",
+    );
     until_waiting(&mut admin, 1);
     assert!(is_locked(&mut admin, 2));
     for (child, id) in [(&mut waiting, 2), (&mut idle, 1)] {
         child.kill().unwrap();
         child.wait().unwrap();
         let clock = SystemClock::new();
-        assert!(wait::until(SOON, || (!is_locked(&mut admin, id)).then_some(())).is_some(), "row {id} stays locked");
+        assert!(
+            wait::until(SOON, || (!is_locked(&mut admin, id)).then_some(())).is_some(),
+            "row {id} stays locked"
+        );
         let took = clock.monotonic();
         assert!(took < Duration::from_secs(1), "row {id} was locked for {took:?}");
     }
@@ -265,7 +327,8 @@ fn a_client_that_vanishes_lets_go() {
     partita.stop();
 }
 
-/// Advisory locks exclude across coordinators, take part in deadlocks, and go when their coordinator dies.
+/// Advisory locks exclude across coordinators, take part in deadlocks, and go when their
+/// coordinator dies.
 #[test]
 fn advisory_locks_exclude_across_coordinators() {
     let directory = tempfile::Builder::new().prefix("partita-locks-").tempdir().unwrap();
@@ -273,13 +336,22 @@ fn advisory_locks_exclude_across_coordinators() {
     let second = cluster.add_coordinator().unwrap();
     let mut here = connect(cluster.address());
     let mut there = connect(cluster.address_of(second));
-    assert_ne!(number(&mut here, "select pg_backend_pid()"), number(&mut there, "select pg_backend_pid()"));
+    assert_ne!(
+        number(&mut here, "select pg_backend_pid()"),
+        number(&mut there, "select pg_backend_pid()")
+    );
     create_rows(&mut here);
     run(&mut here, "select pg_advisory_lock(1)");
     assert_eq!(there.value("select pg_try_advisory_lock(1)").unwrap().as_deref(), Some("f"));
-    assert_eq!(number(&mut there, "select count(*) from pg_locks where locktype = 'advisory' and granted"), 1);
+    assert_eq!(
+        number(&mut there, "select count(*) from pg_locks where locktype = 'advisory' and granted"),
+        1
+    );
     // A row there, an advisory lock here, and each wants the other's.
-    assert!(wait::until(SOON, || there.execute("begin; update t set v = 1 where id = 1").ok()).is_some());
+    assert!(
+        wait::until(SOON, || there.execute("begin; update t set v = 1 where id = 1").ok())
+            .is_some()
+    );
     let codes = std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
             let code = code(&there.execute("select pg_advisory_xact_lock(1)"));
@@ -293,15 +365,22 @@ fn advisory_locks_exclude_across_coordinators() {
         }
         [own, waiting.join().unwrap()]
     });
-    assert!(codes.contains(&"40P01".to_owned()) && codes.contains(&"00000".to_owned()), "{codes:?}");
+    assert!(
+        codes.contains(&"40P01".to_owned()) && codes.contains(&"00000".to_owned()),
+        "{codes:?}"
+    );
     run(&mut here, "select pg_advisory_unlock_all()");
     assert_eq!(there.value("select pg_try_advisory_lock(2)").unwrap().as_deref(), Some("t"));
     cluster.coordinators[second].process.stop(Signal::Kill);
-    let freed = wait::until(SOON, || (here.value("select pg_try_advisory_lock(2)").unwrap().as_deref() == Some("t")).then_some(()));
+    let freed = wait::until(SOON, || {
+        (here.value("select pg_try_advisory_lock(2)").unwrap().as_deref() == Some("t"))
+            .then_some(())
+    });
     assert!(freed.is_some(), "the lock of a dead coordinator's session stays");
 }
 
-/// What the transactions of a coordinator hold is free soon after it has died, and stays when it only stood still for a while.
+/// What the transactions of a coordinator hold is free soon after it has died, and stays when it
+/// only stood still for a while.
 #[test]
 fn a_coordinator_that_dies_lets_go_and_one_that_pauses_does_not() {
     let directory = tempfile::Builder::new().prefix("partita-locks-").tempdir().unwrap();
@@ -311,12 +390,19 @@ fn a_coordinator_that_dies_lets_go_and_one_that_pauses_does_not() {
     let mut there = connect(cluster.address_of(second));
     create_rows(&mut here);
     let known = "select count(*) from partita.coordinators where address <> ''";
-    assert!(wait::until(SOON, || (number(&mut here, known) == 2).then_some(())).is_some(), "the coordinators do not know each other");
+    assert!(
+        wait::until(SOON, || (number(&mut here, known) == 2).then_some(())).is_some(),
+        "the coordinators do not know each other"
+    );
     assert!(wait::until(SOON, || there.execute("begin; update t set v = v + 1").ok()).is_some());
     run(&mut there, "select pg_advisory_lock(3)");
     run(&mut here, "set lock_timeout = '5s'");
     cluster.coordinators[second].process.signal(Signal::Stop);
-    assert_eq!(code(&here.execute("update t set v = 5 where id = 1")), "55P03", "a pause is no death");
+    assert_eq!(
+        code(&here.execute("update t set v = 5 where id = 1")),
+        "55P03",
+        "a pause is no death"
+    );
     cluster.coordinators[second].process.signal(Signal::Continue);
     run(&mut there, "update t set v = v + 1");
     let clock = SystemClock::new();
@@ -325,10 +411,14 @@ fn a_coordinator_that_dies_lets_go_and_one_that_pauses_does_not() {
     run(&mut here, "update t set v = 5");
     run(&mut here, "select pg_advisory_lock(3)");
     let took = clock.monotonic();
-    assert!(took < Duration::from_secs(7), "the locks of a dead coordinator were held for {took:?}");
+    assert!(
+        took < Duration::from_secs(7),
+        "the locks of a dead coordinator were held for {took:?}"
+    );
 }
 
-/// PostgreSQL makes whoever takes a partition away wait for those who read the table. Here they are told that their snapshot is too old: rows are missed by nobody.
+/// PostgreSQL makes whoever takes a partition away wait for those who read the table. Here they are
+/// told that their snapshot is too old: rows are missed by nobody.
 #[test]
 fn snapshots_miss_no_rows_of_partitions_that_go() {
     let (_directory, partita) = start(1);
@@ -348,7 +438,8 @@ fn snapshots_miss_no_rows_of_partitions_that_go() {
     }
 }
 
-/// Sessions are seen, cancelled and ended from any coordinator, and a cancel request may come to any.
+/// Sessions are seen, cancelled and ended from any coordinator, and a cancel request may come to
+/// any.
 #[test]
 fn sessions_of_all_coordinators_are_in_reach() {
     let directory = tempfile::Builder::new().prefix("partita-locks-").tempdir().unwrap();
@@ -358,18 +449,43 @@ fn sessions_of_all_coordinators_are_in_reach() {
     create_rows(&mut here);
     let mut there = connect(cluster.address_of(second));
     let known = "select count(*) from partita.coordinators where address <> ''";
-    assert!(wait::until(SOON, || (number(&mut here, known) == 2).then_some(())).is_some(), "the coordinators do not know each other");
-    let (pid_here, pid) = (number(&mut here, "select pg_backend_pid()"), number(&mut there, "select pg_backend_pid()"));
+    assert!(
+        wait::until(SOON, || (number(&mut here, known) == 2).then_some(())).is_some(),
+        "the coordinators do not know each other"
+    );
+    let (pid_here, pid) = (
+        number(&mut here, "select pg_backend_pid()"),
+        number(&mut there, "select pg_backend_pid()"),
+    );
     run(&mut here, "begin");
     run(&mut here, "update t set v = 1 where id = 1");
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| code(&there.execute("update /* there */ t set v = 2 where id = 1")));
+        let waiting =
+            scope.spawn(|| code(&there.execute("update /* there */ t set v = 2 where id = 1")));
         until_waiting(&mut here, 1);
-        let activity = format!("select state || ' ' || wait_event_type || ' ' || query from pg_stat_activity where pid = {pid}");
-        assert_eq!(here.value(&activity).unwrap().unwrap(), "active Lock update /* there */ t set v = 2 where id = 1");
-        assert_eq!(here.value(&format!("select pg_blocking_pids({pid})")).unwrap().unwrap(), format!("{{{pid_here}}}"));
-        assert_eq!(number(&mut here, &format!("select count(*) from pg_locks where pid = {pid} and not granted")), 1);
-        assert_eq!(here.value(&format!("select pg_cancel_backend({pid})")).unwrap().as_deref(), Some("t"));
+        let activity = format!(
+            "select state || ' ' || wait_event_type || ' ' || query from pg_stat_activity where \
+             pid = {pid}"
+        );
+        assert_eq!(
+            here.value(&activity).unwrap().unwrap(),
+            "active Lock update /* there */ t set v = 2 where id = 1"
+        );
+        assert_eq!(
+            here.value(&format!("select pg_blocking_pids({pid})")).unwrap().unwrap(),
+            format!("{{{pid_here}}}")
+        );
+        assert_eq!(
+            number(
+                &mut here,
+                &format!("select count(*) from pg_locks where pid = {pid} and not granted")
+            ),
+            1
+        );
+        assert_eq!(
+            here.value(&format!("select pg_cancel_backend({pid})")).unwrap().as_deref(),
+            Some("t")
+        );
         assert_eq!(waiting.join().unwrap(), "57014");
     });
     // A cancel request through the other coordinator.
@@ -385,7 +501,10 @@ fn sessions_of_all_coordinators_are_in_reach() {
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| code(&there.execute("update t set v = 2 where id = 1")));
         until_waiting(&mut here, 1);
-        assert_eq!(here.value(&format!("select pg_terminate_backend({pid})")).unwrap().as_deref(), Some("t"));
+        assert_eq!(
+            here.value(&format!("select pg_terminate_backend({pid})")).unwrap().as_deref(),
+            Some("t")
+        );
         assert_eq!(waiting.join().unwrap(), "57P01", "who ends the connection ends its statement");
     });
     run(&mut here, "rollback");

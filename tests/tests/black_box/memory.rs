@@ -1,4 +1,5 @@
-//! The memory budget: statements that handle many times the budget give their answer or 53200, and no process grows with their data.
+//! The memory budget: statements that handle many times the budget give their answer or 53200, and
+//! no process grows with their data.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
@@ -8,15 +9,17 @@ use tests::partita::{Cluster, Partita};
 use tests::process::Process;
 
 const BUDGET_MB: &str = "64";
-/// How far a process may grow beyond its size before a test's statements: the budget, and what the allocator and batches in flight take beside it.
-/// Each of the statements handles more than this.
+/// How far a process may grow beyond its size before a test's statements: the budget, and what the
+/// allocator and batches in flight take beside it. Each of the statements handles more than this.
 const GROWTH_MB_MAX: u64 = 200;
 
 /// A debug build takes seconds to sort so many bytes.
 const STATEMENT_LIMIT: Duration = Duration::from_secs(300);
 
-/// The allocator neither keeps freed pages for a while nor rounds up to huge ones, so that a peak is what was in use.
-const ENVIRONMENT: [(&str, &str); 3] = [("PARTITA_MEMORY_MB", BUDGET_MB), ("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
+/// The allocator neither keeps freed pages for a while nor rounds up to huge ones, so that a peak
+/// is what was in use.
+const ENVIRONMENT: [(&str, &str); 3] =
+    [("PARTITA_MEMORY_MB", BUDGET_MB), ("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
 
 const TABLES: [&str; 6] = [
     "CREATE TABLE item (id int PRIMARY KEY, v text)",
@@ -24,27 +27,63 @@ const TABLES: [&str; 6] = [
     "CREATE TABLE doc (id int PRIMARY KEY, body text)",
     "INSERT INTO doc VALUES (1, repeat('x', 100000)), (2, 'unread')",
     "CREATE TABLE hit (id int PRIMARY KEY, doc int)",
-    "INSERT INTO hit SELECT i, CASE WHEN i <= 3000 THEN 1 ELSE 3 END FROM generate_series(1, 3002) i",
+    "INSERT INTO hit SELECT i, CASE WHEN i <= 3000 THEN 1 ELSE 3 END FROM generate_series(1, \
+     3002) i",
 ];
 
 /// Each makes 3,000 values of 100 kB, and must never have all of them at once.
 const STREAMED: [(&str, &str); 15] = [
-    ("SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 7), '') OVER (ORDER BY id) AS w FROM item) x", "315105000"),
-    ("SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 100), '') OVER (PARTITION BY id % 30) AS w FROM item) x", "300000000"),
+    (
+        "SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 7), '') OVER (ORDER BY id) \
+         AS w FROM item) x",
+        "315105000",
+    ),
+    (
+        "SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 100), '') OVER (PARTITION \
+         BY id % 30) AS w FROM item) x",
+        "300000000",
+    ),
     ("SELECT sum(octet_length(repeat(v, 10000))) FROM item", "300000000"),
     ("SELECT count(*) FROM item WHERE octet_length(repeat(v, 10000)) > id", "3000"),
     ("SELECT octet_length(max(repeat(v, 10000))) FROM item", "100000"),
     ("SELECT sum(octet_length(repeat(v || (random() >= 0)::int, 10000))) FROM item", "330000000"),
-    ("SELECT sum(octet_length(w)) FROM (SELECT (SELECT body FROM doc WHERE id = 1) AS w FROM item OFFSET 1) x", "299900000"),
-    ("SELECT sum(octet_length(body) + hit.id - hit.id) FROM doc JOIN hit ON hit.doc = doc.id", "300000000"),
-    ("SELECT sum(octet_length(body) + hit.id - hit.id) FROM hit JOIN doc ON hit.doc = doc.id", "300000000"),
-    ("SELECT count(*), count(hit.id), sum(octet_length(body)) FROM doc FULL JOIN hit ON hit.doc = doc.id", "3003|3002|300000006"),
-    ("SELECT count(*), count(hit.id), sum(octet_length(body)) FROM hit FULL JOIN doc ON hit.doc = doc.id", "3003|3002|300000006"),
-    ("SELECT count(*), count(hit.id), sum(octet_length(body)) FROM doc LEFT JOIN hit ON hit.doc + doc.id < 3", "3001|3000|300000006"),
-    ("SELECT sum(octet_length(body) + item.id - item.id) FROM doc, item", "300018000"),
-    ("SELECT sum(n), sum(octet_length(body)) FROM (SELECT body, generate_series(1, 3000) AS n FROM doc) x", "9003000|300018000"),
     (
-        "SELECT sum(octet_length(d.body)) FROM hit, LATERAL (SELECT body FROM doc WHERE doc.id <= hit.doc ORDER BY doc.id LIMIT 1) d",
+        "SELECT sum(octet_length(w)) FROM (SELECT (SELECT body FROM doc WHERE id = 1) AS w FROM \
+         item OFFSET 1) x",
+        "299900000",
+    ),
+    (
+        "SELECT sum(octet_length(body) + hit.id - hit.id) FROM doc JOIN hit ON hit.doc = doc.id",
+        "300000000",
+    ),
+    (
+        "SELECT sum(octet_length(body) + hit.id - hit.id) FROM hit JOIN doc ON hit.doc = doc.id",
+        "300000000",
+    ),
+    (
+        "SELECT count(*), count(hit.id), sum(octet_length(body)) FROM doc FULL JOIN hit ON \
+         hit.doc = doc.id",
+        "3003|3002|300000006",
+    ),
+    (
+        "SELECT count(*), count(hit.id), sum(octet_length(body)) FROM hit FULL JOIN doc ON \
+         hit.doc = doc.id",
+        "3003|3002|300000006",
+    ),
+    (
+        "SELECT count(*), count(hit.id), sum(octet_length(body)) FROM doc LEFT JOIN hit ON \
+         hit.doc + doc.id < 3",
+        "3001|3000|300000006",
+    ),
+    ("SELECT sum(octet_length(body) + item.id - item.id) FROM doc, item", "300018000"),
+    (
+        "SELECT sum(n), sum(octet_length(body)) FROM (SELECT body, generate_series(1, 3000) AS n \
+         FROM doc) x",
+        "9003000|300018000",
+    ),
+    (
+        "SELECT sum(octet_length(d.body)) FROM hit, LATERAL (SELECT body FROM doc WHERE doc.id <= \
+         hit.doc ORDER BY doc.id LIMIT 1) d",
         "300200000",
     ),
 ];
@@ -52,13 +91,23 @@ const STREAMED: [(&str, &str); 15] = [
 /// These need all their rows at once, in a file.
 const SPILLED: [(&str, &str); 4] = [
     (
-        "SELECT count(*) FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) a JOIN (SELECT repeat(v, 10000) AS w FROM item OFFSET 2) b USING (w)",
+        "SELECT count(*) FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) a JOIN (SELECT \
+         repeat(v, 10000) AS w FROM item OFFSET 2) b USING (w)",
         "2998",
     ),
-    ("SELECT count(*), left(min(w), 10) FROM (SELECT repeat(v, 10000) AS w FROM item ORDER BY 1 OFFSET 1) x", "2999|0000000002"),
-    ("SELECT count(*), sum(octet_length(w)) FROM (SELECT repeat(v, 10000) AS w FROM item GROUP BY 1) x", "3000|300000000"),
     (
-        "SELECT min(n), max(n), sum(octet_length(w)) FROM (SELECT w, count(*) OVER (PARTITION BY (id - 1) / 10) AS n
+        "SELECT count(*), left(min(w), 10) FROM (SELECT repeat(v, 10000) AS w FROM item ORDER BY \
+         1 OFFSET 1) x",
+        "2999|0000000002",
+    ),
+    (
+        "SELECT count(*), sum(octet_length(w)) FROM (SELECT repeat(v, 10000) AS w FROM item GROUP \
+         BY 1) x",
+        "3000|300000000",
+    ),
+    (
+        "SELECT min(n), max(n), sum(octet_length(w)) FROM (SELECT w, count(*) OVER (PARTITION BY \
+         (id - 1) / 10) AS n
            FROM (SELECT id, repeat(v, 10000) AS w FROM item LIMIT 3000) y) x",
         "10|10|300000000",
     ),
@@ -66,12 +115,15 @@ const SPILLED: [(&str, &str); 4] = [
 
 /// These need all their rows at once, in memory.
 const REFUSED: [&str; 7] = [
-    "SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 100), '') OVER () AS w FROM item) x",
+    "SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 100), '') OVER () AS w FROM \
+     item) x",
     "SELECT octet_length(string_agg(repeat(v, 10000), '')) FROM item",
     "SELECT cardinality(array_agg(repeat(v, 10000))) FROM item",
     "SELECT cardinality(array_agg(repeat(v, 10000) ORDER BY id)) FROM item",
-    "SELECT max(w), max(n) FROM (SELECT w, count(*) OVER () AS n FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) y) x",
-    "WITH RECURSIVE r (n, w) AS (SELECT id, repeat(v, 10000) FROM item UNION SELECT n + 1, w FROM r WHERE n < 0) SELECT count(*) FROM r",
+    "SELECT max(w), max(n) FROM (SELECT w, count(*) OVER () AS n FROM (SELECT repeat(v, 10000) AS \
+     w FROM item OFFSET 1) y) x",
+    "WITH RECURSIVE r (n, w) AS (SELECT id, repeat(v, 10000) FROM item UNION SELECT n + 1, w FROM \
+     r WHERE n < 0) SELECT count(*) FROM r",
     "SELECT count(*) FROM (SELECT generate_series(1, 40000000 + id) FROM doc) x",
 ];
 
@@ -94,15 +146,21 @@ impl<'a> Watched<'a> {
         for sql in TABLES {
             client.execute(sql).unwrap();
         }
-        Self { client, processes: processes.iter().map(|process| (*process, peak_mb(process))).collect() }
+        Self {
+            client,
+            processes: processes.iter().map(|process| (*process, peak_mb(process))).collect(),
+        }
     }
 
-    /// The rows with `|` between their values, the tag of a statement without rows, or the SQLSTATE.
+    /// The rows with `|` between their values, the tag of a statement without rows, or the
+    /// SQLSTATE.
     fn run(&mut self, sql: &str) -> String {
         let shown = match self.client.execute(sql) {
             Ok(answer) if answer.columns.is_none() => answer.tag,
             Ok(answer) => {
-                let row = |row: Vec<Option<String>>| row.into_iter().map(Option::unwrap_or_default).collect::<Vec<_>>().join("|");
+                let row = |row: Vec<Option<String>>| {
+                    row.into_iter().map(Option::unwrap_or_default).collect::<Vec<_>>().join("|")
+                };
                 answer.rows.into_iter().map(row).collect::<Vec<_>>().join("\n")
             }
             Err(ClientError::Server(report)) => {
@@ -113,7 +171,10 @@ impl<'a> Watched<'a> {
         };
         for (process, before) in &self.processes {
             let peak = peak_mb(process);
-            assert!(peak <= before + GROWTH_MB_MAX, "{sql}: a process grew from {before} MB to {peak} MB");
+            assert!(
+                peak <= before + GROWTH_MB_MAX,
+                "{sql}: a process grew from {before} MB to {peak} MB"
+            );
         }
         shown
     }
@@ -145,7 +206,10 @@ fn sorts_and_groups_spill() {
 fn what_cannot_spill_is_refused_and_gives_its_memory_back() {
     with_one_process(|watched| {
         for sql in REFUSED {
-            watched.expect(&[(sql, "53200"), ("SELECT octet_length(string_agg(repeat(v, 500), '')) FROM item", "15000000")]);
+            watched.expect(&[
+                (sql, "53200"),
+                ("SELECT octet_length(string_agg(repeat(v, 500), '')) FROM item", "15000000"),
+            ]);
         }
     });
 }
@@ -153,13 +217,22 @@ fn what_cannot_spill_is_refused_and_gives_its_memory_back() {
 /// The probe side becomes wide and narrow again, so that a join changes its batch size on the way.
 #[test]
 fn a_join_keeps_its_rows_when_their_width_changes() {
-    let probe = "(SELECT i, CASE WHEN i % 9000 = 0 THEN repeat('y', i * 20) ELSE '' END AS w FROM generate_series(1, 30000) i OFFSET 1) p";
+    let probe = "(SELECT i, CASE WHEN i % 9000 = 0 THEN repeat('y', i * 20) ELSE '' END AS w FROM \
+                 generate_series(1, 30000) i OFFSET 1) p";
     let build = "(SELECT id * 20 AS k, v FROM item) b";
     with_one_process(|watched| {
-        for (kind, expected) in
-            [("", "1500|1500|1500"), ("LEFT", "3000|3000|1500"), ("RIGHT", "29999|1500|29999"), ("FULL", "31499|3000|29999")]
-        {
-            watched.expect(&[(&format!("SELECT count(*), count(v), count(w) FROM {build} {kind} JOIN {probe} ON k = i"), expected)]);
+        for (kind, expected) in [
+            ("", "1500|1500|1500"),
+            ("LEFT", "3000|3000|1500"),
+            ("RIGHT", "29999|1500|29999"),
+            ("FULL", "31499|3000|29999"),
+        ] {
+            watched.expect(&[(
+                &format!(
+                    "SELECT count(*), count(v), count(w) FROM {build} {kind} JOIN {probe} ON k = i"
+                ),
+                expected,
+            )]);
         }
     });
 }
@@ -168,16 +241,28 @@ fn a_join_keeps_its_rows_when_their_width_changes() {
 fn cursors_and_results_that_are_computed_ahead_spill() {
     with_one_process(|watched| {
         watched.expect(&[
-            ("CREATE FUNCTION same(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN n; END'", "CREATE FUNCTION"),
+            (
+                "CREATE FUNCTION same(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN n; END'",
+                "CREATE FUNCTION",
+            ),
             ("BEGIN", "BEGIN"),
-            ("DECLARE calls CURSOR FOR SELECT same(id), repeat(v, 10000) FROM item", "DECLARE CURSOR"),
+            (
+                "DECLARE calls CURSOR FOR SELECT same(id), repeat(v, 10000) FROM item",
+                "DECLARE CURSOR",
+            ),
             ("MOVE ALL IN calls", "MOVE 3000"),
             ("CLOSE calls", "CLOSE CURSOR"),
         ]);
         // Each is within what one cursor may keep in memory.
         for n in 0..20 {
             watched.expect(&[
-                (&format!("DECLARE c{n} SCROLL CURSOR FOR SELECT id, repeat(v, 10000) FROM item WHERE id <= 150"), "DECLARE CURSOR"),
+                (
+                    &format!(
+                        "DECLARE c{n} SCROLL CURSOR FOR SELECT id, repeat(v, 10000) FROM item \
+                         WHERE id <= 150"
+                    ),
+                    "DECLARE CURSOR",
+                ),
                 (&format!("MOVE ALL IN c{n}"), "MOVE 150"),
             ]);
         }
@@ -197,7 +282,8 @@ fn the_spill_directory_is_cleared_at_start() {
     assert!(!left.exists());
 }
 
-/// The worker has a budget of its own. The writes are of several pieces each, and no larger: a debug build stores only a few MB a second.
+/// The worker has a budget of its own. The writes are of several pieces each, and no larger: a
+/// debug build stores only a few MB a second.
 #[test]
 fn a_cluster_reads_and_writes_in_pieces() {
     let directory = tempfile::tempdir().unwrap();
@@ -205,20 +291,31 @@ fn a_cluster_reads_and_writes_in_pieces() {
     cluster.restart_worker_with(0, &ENVIRONMENT).unwrap();
     cluster.restart_coordinator_with(0, &ENVIRONMENT).unwrap();
     let client = Client::connect(cluster.address()).unwrap();
-    let mut watched = Watched::new(client, &[&cluster.coordinators[0].process, &cluster.workers[0].process]);
+    let mut watched =
+        Watched::new(client, &[&cluster.coordinators[0].process, &cluster.workers[0].process]);
     watched.expect(&STREAMED[2..5]);
     watched.expect(&SPILLED[..1]);
     // What storage takes for written rows is not the subject here.
     watched.processes.truncate(1);
     watched.expect(&[
         ("CREATE TABLE big (id int PRIMARY KEY, w text) WITH (partitions = 1)", "CREATE TABLE"),
-        ("INSERT INTO big SELECT id, repeat(v, 10000) FROM item WHERE id <= 200 ON CONFLICT DO NOTHING", "INSERT 0 200"),
+        (
+            "INSERT INTO big SELECT id, repeat(v, 10000) FROM item WHERE id <= 200 ON CONFLICT DO \
+             NOTHING",
+            "INSERT 0 200",
+        ),
         ("UPDATE big SET w = w || id % 10", "UPDATE 200"),
-        ("SELECT sum(octet_length(w)), sum(right(w, 1)::int), sum(left(w, 10)::int - id) FROM big", "20000200|900|0"),
+        (
+            "SELECT sum(octet_length(w)), sum(right(w, 1)::int), sum(left(w, 10)::int - id) FROM \
+             big",
+            "20000200|900|0",
+        ),
         ("SELECT count(*) FROM (SELECT id FROM big FOR UPDATE) x", "200"),
         (
-            "MERGE INTO big USING (SELECT id FROM hit WHERE id <= 202) hit ON big.id = hit.id WHEN MATCHED AND big.id % 2 = 0 THEN DELETE
-               WHEN MATCHED THEN UPDATE SET w = left(w, 10) WHEN NOT MATCHED THEN INSERT VALUES (hit.id, hit.id::text)",
+            "MERGE INTO big USING (SELECT id FROM hit WHERE id <= 202) hit ON big.id = hit.id \
+             WHEN MATCHED AND big.id % 2 = 0 THEN DELETE
+               WHEN MATCHED THEN UPDATE SET w = left(w, 10) WHEN NOT MATCHED THEN INSERT VALUES \
+             (hit.id, hit.id::text)",
             "MERGE 202",
         ),
         ("SELECT count(*), sum(w::int - id) FROM big", "102|0"),
@@ -229,13 +326,15 @@ fn a_cluster_reads_and_writes_in_pieces() {
 #[test]
 fn pieces_of_a_statement_agree() {
     with_one_process(|watched| {
-        let proposed = "INSERT INTO big SELECT i % 3000, repeat('x', 1000) FROM generate_series(1, 6000) i ON CONFLICT (id) DO";
+        let proposed = "INSERT INTO big SELECT i % 3000, repeat('x', 1000) FROM \
+                        generate_series(1, 6000) i ON CONFLICT (id) DO";
         watched.expect(&[
             ("CREATE TABLE big (id int PRIMARY KEY, w text)", "CREATE TABLE"),
             (&format!("{proposed} UPDATE SET w = ''"), "21000"),
             (&format!("{proposed} NOTHING"), "INSERT 0 3000"),
             (
-                "WITH changed AS (UPDATE big SET w = w || id RETURNING id, w, (SELECT max(octet_length(w)) FROM big) AS before)
+                "WITH changed AS (UPDATE big SET w = w || id RETURNING id, w, (SELECT \
+                 max(octet_length(w)) FROM big) AS before)
                    SELECT count(*), sum(substr(w, 1001)::int - id), max(before) FROM changed",
                 "3000|0|1000",
             ),
@@ -252,21 +351,43 @@ fn large_tables_join_at_the_workers_and_not_at_the_coordinator() {
     let mut client = Client::connect(cluster.address()).unwrap();
     client.set_limit(STATEMENT_LIMIT);
     for (table, key) in [("sent", "i"), ("received", "40001 - i")] {
-        client.execute(&format!("CREATE TABLE {table} (id int PRIMARY KEY, k int, body text) WITH (partitions = 6)")).unwrap();
-        client.execute(&format!("INSERT INTO {table} SELECT i, {key}, lpad(i::text, 2000) FROM generate_series(1, 40000) i")).unwrap();
+        client
+            .execute(&format!(
+                "CREATE TABLE {table} (id int PRIMARY KEY, k int, body text) WITH (partitions = 6)"
+            ))
+            .unwrap();
+        client
+            .execute(&format!(
+                "INSERT INTO {table} SELECT i, {key}, lpad(i::text, 2000) FROM generate_series(1, \
+                 40000) i"
+            ))
+            .unwrap();
     }
     (0..3).for_each(|at| cluster.restart_worker_with(at, &ENVIRONMENT).unwrap());
     cluster.restart_coordinator_with(0, &ENVIRONMENT).unwrap();
     let coordinator = &cluster.coordinators[0].process;
     let processes: Vec<&Process> = cluster.workers.iter().map(|worker| &worker.process).collect();
     let mut watched = Watched::new(Client::connect(cluster.address()).unwrap(), &processes);
-    let join = "SELECT count(*), count(*) FILTER (WHERE s.body < r.body) FROM sent s JOIN received r USING (k)";
+    let join = "SELECT count(*), count(*) FILTER (WHERE s.body < r.body) FROM sent s JOIN \
+                received r USING (k)";
     // A peak also counts the pages of the program, which this brings in.
-    watched.expect(&[("SET partita.executor = batch", "SET"), (&format!("{join} WHERE s.id % 1000 = 0 AND r.id < 0"), "0|0")]);
+    watched.expect(&[
+        ("SET partita.executor = batch", "SET"),
+        (&format!("{join} WHERE s.id % 1000 = 0 AND r.id < 0"), "0|0"),
+    ]);
     let before = peak_mb(coordinator);
     watched.expect(&[(join, "40000|20000")]);
     let plan = watched.run(&format!("EXPLAIN (ANALYZE) {join}"));
-    let bytes = plan.split_once(" bytes=").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
-    assert!(plan.matches("Shuffle").count() == 2 && bytes.is_some_and(|bytes| bytes < 100_000), "{plan}");
-    assert!(peak_mb(coordinator) < before + 40, "the coordinator grew from {before} MB to {} MB", peak_mb(coordinator));
+    let bytes = plan
+        .split_once(" bytes=")
+        .and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+    assert!(
+        plan.matches("Shuffle").count() == 2 && bytes.is_some_and(|bytes| bytes < 100_000),
+        "{plan}"
+    );
+    assert!(
+        peak_mb(coordinator) < before + 40,
+        "the coordinator grew from {before} MB to {} MB",
+        peak_mb(coordinator)
+    );
 }

@@ -1,4 +1,5 @@
-//! LISTEN and NOTIFY over two coordinators, and DROP DATABASE where the other coordinator has sessions.
+//! LISTEN and NOTIFY over two coordinators, and DROP DATABASE where the other coordinator has
+//! sessions.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
@@ -32,7 +33,8 @@ fn payloads(client: &mut Client, count: usize) -> Vec<String> {
     (0..count).map(|_| client.notification().unwrap().payload).collect()
 }
 
-/// Listeners of both coordinators hear everything, in order, also what was notified while their coordinator stood still.
+/// Listeners of both coordinators hear everything, in order, also what was notified while their
+/// coordinator stood still.
 #[test]
 fn notifications_reach_the_listeners_of_all_coordinators() {
     let (_directory, cluster, second) = start();
@@ -40,9 +42,16 @@ fn notifications_reach_the_listeners_of_all_coordinators() {
     run(&mut there, "listen a");
     run(&mut here, "listen a");
     run(&mut here, "create table t (id int primary key)");
-    run(&mut here, "begin; insert into t values (1); notify a, 'first'; notify b, 'unheard'; notify a, 'second'; commit");
+    run(
+        &mut here,
+        "begin; insert into t values (1); notify a, 'first'; notify b, 'unheard'; notify a, \
+         'second'; commit",
+    );
     let notified = there.notification().unwrap();
-    assert_eq!((notified.pid, notified.channel.as_str(), notified.payload.as_str()), (here.backend_key().0, "a", "first"));
+    assert_eq!(
+        (notified.pid, notified.channel.as_str(), notified.payload.as_str()),
+        (here.backend_key().0, "a", "first")
+    );
     assert_eq!(payloads(&mut there, 1), ["second"]);
     assert_eq!(payloads(&mut here, 2), ["first", "second"]);
     run(&mut there, "notify a, 'back'");
@@ -74,8 +83,13 @@ fn databases_are_the_same_for_all_coordinators() {
     run(&mut here, "notify a, 'of another database'");
     run(&mut inside, "notify a, 'own'");
     assert_eq!(payloads(&mut inside, 1), ["own"]);
-    let Err(ClientError::Server(refused)) = here.execute("drop database shared") else { panic!("somebody was in it") };
-    assert_eq!((refused.code.as_str(), refused.detail.as_deref()), ("55006", Some("There is 1 other session using the database.")));
+    let Err(ClientError::Server(refused)) = here.execute("drop database shared") else {
+        panic!("somebody was in it")
+    };
+    assert_eq!(
+        (refused.code.as_str(), refused.detail.as_deref()),
+        ("55006", Some("There is 1 other session using the database."))
+    );
     run(&mut inside, "insert into t values (1)");
     run(&mut here, "drop database shared with (force)");
     assert!(inside.execute("select 1").is_err());

@@ -1,4 +1,5 @@
-//! What an operator does: backups, restores and dumps, metrics and statistics, the console, and the demo.
+//! What an operator does: backups, restores and dumps, metrics and statistics, the console, and the
+//! demo.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod backups;
@@ -22,14 +23,24 @@ fn operator(address: &Address, arguments: &[&str]) -> Command {
 /// What a command has printed; `Err` has its error too.
 fn outcome(command: &mut Command) -> Result<String, String> {
     let output = command.output().unwrap();
-    let [printed, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let [printed, error] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     if output.status.success() { Ok(printed) } else { Err(printed + &error) }
 }
 
 /// The status and the body of an answer; status 0 if none has come.
 fn curl(url: &str, arguments: &[&str]) -> (u16, String) {
     let output = Command::new("curl")
-        .args(["--silent", "--noproxy", "*", "--max-time", "60", "--write-out", "\n%{http_code}", url])
+        .args([
+            "--silent",
+            "--noproxy",
+            "*",
+            "--max-time",
+            "60",
+            "--write-out",
+            "\n%{http_code}",
+            url,
+        ])
         .args(arguments)
         .output();
     let printed = String::from_utf8(output.unwrap().stdout).unwrap();

@@ -1,4 +1,5 @@
-//! Conversations in bytes, held with PostgreSQL and with Partita: client encodings, reported settings, and errors that a session survives.
+//! Conversations in bytes, held with PostgreSQL and with Partita: client encodings, reported
+//! settings, and errors that a session survives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::os::unix::fs::PermissionsExt;
@@ -10,8 +11,9 @@ use tests::postgres::Postgres;
 /// Messages that are sent at once, and answered by one ReadyForQuery.
 type Turn = Vec<u8>;
 
-const SINGLE_BYTE: &str = "LATIN1 LATIN2 LATIN3 LATIN4 LATIN5 LATIN6 LATIN7 LATIN8 LATIN9 LATIN10 ISO_8859_5 ISO_8859_6 ISO_8859_7 ISO_8859_8 \
-                           KOI8R KOI8U WIN866 WIN874 WIN1250 WIN1251 WIN1252 WIN1253 WIN1254 WIN1255 WIN1256 WIN1257 WIN1258";
+const SINGLE_BYTE: &str = "LATIN1 LATIN2 LATIN3 LATIN4 LATIN5 LATIN6 LATIN7 LATIN8 LATIN9 LATIN10 \
+                           ISO_8859_5 ISO_8859_6 ISO_8859_7 ISO_8859_8 KOI8R KOI8U WIN866 WIN874 \
+                           WIN1250 WIN1251 WIN1252 WIN1253 WIN1254 WIN1255 WIN1256 WIN1257 WIN1258";
 
 fn start() -> (Partita, tempfile::TempDir) {
     let directory = tempfile::Builder::new().prefix("partita-protocol-").tempdir().unwrap();
@@ -22,25 +24,42 @@ fn session(port: u16, encoding: &str) -> Raw {
     let mut raw = Raw::connect(port);
     raw.start(&[("user", "postgres"), ("client_encoding", encoding)]);
     let welcome = raw.until_ready();
-    assert!(welcome.iter().any(|message| message.body == format!("client_encoding\0{encoding}\0").as_bytes()), "{welcome:?}");
+    assert!(
+        welcome
+            .iter()
+            .any(|message| message.body == format!("client_encoding\0{encoding}\0").as_bytes()),
+        "{welcome:?}"
+    );
     raw
 }
 
 /// Without what differs between two servers by right: oids and process numbers.
 fn shown(message: Message) -> String {
     match message.kind {
-        'T' => format!("T {}", message.body[2..].split(|byte| *byte == 0).next().unwrap().escape_ascii()),
+        'T' => format!(
+            "T {}",
+            message.body[2..].split(|byte| *byte == 0).next().unwrap().escape_ascii()
+        ),
         'A' => format!("A {}", message.body[4..].escape_ascii()),
         _ => format!("{message:?}"),
     }
 }
 
-/// Parse, Bind, Describe, Execute and Sync, with one parameter; `format` is that of the parameter and of the results.
+/// Parse, Bind, Describe, Execute and Sync, with one parameter; `format` is that of the parameter
+/// and of the results.
 fn extended(statement: &[u8], format: u8, parameter: &[u8]) -> Turn {
     let length = u32::try_from(parameter.len()).unwrap().to_be_bytes();
-    let bind = [&[0, 0, 0, 1, 0, format, 0, 1][..], &length, parameter, &[0, 1, 0, format]].concat();
+    let bind =
+        [&[0, 0, 0, 1, 0, format, 0, 1][..], &length, parameter, &[0, 1, 0, format]].concat();
     let parse = [b"\0", statement, b"\0\0\0"].concat();
-    [message(b'P', &parse), message(b'B', &bind), message(b'D', b"P\0"), message(b'E', &[0; 5]), message(b'S', b"")].concat()
+    [
+        message(b'P', &parse),
+        message(b'B', &bind),
+        message(b'D', b"P\0"),
+        message(b'E', &[0; 5]),
+        message(b'S', b""),
+    ]
+    .concat()
 }
 
 fn copy_in(statement: &str, chunks: &[&[u8]]) -> Turn {
@@ -49,7 +68,13 @@ fn copy_in(statement: &str, chunks: &[&[u8]]) -> Turn {
 }
 
 fn binary_file(value: &[u8]) -> Vec<u8> {
-    [&b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x01"[..], &u32::try_from(value.len()).unwrap().to_be_bytes(), value, b"\xff\xff"].concat()
+    [
+        &b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x01"[..],
+        &u32::try_from(value.len()).unwrap().to_be_bytes(),
+        value,
+        b"\xff\xff",
+    ]
+    .concat()
 }
 
 fn latin1() -> Vec<Turn> {
@@ -109,8 +134,14 @@ fn multi_byte() -> Vec<Turn> {
         ("UHC", b"\xc7\xd1\x81\x41"),
     ];
     let turns = samples.map(|(name, text)| {
-        let select = query([b"SELECT a, convert_to(a, 'UTF8') FROM (VALUES (E'", text, b"')) v (a)"].concat());
-        [query(format!("SET client_encoding = '{name}'")), select, extended(b"SELECT $1::text AS a", 0, &text[..1])]
+        let select = query(
+            [b"SELECT a, convert_to(a, 'UTF8') FROM (VALUES (E'", text, b"')) v (a)"].concat(),
+        );
+        [
+            query(format!("SET client_encoding = '{name}'")),
+            select,
+            extended(b"SELECT $1::text AS a", 0, &text[..1]),
+        ]
     });
     turns.concat()
 }
@@ -128,7 +159,8 @@ fn single_byte() -> Vec<Turn> {
             END LOOP;
             RETURN result;
         END $$";
-    let each = |name| query(format!("SELECT a, convert_to(a, '{name}') FROM upper_half('{name}') a"));
+    let each =
+        |name| query(format!("SELECT a, convert_to(a, '{name}') FROM upper_half('{name}') a"));
     [query(function)].into_iter().chain(SINGLE_BYTE.split_whitespace().map(each)).collect()
 }
 
@@ -177,14 +209,18 @@ fn conversations_are_as_with_postgresql() {
     ];
     let mut differences = Vec::new();
     for (encoding, turns) in conversations {
-        let mut sessions = [postgres.address().port, partita.address().port].map(|port| session(port, encoding));
+        let mut sessions =
+            [postgres.address().port, partita.address().port].map(|port| session(port, encoding));
         for turn in turns {
             let [expected, found] = sessions.each_mut().map(|session| {
                 session.write(&turn);
                 session.until_ready().into_iter().map(shown).collect::<Vec<_>>()
             });
             if expected != found {
-                differences.push(format!("{encoding}: {}\n  PostgreSQL: {expected:?}\n  Partita:    {found:?}", turn.escape_ascii()));
+                differences.push(format!(
+                    "{encoding}: {}\n  PostgreSQL: {expected:?}\n  Partita:    {found:?}",
+                    turn.escape_ascii()
+                ));
             }
         }
     }
@@ -205,11 +241,15 @@ fn a_later_protocol_is_negotiated_down() {
 fn a_function_call_is_an_error_and_the_session_goes_on() {
     let (partita, _directory) = start();
     let mut raw = session(partita.address().port, "UTF8");
-    let long_argument = [&b"\0\0\x03\xbb\0\0\0\x01\0\x01\0\0"[..], &[0; 0x1_0000], b"\0\0"].concat();
+    let long_argument =
+        [&b"\0\0\x03\xbb\0\0\0\x01\0\x01\0\0"[..], &[0; 0x1_0000], b"\0\0"].concat();
     for call in [&b"\0\0\x07\xea\0\0\0\0\0\0"[..], &long_argument] {
         raw.write(&message(b'F', call));
         let answers = raw.until_ready();
-        assert_eq!((answers[0].field(b'V'), answers[0].field(b'C'), answers[1].kind), ("ERROR".into(), "0A000".into(), 'Z'));
+        assert_eq!(
+            (answers[0].field(b'V'), answers[0].field(b'C'), answers[1].kind),
+            ("ERROR".into(), "0A000".into(), 'Z')
+        );
     }
     raw.write(&query("SELECT 1"));
     assert_eq!(raw.until_ready()[1].kind, 'D');
@@ -221,14 +261,21 @@ fn a_session_that_terminates_itself_does_nothing_more() {
     let mut other = tests::client::Client::connect(partita.address()).unwrap();
     other.execute("CREATE TABLE t (a bool)").unwrap();
     let terminate = "SELECT pg_terminate_backend(pg_backend_pid())";
-    let caught = "DO $$ BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); EXCEPTION WHEN OTHERS THEN NULL; END $$";
-    for text in
-        [terminate, &format!("INSERT INTO t {terminate}"), &format!("BEGIN; INSERT INTO t VALUES (true); {terminate}; COMMIT"), caught]
-    {
+    let caught = "DO $$ BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); EXCEPTION WHEN \
+                  OTHERS THEN NULL; END $$";
+    for text in [
+        terminate,
+        &format!("INSERT INTO t {terminate}"),
+        &format!("BEGIN; INSERT INTO t VALUES (true); {terminate}; COMMIT"),
+        caught,
+    ] {
         let mut raw = session(partita.address().port, "UTF8");
         raw.write(&[query(text), query("INSERT INTO t VALUES (true)")].concat());
         let answers = raw.until_ready();
-        assert!(format!("{:?}", answers.last().unwrap()).starts_with("FATAL 57P01"), "{text}: {answers:?}");
+        assert!(
+            format!("{:?}", answers.last().unwrap()).starts_with("FATAL 57P01"),
+            "{text}: {answers:?}"
+        );
         assert!(answers.iter().all(|answer| answer.kind != 'D'), "{text}: {answers:?}");
     }
     assert_eq!(other.value("SELECT count(*) FROM t").unwrap().as_deref(), Some("0"));
@@ -239,7 +286,9 @@ fn a_file_of_copy_has_the_asked_encoding_and_is_readable_by_others() {
     let (partita, directory) = start();
     let path = directory.path().join("out");
     let mut client = tests::client::Client::connect(partita.address()).unwrap();
-    client.execute(&format!("COPY (SELECT 'é') TO '{}' (ENCODING 'LATIN1')", path.display())).unwrap();
+    client
+        .execute(&format!("COPY (SELECT 'é') TO '{}' (ENCODING 'LATIN1')", path.display()))
+        .unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), b"\xe9\n");
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
 }
@@ -259,9 +308,14 @@ fn keepalive_follows_the_settings() {
     let (partita, _directory) = start();
     let port = partita.address().port;
     let mut raw = session(port, "UTF8");
-    let timer = || tests::wait::until(tests::process::PROCESS_LIMIT, || keepalive_seconds(port)).expect("there is no keepalive timer");
+    let timer = || {
+        tests::wait::until(tests::process::PROCESS_LIMIT, || keepalive_seconds(port))
+            .expect("there is no keepalive timer")
+    };
     let system = timer();
-    for (statement, seconds) in [("SET tcp_keepalives_idle = '5h'", 5 * 3_600), ("RESET tcp_keepalives_idle", system)] {
+    for (statement, seconds) in
+        [("SET tcp_keepalives_idle = '5h'", 5 * 3_600), ("RESET tcp_keepalives_idle", system)]
+    {
         raw.write(&query(statement));
         raw.until_ready();
         assert!(timer().abs_diff(seconds) < 120, "{statement}: {}", timer());

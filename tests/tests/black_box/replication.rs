@@ -1,6 +1,7 @@
 //! Replicated clusters of real processes, as clients and operators meet them.
 //!
-//! On a busy machine a leader can change at any moment. So these tests assert no duration but generous ones, and repeat what may fail with 40001.
+//! On a busy machine a leader can change at any moment. So these tests assert no duration but
+//! generous ones, and repeat what may fail with 40001.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod failover;
@@ -31,8 +32,8 @@ const ATTEMPTS: usize = 4;
 const SERIALIZATION_FAILURE: &str = "40001";
 /// Rows in every group, with a global index.
 const ITEMS: &str = "CREATE TABLE items (id int PRIMARY KEY, v int) WITH (partitions = 12); \
-                     CREATE INDEX ON items (v) WITH (scope = global, maintenance = sync); \
-                     INSERT INTO items SELECT g, g FROM generate_series(1, 100) g";
+                     CREATE INDEX ON items (v) WITH (scope = global, maintenance = sync); INSERT \
+                     INTO items SELECT g, g FROM generate_series(1, 100) g";
 
 pub(crate) fn directory() -> TempDir {
     tempfile::Builder::new().prefix("partita-replication-").tempdir().unwrap()
@@ -48,10 +49,13 @@ fn cluster(directory: &TempDir, count: usize) -> Nodes {
 /// Changes the schema of a healthy cluster, and waits until its first three nodes know of it.
 fn define(nodes: &Nodes, sql: &str) {
     run(&mut nodes.client(0), sql);
-    (1..3).for_each(|node| await_rows(&mut nodes.client(node), "SELECT partita.wait_healthy('10s')", "t"));
+    (1..3).for_each(|node| {
+        await_rows(&mut nodes.client(node), "SELECT partita.wait_healthy('10s')", "t")
+    });
 }
 
-/// Runs a transaction in one message, again if it fails with 40001. Returns the last statement's rows, with `|` between values and a space between rows.
+/// Runs a transaction in one message, again if it fails with 40001. Returns the last statement's
+/// rows, with `|` between values and a space between rows.
 #[track_caller]
 pub(crate) fn run(client: &mut Client, sql: &str) -> String {
     for _ in 0..ATTEMPTS {
@@ -65,7 +69,9 @@ pub(crate) fn run(client: &mut Client, sql: &str) -> String {
 }
 
 fn text(rows: &[Vec<Option<String>>]) -> String {
-    let row = |row: &Vec<Option<String>>| row.iter().map(|value| value.as_deref().unwrap_or("NULL")).collect::<Vec<_>>().join("|");
+    let row = |row: &Vec<Option<String>>| {
+        row.iter().map(|value| value.as_deref().unwrap_or("NULL")).collect::<Vec<_>>().join("|")
+    };
     rows.iter().map(row).collect::<Vec<_>>().join(" ")
 }
 
@@ -86,7 +92,8 @@ pub(crate) fn refusal(client: &mut Client, sql: &str) -> Report {
 pub(crate) fn await_rows(client: &mut Client, sql: &str, expected: &str) {
     let mut last = String::new();
     wait::until(SOON, || {
-        last = client.execute(sql).map_or_else(|error| error.to_string(), |answer| text(&answer.rows));
+        last =
+            client.execute(sql).map_or_else(|error| error.to_string(), |answer| text(&answer.rows));
         if last == expected {
             return Some(());
         }
@@ -99,16 +106,30 @@ pub(crate) fn await_rows(client: &mut Client, sql: &str, expected: &str) {
 /// Waits until every group and the catalog have so many copies.
 #[track_caller]
 fn await_copies(client: &mut Client, copies: usize) {
-    await_rows(client, "SELECT DISTINCT count(*) FROM partita.replicas GROUP BY group_id", &copies.to_string());
+    await_rows(
+        client,
+        "SELECT DISTINCT count(*) FROM partita.replicas GROUP BY group_id",
+        &copies.to_string(),
+    );
 }
 
-/// Adds the next row to [`ITEMS`], writes all others, and asserts that the table and its index have `count` rows then.
+/// Adds the next row to [`ITEMS`], writes all others, and asserts that the table and its index have
+/// `count` rows then.
 #[track_caller]
 fn extend_items(client: &mut Client, count: u32) {
-    assert_eq!(run(client, &format!("INSERT INTO items VALUES ({count}, {count}) RETURNING id")), count.to_string());
-    let sums = run(client, "WITH u AS (UPDATE items SET v = id RETURNING v) SELECT count(*), sum(v) FROM u");
+    assert_eq!(
+        run(client, &format!("INSERT INTO items VALUES ({count}, {count}) RETURNING id")),
+        count.to_string()
+    );
+    let sums = run(
+        client,
+        "WITH u AS (UPDATE items SET v = id RETURNING v) SELECT count(*), sum(v) FROM u",
+    );
     assert_eq!(sums, format!("{count}|{}", count * (count + 1) / 2));
-    assert_eq!(run(client, &format!("SELECT id FROM items WHERE v IN (1, 50, {count}) ORDER BY id")), format!("1 50 {count}"));
+    assert_eq!(
+        run(client, &format!("SELECT id FROM items WHERE v IN (1, 50, {count}) ORDER BY id")),
+        format!("1 50 {count}")
+    );
 }
 
 /// The other two of three nodes.

@@ -1,4 +1,5 @@
-//! Schema changes cost memory in proportion to what they change, and leave unrelated statements in the cache.
+//! Schema changes cost memory in proportion to what they change, and leave unrelated statements in
+//! the cache.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
@@ -30,7 +31,8 @@ fn cache_misses(directory: &Path) -> usize {
     std::fs::read_to_string(directory.join("log")).unwrap().matches("statement cache miss").count()
 }
 
-/// Each round leaves a cached statement behind. One that kept its catalog would cost about a megabyte.
+/// Each round leaves a cached statement behind. One that kept its catalog would cost about a
+/// megabyte.
 #[test]
 fn cached_statements_keep_no_catalog_alive() {
     let directory = directory();
@@ -38,7 +40,12 @@ fn cached_statements_keep_no_catalog_alive() {
     let mut client = Client::connect(server.address()).unwrap();
     run(&mut client, "begin");
     for n in 0..300 {
-        run(&mut client, &format!("create table t{n} (id serial primary key, a text unique, b int check (b > 0))"));
+        run(
+            &mut client,
+            &format!(
+                "create table t{n} (id serial primary key, a text unique, b int check (b > 0))"
+            ),
+        );
     }
     run(&mut client, "commit");
     let mut round = |n: usize| {
@@ -56,12 +63,26 @@ fn cached_statements_keep_no_catalog_alive() {
 #[test]
 fn changes_of_other_tables_leave_statements_cached() {
     let directory = directory();
-    let server = Partita::start_with(directory.path(), &[], &[("RUST_LOG", "coordinator::statement_cache=debug")]).unwrap();
-    let (mut user, mut other) = (Client::connect(server.address()).unwrap(), Client::connect(server.address()).unwrap());
-    run(&mut user, "create table t (id serial primary key, v int); create view v as select * from t");
+    let server = Partita::start_with(
+        directory.path(),
+        &[],
+        &[("RUST_LOG", "coordinator::statement_cache=debug")],
+    )
+    .unwrap();
+    let (mut user, mut other) =
+        (Client::connect(server.address()).unwrap(), Client::connect(server.address()).unwrap());
+    run(
+        &mut user,
+        "create table t (id serial primary key, v int); create view v as select * from t",
+    );
     let mut misses_of_statements = || {
         let before = cache_misses(directory.path());
-        for sql in ["insert into t (v) values (1)", "select v from t where id = 1", "update t set v = v + 1", "select count(*) from v"] {
+        for sql in [
+            "insert into t (v) values (1)",
+            "select v from t where id = 1",
+            "update t set v = v + 1",
+            "select count(*) from v",
+        ] {
             run(&mut user, sql);
         }
         cache_misses(directory.path()) - before
@@ -85,23 +106,46 @@ fn changes_of_other_tables_leave_statements_cached() {
     assert!(misses_of_statements() >= 4);
 }
 
-/// The steps of an open transaction add up on every node, also over a restart of the catalog, and other sessions see none of them.
+/// The steps of an open transaction add up on every node, also over a restart of the catalog, and
+/// other sessions see none of them.
 #[test]
 fn a_long_transaction_in_a_cluster() {
     let directory = directory();
     let mut cluster = Cluster::start(directory.path(), 2).unwrap();
     let second = cluster.add_coordinator().unwrap();
-    let (mut long, mut other) = (Client::connect(cluster.address()).unwrap(), Client::connect(cluster.address_of(second)).unwrap());
-    let tables = |client: &mut Client| client.value("select count(*) from pg_tables where tablename like 'long%'").unwrap().unwrap();
+    let (mut long, mut other) = (
+        Client::connect(cluster.address()).unwrap(),
+        Client::connect(cluster.address_of(second)).unwrap(),
+    );
+    let tables = |client: &mut Client| {
+        client
+            .value("select count(*) from pg_tables where tablename like 'long%'")
+            .unwrap()
+            .unwrap()
+    };
     run(&mut long, "begin");
     for n in 0..12 {
-        run(&mut long, &format!("create table long{n} (id serial primary key, a int unique); insert into long{n} (a) values ({n})"));
-        run(&mut long, &format!("savepoint s; drop table long{n}; create table long{n} (b int); rollback to s"));
+        run(
+            &mut long,
+            &format!(
+                "create table long{n} (id serial primary key, a int unique); insert into long{n} \
+                 (a) values ({n})"
+            ),
+        );
+        run(
+            &mut long,
+            &format!(
+                "savepoint s; drop table long{n}; create table long{n} (b int); rollback to s"
+            ),
+        );
         run(&mut other, &format!("create table short{n} (id int primary key)"));
         if n == 5 {
             cluster.restart_catalog().unwrap();
             for client in [&mut other, &mut Client::connect(cluster.address()).unwrap()] {
-                wait::until(SOON, || client.execute("create temp table if not exists probe (a int)").ok()).unwrap();
+                wait::until(SOON, || {
+                    client.execute("create temp table if not exists probe (a int)").ok()
+                })
+                .unwrap();
             }
         }
     }

@@ -36,13 +36,26 @@ fn path(directory: &TempDir, name: &str) -> String {
 
 /// A server with these certificates, and how psql reaches and verifies it.
 fn start(directory: &TempDir, more: &[&str]) -> (Partita, String) {
-    let tls = ["--tls-cert", &path(directory, "node.crt"), "--tls-key", &path(directory, "node.key")];
-    let partita = Partita::start_with(directory.path(), &[&tls, more].concat(), &[("PARTITA_PASSWORD", "secret")]).unwrap();
-    let verified = format!("host=127.0.0.1 port={} sslmode=verify-full sslrootcert={}", partita.address().port, path(directory, "ca.crt"));
+    let tls =
+        ["--tls-cert", &path(directory, "node.crt"), "--tls-key", &path(directory, "node.key")];
+    let partita = Partita::start_with(
+        directory.path(),
+        &[&tls, more].concat(),
+        &[("PARTITA_PASSWORD", "secret")],
+    )
+    .unwrap();
+    let verified = format!(
+        "host=127.0.0.1 port={} sslmode=verify-full sslrootcert={}",
+        partita.address().port,
+        path(directory, "ca.crt")
+    );
     (partita, verified)
 }
 
-fn encrypted(partita: &Partita, directory: &TempDir) -> Raw<StreamOwned<ClientConnection, TcpStream>> {
+fn encrypted(
+    partita: &Partita,
+    directory: &TempDir,
+) -> Raw<StreamOwned<ClientConnection, TcpStream>> {
     let mut raw = Raw::connect(partita.address().port);
     raw.write(SSL_REQUEST);
     let mut answer = [0];
@@ -50,16 +63,25 @@ fn encrypted(partita: &Partita, directory: &TempDir) -> Raw<StreamOwned<ClientCo
     assert_eq!(&answer, b"S");
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(path(directory, "ca.crt")).unwrap()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let config = builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots).with_no_client_auth();
-    Raw(StreamOwned::new(ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap(), raw.0))
+    let builder =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = builder
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Raw(StreamOwned::new(
+        ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap(),
+        raw.0,
+    ))
 }
 
 #[test]
 fn scram_is_bound_to_the_channel() {
     let directory = directory();
     let (partita, verified) = start(&directory, &["--auth", "password"]);
-    let own = "SELECT current_setting('ssl'), ssl, version FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+    let own =
+        "SELECT current_setting('ssl'), ssl, version FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let variants = [
         ("channel_binding=require", "on|t|TLSv1.3"),
         ("channel_binding=require ssl_max_protocol_version=TLSv1.2", "on|t|TLSv1.2"),
@@ -67,11 +89,18 @@ fn scram_is_bound_to_the_channel() {
         ("sslmode=disable", "on|f|"),
     ];
     for (variant, expected) in variants {
-        assert_eq!(psql::run(&format!("{verified} password=secret {variant}"), own).as_deref(), Ok(expected), "{variant}");
+        assert_eq!(
+            psql::run(&format!("{verified} password=secret {variant}"), own).as_deref(),
+            Ok(expected),
+            "{variant}"
+        );
     }
-    // The right password, from a client that has seen another certificate, or an offer without PLUS.
-    let relayed =
-        [("SCRAM-SHA-256-PLUS\0", ChannelBinding::tls_server_end_point(vec![0; 32])), ("SCRAM-SHA-256\0", ChannelBinding::unrequested())];
+    // The right password, from a client that has seen another certificate, or an offer without
+    // PLUS.
+    let relayed = [
+        ("SCRAM-SHA-256-PLUS\0", ChannelBinding::tls_server_end_point(vec![0; 32])),
+        ("SCRAM-SHA-256\0", ChannelBinding::unrequested()),
+    ];
     for (mechanism, binding) in relayed {
         let mut raw = encrypted(&partita, &directory);
         raw.start(&[("user", "postgres")]);
@@ -85,7 +114,10 @@ fn scram_is_bound_to_the_channel() {
             raw.write(&message(b'p', scram.message()));
             answer = raw.receive().unwrap();
         }
-        assert!(format!("{answer:?}").starts_with("FATAL 28000 SCRAM channel binding"), "{answer:?}");
+        assert!(
+            format!("{answer:?}").starts_with("FATAL 28000 SCRAM channel binding"),
+            "{answer:?}"
+        );
     }
 }
 
@@ -95,19 +127,36 @@ fn everything_after_the_request_is_encrypted() {
     let (partita, verified) = start(&directory, &[]);
     let mut raw = Raw::connect(partita.address().port);
     raw.write(&[SSL_REQUEST, &message(0, b"\0\x03\0\0user\0postgres\0\0")[1..]].concat());
-    assert_eq!(format!("{:?}", raw.until_ready()), "[FATAL 08P01 received unencrypted data after SSL request]");
+    assert_eq!(
+        format!("{:?}", raw.until_ready()),
+        "[FATAL 08P01 received unencrypted data after SSL request]"
+    );
 
-    assert_eq!(psql::run(&verified, "SELECT repeat('x', 100000) FROM generate_series(1, 50)").unwrap().len(), 50 * 100_001 - 1);
+    assert_eq!(
+        psql::run(&verified, "SELECT repeat('x', 100000) FROM generate_series(1, 50)")
+            .unwrap()
+            .len(),
+        50 * 100_001 - 1
+    );
 
     let mut sleeper = encrypted(&partita, &directory);
     sleeper.start(&[("user", "postgres")]);
     let key = sleeper.until_ready().into_iter().find(|message| message.kind == 'K').unwrap().body;
     sleeper.write(&query("SELECT pg_sleep(600)"));
-    let is_asleep = || psql::run(&verified, "SELECT 1 FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(600)'").unwrap() == "1";
+    let is_asleep = || {
+        psql::run(&verified, "SELECT 1 FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(600)'")
+            .unwrap()
+            == "1"
+    };
     wait::until(PROCESS_LIMIT, || is_asleep().then_some(())).unwrap();
     let mut cancel = encrypted(&partita, &directory);
     cancel.write(&[&b"\0\0\0\x10\x04\xd2\x16\x2e"[..], &key].concat());
-    assert!(sleeper.until_ready().iter().any(|message| message.kind == 'E' && message.field(b'C') == "57014"));
+    assert!(
+        sleeper
+            .until_ready()
+            .iter()
+            .any(|message| message.kind == 'E' && message.field(b'C') == "57014")
+    );
 }
 
 #[test]
@@ -122,7 +171,10 @@ fn sighup_reloads_the_certificate_and_certs_keeps_the_authority() {
 
     std::fs::copy(path(&directory, "ca.key"), path(&directory, "node.key")).unwrap();
     partita.process.signal(Signal::Hangup);
-    wait::until(PROCESS_LIMIT, || partita.process.log_end().contains("is not the key of").then_some(())).unwrap();
+    wait::until(PROCESS_LIMIT, || {
+        partita.process.log_end().contains("is not the key of").then_some(())
+    })
+    .unwrap();
     admitted(&verified);
 
     let authority = || std::fs::read(path(&directory, "ca.crt")).unwrap();
@@ -130,7 +182,10 @@ fn sighup_reloads_the_certificate_and_certs_keeps_the_authority() {
     assert!(certs(directory.path(), &["db.example", "::1"]));
     assert_eq!(authority(), before);
     for key in ["ca.key", "node.key"] {
-        assert_eq!(std::fs::metadata(path(&directory, key)).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            std::fs::metadata(path(&directory, key)).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
     partita.process.signal(Signal::Hangup);
     wait::until(PROCESS_LIMIT, || psql::run(&renamed, "SELECT 1").ok()).unwrap();
@@ -160,26 +215,48 @@ fn client_certificates_name_their_role() {
     let (trusted, foreign) = (authority(), authority());
     let issue = |file: &str, name: &str, issuer: &CertifiedIssuer<'_, KeyPair>| {
         let (key, file) = (KeyPair::generate().unwrap(), path(&directory, file));
-        std::fs::write(&file, named(name).signed_by(&key, issuer).unwrap().pem() + &key.serialize_pem()).unwrap();
+        std::fs::write(
+            &file,
+            named(name).signed_by(&key, issuer).unwrap().pem() + &key.serialize_pem(),
+        )
+        .unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
         format!("sslcert={file} sslkey={file}")
     };
-    let (own, anns, forged) = (issue("own", "postgres", &trusted), issue("ann", "ann", &trusted), issue("forged", "postgres", &foreign));
+    let (own, anns, forged) = (
+        issue("own", "postgres", &trusted),
+        issue("ann", "ann", &trusted),
+        issue("forged", "postgres", &foreign),
+    );
     std::fs::write(path(&directory, "clients.crt"), trusted.pem()).unwrap();
     let rules = r#"hba = ["hostssl postgres all all cert", "hostssl all all all scram-sha-256 clientcert=verify-ca"]"#;
     std::fs::write(path(&directory, "partita.toml"), rules).unwrap();
-    let more = ["--config", &path(&directory, "partita.toml"), "--tls-client-ca", &path(&directory, "clients.crt")];
+    let more = [
+        "--config",
+        &path(&directory, "partita.toml"),
+        "--tls-client-ca",
+        &path(&directory, "clients.crt"),
+    ];
     let (_partita, verified) = start(&directory, &more);
 
-    let name = psql::run(&format!("{verified} {own}"), "SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()");
+    let name = psql::run(
+        &format!("{verified} {own}"),
+        "SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
+    );
     assert_eq!(name.as_deref(), Ok("/CN=postgres"));
     refused(&verified, "connection requires a valid client certificate");
-    refused(&format!("{verified} {anns}"), "certificate authentication failed for user \"postgres\"");
+    refused(
+        &format!("{verified} {anns}"),
+        "certificate authentication failed for user \"postgres\"",
+    );
     assert!(psql::run(&format!("{verified} {forged}"), "SELECT 1").is_err());
     refused(&format!("{verified} sslmode=disable"), "no pg_hba.conf entry");
 
     psql::run(&format!("{verified} {own}"), "CREATE DATABASE other").unwrap();
     admitted(&format!("{verified} dbname=other {anns} password=secret"));
     refused(&format!("{verified} dbname=other {anns}"), "no password supplied");
-    refused(&format!("{verified} dbname=other password=secret"), "connection requires a valid client certificate");
+    refused(
+        &format!("{verified} dbname=other password=secret"),
+        "connection requires a valid client certificate",
+    );
 }

@@ -20,19 +20,37 @@ fn fixtures() -> PathBuf {
 pub(crate) fn unpack(format: &str, name: &str) -> tempfile::TempDir {
     let directory = tempfile::Builder::new().prefix("partita-upgrade-").tempdir().unwrap();
     let archive = fixtures().join(format!("{format}/{name}.tar.gz"));
-    assert!(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(directory.path()).status().unwrap().success());
+    assert!(
+        Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .arg("-C")
+            .arg(directory.path())
+            .status()
+            .unwrap()
+            .success()
+    );
     directory
 }
 
 pub(crate) fn assert_checks(data: &Path) {
     let output = command(&["check", "--data", data.to_str().unwrap()]).output().unwrap();
-    assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 /// The server answers as the release did that wrote the directory.
 pub(crate) fn assert_answers(format: &str, address: &Address, log: impl Fn() -> String) {
     let script = r#"psql -X -At -d "$0" -f - < "$1" 2>&1"#;
-    let output = Command::new("sh").args(["-c", script, &address.dsn()]).arg(fixtures().join("questions.sql")).output().unwrap();
+    let output = Command::new("sh")
+        .args(["-c", script, &address.dsn()])
+        .arg(fixtures().join("questions.sql"))
+        .output()
+        .unwrap();
     let expected = std::fs::read_to_string(fixtures().join(format).join("answers.txt")).unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{}", log());
 }
@@ -92,13 +110,28 @@ fn a_gin_index_without_entries_gets_them() {
     let mut client = Client::connect(partita.address()).unwrap();
     let query = r#"SELECT id FROM docs WHERE body @> '{"n": 7}' ORDER BY id"#;
     assert_eq!(
-        run(&mut client, &format!(r#"SET partita.executor = auto; INSERT INTO docs VALUES (5000, '{{"n": 7}}'); {query}"#)),
+        run(
+            &mut client,
+            &format!(
+                r#"SET partita.executor = auto; INSERT INTO docs VALUES (5000, '{{"n": 7}}'); {query}"#
+            )
+        ),
         "7 5000"
     );
-    await_rows(&mut client, &format!("{query}; SELECT idx_scan > 0 FROM pg_stat_user_indexes WHERE indexrelname = 'docs_body'"), "t");
+    await_rows(
+        &mut client,
+        &format!(
+            "{query}; SELECT idx_scan > 0 FROM pg_stat_user_indexes WHERE indexrelname = \
+             'docs_body'"
+        ),
+        "t",
+    );
     assert!(run(&mut client, &format!("EXPLAIN {query}")).contains("docs_body"));
     assert_eq!(run(&mut client, query), "7 5000");
-    assert_eq!(run(&mut client, "SELECT indexname FROM pg_indexes WHERE tablename = 'docs' ORDER BY 1"), "docs_body docs_pkey");
+    assert_eq!(
+        run(&mut client, "SELECT indexname FROM pg_indexes WHERE tablename = 'docs' ORDER BY 1"),
+        "docs_body docs_pkey"
+    );
 }
 
 /// Each start is killed a little later than the one before, until one has got ready.
@@ -109,7 +142,8 @@ fn the_migration_can_be_killed_again_and_again() {
     let mut life = Duration::from_millis(5);
     loop {
         let arguments = ["start", "--data", data.to_str().unwrap(), "--listen", "127.0.0.1:0"];
-        let mut process = Process::start(&mut command(&arguments), &directory.path().join("killed.log"));
+        let mut process =
+            Process::start(&mut command(&arguments), &directory.path().join("killed.log"));
         std::thread::sleep(life);
         assert!(process.is_running(), "{}", process.log_end());
         process.stop(Signal::Kill);

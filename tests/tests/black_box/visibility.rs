@@ -19,12 +19,20 @@ fn a_commit_at_one_worker_is_never_visible_in_part() {
     let directory = tempfile::Builder::new().prefix("partita-visibility-").tempdir().unwrap();
     let server = Partita::start(directory.path(), 1).unwrap();
     check_commits(server.address(), "one_record", "PARTITION BY HASH (id) WITH (partitions = 1)");
-    check_commits(server.address(), "several_groups", "PARTITION BY HASH (id) WITH (partitions = 8)");
+    check_commits(
+        server.address(),
+        "several_groups",
+        "PARTITION BY HASH (id) WITH (partitions = 8)",
+    );
 }
 
 #[test]
 fn a_commit_at_several_workers_is_never_visible_in_part() {
     let directory = tempfile::Builder::new().prefix("partita-visibility-").tempdir().unwrap();
     let cluster = Cluster::start(directory.path(), 2).unwrap();
-    check_commits(cluster.address(), "spread", "PARTITION BY RANGE (id) SPLIT AT VALUES ((1000), (2000), (3000))");
+    check_commits(
+        cluster.address(),
+        "spread",
+        "PARTITION BY RANGE (id) SPLIT AT VALUES ((1000), (2000), (3000))",
+    );
 }

@@ -1,8 +1,13 @@
-//! What is no client: garbage, half of a message, counts that lie, too much of everything. The server answers with a clear error or closes the
-//! connection, within a limit, and goes on with its work.
+//! What is no client: garbage, half of a message, counts that lie, too much of everything. The
+//! server answers with a clear error or closes the connection, within a limit, and goes on with its
+//! work.
 //!
 //! `PARTITA_WIRE_SEED` repeats the random choices of a run; the seed is printed.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and prints its seed")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a test fails by panicking, and prints its seed"
+)]
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -55,7 +60,8 @@ impl Server {
     fn started(&self) -> TcpStream {
         let mut stream = self.raw();
         let mut message = BytesMut::new();
-        frontend::startup_message([("user", "postgres"), ("database", "postgres")], &mut message).unwrap();
+        frontend::startup_message([("user", "postgres"), ("database", "postgres")], &mut message)
+            .unwrap();
         stream.write_all(&message).unwrap();
         let mut seen = Vec::new();
         while !seen.ends_with(b"Z\0\0\0\x05I") {
@@ -80,7 +86,12 @@ fn exchange(mut stream: TcpStream, bytes: &[u8]) -> Vec<u8> {
     _ = stream.shutdown(Shutdown::Write);
     let mut answer = Vec::new();
     match stream.read_to_end(&mut answer) {
-        Err(error) if matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut) => {
+        Err(error)
+            if matches!(
+                error.kind(),
+                std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut
+            ) =>
+        {
             panic!("the connection stays open after {} bytes of garbage", bytes.len())
         }
         _ => answer,
@@ -108,7 +119,10 @@ fn garbage_ends_its_own_connection_alone() {
             _ => {
                 let kind = b"QPBDECSHdcfFXp"[random.random_range(0..14)];
                 let length = u32::try_from(bytes.len() + 4).unwrap();
-                _ = exchange(server.started(), &[&[kind], length.to_be_bytes().as_slice(), &bytes].concat());
+                _ = exchange(
+                    server.started(),
+                    &[&[kind], length.to_be_bytes().as_slice(), &bytes].concat(),
+                );
             }
         }
     }
@@ -119,7 +133,12 @@ fn garbage_ends_its_own_connection_alone() {
 fn counts_that_lie_are_protocol_violations() {
     let mut server = Server::start();
     // Bind: portal, statement, then more formats than there are bytes.
-    for body in [b"\0\0\x7f\xff\0\0".as_slice(), b"\0\0\0\0\x7f\xff", b"\0\0\0\0\0\x01\x7f\xff\xff\xff", b"\0\0\xff\xff\0\0"] {
+    for body in [
+        b"\0\0\x7f\xff\0\0".as_slice(),
+        b"\0\0\0\0\x7f\xff",
+        b"\0\0\0\0\0\x01\x7f\xff\xff\xff",
+        b"\0\0\xff\xff\0\0",
+    ] {
         let mut message = BytesMut::new();
         frontend::parse("", "SELECT 1", [], &mut message).unwrap();
         message.put_u8(b'B');
@@ -127,7 +146,11 @@ fn counts_that_lie_are_protocol_violations() {
         message.put_slice(body);
         frontend::sync(&mut message);
         let answer = exchange(server.started(), &message);
-        assert!(answer.windows(6).any(|part| part == b"C08P01"), "no protocol violation in {:?}", String::from_utf8_lossy(&answer));
+        assert!(
+            answer.windows(6).any(|part| part == b"C08P01"),
+            "no protocol violation in {:?}",
+            String::from_utf8_lossy(&answer)
+        );
     }
     // A message that says it is of two gigabytes.
     let answer = exchange(server.started(), b"Q\x7f\xff\xff\xff");
@@ -143,7 +166,11 @@ fn text_that_is_not_utf8_is_refused() {
     message.put_u32(4 + 12);
     message.put_slice(b"SELECT '\xff\xfe'\0");
     let answer = exchange(server.started(), &message);
-    assert!(answer.windows(6).any(|part| part == b"C22021"), "not refused: {:?}", String::from_utf8_lossy(&answer));
+    assert!(
+        answer.windows(6).any(|part| part == b"C22021"),
+        "not refused: {:?}",
+        String::from_utf8_lossy(&answer)
+    );
 }
 
 #[test]
@@ -177,7 +204,10 @@ fn a_statement_of_five_megabytes_is_answered() {
     client.execute("CREATE TABLE long (id int PRIMARY KEY, body text)").unwrap();
     let rows: Vec<String> = (0..50_000)
         .map(|id| {
-            format!("({id}, 'row number {id} of a very long statement, the body of which is padded so that all reaches five megabytes')")
+            format!(
+                "({id}, 'row number {id} of a very long statement, the body of which is padded so \
+                 that all reaches five megabytes')"
+            )
         })
         .collect();
     client.execute(&format!("INSERT INTO long VALUES {}", rows.join(", "))).unwrap();
@@ -227,6 +257,10 @@ fn a_bound_parameter_of_the_wrong_length_is_refused() {
         assert!(frontend::bind("", "", [1], [()], value, [], &mut message).is_ok());
         frontend::sync(&mut message);
         let answer = exchange(server.started(), &message);
-        assert!(answer.windows(6).any(|part| part == code), "not refused: {:?}", String::from_utf8_lossy(&answer));
+        assert!(
+            answer.windows(6).any(|part| part == code),
+            "not refused: {:?}",
+            String::from_utf8_lossy(&answer)
+        );
     }
 }

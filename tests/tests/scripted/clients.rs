@@ -1,7 +1,9 @@
-//! Programs that users have: drivers, psql, pgbench. Each file of `clients/` is a script that takes a DSN and fails when something is not as
-//! it should be; it runs against PostgreSQL and against Partita with one worker and with three.
+//! Programs that users have: drivers, psql, pgbench. Each file of `clients/` is a script that takes
+//! a DSN and fails when something is not as it should be; it runs against PostgreSQL and against
+//! Partita with one worker and with three.
 //!
-//! `tests/run clients` installs what the scripts need, in `$PARTITA_CACHE`. Programs of node are left out where there is no node.
+//! `tests/run clients` installs what the scripts need, in `$PARTITA_CACHE`. Programs of node are
+//! left out where there is no node.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,7 +34,9 @@ pub(crate) fn suite() -> Vec<Trial> {
             Some(pending) => trials.push(pending_trial(name, script, pending.clone())),
             None => trials.extend(WORKERS.map(|workers| {
                 let script = script.clone();
-                Trial::test(format!("workers_{workers}::{name}"), move || Ok(run_on_partita(&script, workers)?))
+                Trial::test(format!("workers_{workers}::{name}"), move || {
+                    Ok(run_on_partita(&script, workers)?)
+                })
             })),
         }
     }
@@ -42,7 +46,8 @@ pub(crate) fn suite() -> Vec<Trial> {
 /// Passes as long as the script fails: it tells one difference, its first.
 fn pending_trial(name: String, script: PathBuf, pending: Pending) -> Trial {
     Trial::test(format!("pending::{name}"), move || {
-        let failed: Vec<String> = WORKERS.iter().filter_map(|workers| run_on_partita(&script, *workers).err()).collect();
+        let failed: Vec<String> =
+            WORKERS.iter().filter_map(|workers| run_on_partita(&script, *workers).err()).collect();
         let told = pending.judge(&name, failed.len().min(1)).map_err(Failed::from)?;
         eprintln!("{told}: {}", failed[0].lines().last().unwrap_or_default());
         Ok(())
@@ -52,7 +57,8 @@ fn pending_trial(name: String, script: PathBuf, pending: Pending) -> Trial {
 fn run_on_partita(script: &Path, workers: u32) -> Result<(), String> {
     let directory = tempfile::Builder::new().prefix("partita-clients-").tempdir().unwrap();
     let partita = Partita::start(directory.path(), workers)?;
-    run(script, partita.address()).map_err(|told| format!("{}\n{told}", partita.process.log_end()))?;
+    run(script, partita.address())
+        .map_err(|told| format!("{}\n{told}", partita.process.log_end()))?;
     partita.stop();
     Ok(())
 }
@@ -61,7 +67,11 @@ fn run_on_partita(script: &Path, workers: u32) -> Result<(), String> {
 fn run(script: &Path, address: &Address) -> Result<(), String> {
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = Command::new(interpreter(script));
-    command.arg(script).arg(address.dsn()).env("NODE_PATH", cache().join("node/node_modules")).env("PYTHONDONTWRITEBYTECODE", "1");
+    command
+        .arg(script)
+        .arg(address.dsn())
+        .env("NODE_PATH", cache().join("node/node_modules"))
+        .env("PYTHONDONTWRITEBYTECODE", "1");
     let mut process = Process::start(&mut command, log.path());
     match process.wait_or_kill(SCRIPT_LIMIT) {
         Some(0) => Ok(()),

@@ -1,6 +1,8 @@
-//! The isolation specs: each is one test on PostgreSQL and on Partita with one worker and with three; see [`tests::isolation`].
+//! The isolation specs: each is one test on PostgreSQL and on Partita with one worker and with
+//! three; see [`tests::isolation`].
 //!
-//! `UPDATE=1 cargo test --workspace --test scripted -- isolation NAME` writes what PostgreSQL answers into the expected files.
+//! `UPDATE=1 cargo test --workspace --test scripted -- isolation NAME` writes what PostgreSQL
+//! answers into the expected files.
 
 use std::path::{Path, PathBuf};
 
@@ -19,12 +21,16 @@ pub(crate) fn suite() -> Vec<Trial> {
     let specs = files(&directory.join("specs"), "spec");
     let names: Vec<&str> = specs.keys().map(|name| name.trim_end_matches(".spec")).collect();
     let is_update = std::env::var_os("UPDATE").is_some();
-    let trials = names.iter().flat_map(|name| if is_update { vec![update(&directory, name)] } else { trials(&directory, name) });
+    let trials = names.iter().flat_map(|name| {
+        if is_update { vec![update(&directory, name)] } else { trials(&directory, name) }
+    });
     trials.collect()
 }
 
 fn spec(directory: &Path, name: &str) -> Spec {
-    Spec::parse(&std::fs::read_to_string(directory.join("specs").join(format!("{name}.spec"))).unwrap())
+    Spec::parse(
+        &std::fs::read_to_string(directory.join("specs").join(format!("{name}.spec"))).unwrap(),
+    )
 }
 
 fn expected_path(directory: &Path, name: &str) -> PathBuf {
@@ -46,11 +52,15 @@ fn update(directory: &Path, name: &str) -> Trial {
 fn trials(directory: &Path, name: &str) -> Vec<Trial> {
     let postgres = {
         let (directory, name) = (directory.to_path_buf(), name.to_owned());
-        Trial::test(format!("postgresql::{name}"), move || passed(&directory, &name, &on_postgres(&directory, &name)))
+        Trial::test(format!("postgresql::{name}"), move || {
+            passed(&directory, &name, &on_postgres(&directory, &name))
+        })
     };
     let partita = WORKERS.map(|workers| {
         let (directory, name) = (directory.to_path_buf(), name.to_owned());
-        Trial::test(format!("workers_{workers}::{name}"), move || passed(&directory, &name, &on_partita(&directory, &name, workers)?))
+        Trial::test(format!("workers_{workers}::{name}"), move || {
+            passed(&directory, &name, &on_partita(&directory, &name, workers)?)
+        })
     });
     std::iter::once(postgres).chain(partita).collect()
 }
@@ -70,5 +80,9 @@ fn on_partita(directory: &Path, name: &str, workers: u32) -> Result<String, Stri
 fn passed(directory: &Path, name: &str, found: &str) -> Result<(), Failed> {
     let expected = std::fs::read_to_string(expected_path(directory, name)).unwrap_or_default();
     let different = differences(&expected, found);
-    if different.is_empty() { Ok(()) } else { Err(format!("{} differences:\n{}", different.len(), different.join("\n")).into()) }
+    if different.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("{} differences:\n{}", different.len(), different.join("\n")).into())
+    }
 }

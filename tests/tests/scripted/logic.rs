@@ -1,19 +1,26 @@
 //! The logic tests: each `slt/**.slt` is one test for each of its targets.
 //!
-//! `postgresql::FILE`, `workers_1::FILE`, `workers_3::FILE`; files under `slt/partita` have no PostgreSQL. Each run gets an empty database: a new one
-//! in a shared PostgreSQL, a new process of Partita. A table without a clause has one partition on one worker, and 16 on three (but see [`NOT_SPREAD`]).
-//! On three workers, what the file leaves in its database must then survive pg_dump and psql ([`tests::logic::dump`]).
+//! `postgresql::FILE`, `workers_1::FILE`, `workers_3::FILE`; files under `slt/partita` have no
+//! PostgreSQL. Each run gets an empty database: a new one in a shared PostgreSQL, a new process of
+//! Partita. A table without a clause has one partition on one worker, and 16 on three (but see
+//! [`NOT_SPREAD`]). On three workers, what the file leaves in its database must then survive
+//! pg_dump and psql ([`tests::logic::dump`]).
 //!
-//! The tables of these files are small, so that row plans answer most queries. Three workers therefore run with the batch executor. `PARTITA_TEST_EXECUTOR`
-//! chooses one executor for all; the files under `slt/partita` show plans, and choose for themselves.
+//! The tables of these files are small, so that row plans answer most queries. Three workers
+//! therefore run with the batch executor. `PARTITA_TEST_EXECUTOR` chooses one executor for all; the
+//! files under `slt/partita` show plans, and choose for themselves.
 //!
-//! `nodes_3::FILE` runs on a new cluster of three replicated nodes: the files of [`REPLICATED`], or all with `PARTITA_LOGIC_NODES=all`.
+//! `nodes_3::FILE` runs on a new cluster of three replicated nodes: the files of [`REPLICATED`], or
+//! all with `PARTITA_LOGIC_NODES=all`.
 //!
-//! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
+//! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are
+//! `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
 //!
-//! `slt/pending.txt` names the files that Partita does not pass yet ([`tests::pending`]): `pending::FILE`.
+//! `slt/pending.txt` names the files that Partita does not pass yet ([`tests::pending`]):
+//! `pending::FILE`.
 //!
-//! `UPDATE=1 cargo test --workspace --test scripted -- logic FILE` writes PostgreSQL's answers into the files.
+//! `UPDATE=1 cargo test --workspace --test scripted -- logic FILE` writes PostgreSQL's answers into
+//! the files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,7 +42,8 @@ const DUMPED: u32 = 3;
 /// The directory of what PostgreSQL does not have.
 const PARTITA_ONLY: &str = "partita/";
 
-/// Directories whose files place their rows themselves, or show the order in which triggers, policies and cursors meet them.
+/// Directories whose files place their rows themselves, or show the order in which triggers,
+/// policies and cursors meet them.
 const NOT_SPREAD: [&str; 5] = [PARTITA_ONLY, "ddl", "roles", "routines", "transactions"];
 
 /// The files that run on replicated nodes unless all are asked for.
@@ -49,12 +57,17 @@ const REPLICATED: [&str; 6] = [
 ];
 /// The file that expects one copy of everything.
 const UNREPLICATED: &str = "partita/replicas.slt";
-/// How often a file is run on replicated nodes if a change of leader, which a busy machine can cause at any moment, has failed one of its transactions.
+/// How often a file is run on replicated nodes if a change of leader, which a busy machine can
+/// cause at any moment, has failed one of its transactions.
 const REPLICATED_ATTEMPTS: usize = 3;
 
 pub(crate) fn suite() -> Vec<Trial> {
     let files = files(&tests::crate_directory().join("slt"), "slt");
-    if std::env::var_os("UPDATE").is_some() { updates(&files) } else { trials(files).into_iter().chain(sqlite_trials()).collect() }
+    if std::env::var_os("UPDATE").is_some() {
+        updates(&files)
+    } else {
+        trials(files).into_iter().chain(sqlite_trials()).collect()
+    }
 }
 
 fn updates(files: &BTreeMap<String, PathBuf>) -> Vec<Trial> {
@@ -74,11 +87,18 @@ fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
     for name in pending.keys().filter(|name| name.ends_with(".slt")) {
         assert!(files.contains_key(name), "pending.txt names {name}, which is not there");
     }
-    assert!(REPLICATED.iter().all(|name| files.contains_key(*name)), "a file of {REPLICATED:?} is not there");
-    let replicates_all = std::env::var_os("PARTITA_LOGIC_NODES").is_some_and(|value| value == "all");
+    assert!(
+        REPLICATED.iter().all(|name| files.contains_key(*name)),
+        "a file of {REPLICATED:?} is not there"
+    );
+    let replicates_all =
+        std::env::var_os("PARTITA_LOGIC_NODES").is_some_and(|value| value == "all");
     let mut trials = Vec::new();
     for (name, path) in files {
-        if (replicates_all || REPLICATED.contains(&name.as_str())) && name != UNREPLICATED && !pending.contains_key(&name) {
+        if (replicates_all || REPLICATED.contains(&name.as_str()))
+            && name != UNREPLICATED
+            && !pending.contains_key(&name)
+        {
             trials.push(replicated_trial(&name, path.clone()));
         }
         if !name.starts_with(PARTITA_ONLY) {
@@ -86,7 +106,9 @@ fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
         }
         match pending.get(&name) {
             Some(pending) => trials.push(pending_trial(&name, path, pending.clone())),
-            None => trials.extend(WORKERS.map(|workers| partita_trial(&name, path.clone(), workers))),
+            None => {
+                trials.extend(WORKERS.map(|workers| partita_trial(&name, path.clone(), workers)))
+            }
         }
     }
     trials
@@ -101,7 +123,9 @@ fn postgres_trial(name: &str, path: PathBuf) -> Trial {
 }
 
 fn partita_trial(name: &str, path: PathBuf, workers: u32) -> Trial {
-    Trial::test(format!("workers_{workers}::{name}"), move || passed(&run_on_partita(&path, workers)?))
+    Trial::test(format!("workers_{workers}::{name}"), move || {
+        passed(&run_on_partita(&path, workers)?)
+    })
 }
 
 fn replicated_trial(name: &str, path: PathBuf) -> Trial {
@@ -127,7 +151,9 @@ fn sqlite_trials() -> Vec<Trial> {
         for workers in WORKERS {
             let path = path.clone();
             trials.push(Trial::test(format!("workers_{workers}::sqlite/{name}"), move || {
-                passed(&on_partita(&path, workers, |address| sqlite_corpus::run_file(&path, address, engine(&path, workers)))?)
+                passed(&on_partita(&path, workers, |address| {
+                    sqlite_corpus::run_file(&path, address, engine(&path, workers))
+                })?)
             }));
         }
     }
@@ -138,8 +164,15 @@ fn sqlite_trials() -> Vec<Trial> {
 fn pending_trial(name: &str, path: PathBuf, pending: Pending) -> Trial {
     let file = name.to_owned();
     let trial = Trial::test(format!("pending::{name}"), move || {
-        let runs = WORKERS.map(|workers| run_on_partita(&path, workers)).into_iter().collect::<Result<Vec<_>, String>>()?;
-        let most = runs.iter().max_by_key(|differences| differences.len()).map(Vec::as_slice).unwrap_or_default();
+        let runs = WORKERS
+            .map(|workers| run_on_partita(&path, workers))
+            .into_iter()
+            .collect::<Result<Vec<_>, String>>()?;
+        let most = runs
+            .iter()
+            .max_by_key(|differences| differences.len())
+            .map(Vec::as_slice)
+            .unwrap_or_default();
         match pending.judge(&file, most.len()) {
             Ok(told) => eprintln!("{told}"),
             Err(told) => return Err(Failed::from(format!("{told}\n{}", most.join("\n")))),
@@ -150,14 +183,19 @@ fn pending_trial(name: &str, path: PathBuf, pending: Pending) -> Trial {
 }
 
 fn passed(differences: &[String]) -> Result<(), Failed> {
-    if differences.is_empty() { Ok(()) } else { Err(format!("{} differences:\n{}", differences.len(), differences.join("\n")).into()) }
+    if differences.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("{} differences:\n{}", differences.len(), differences.join("\n")).into())
+    }
 }
 
 fn run_on_partita(path: &Path, workers: u32) -> Result<Vec<String>, String> {
     on_partita(path, workers, |address| {
         let differences = run_file(path, address, engine(path, workers));
         if is_dumped(path, workers) {
-            dump::round_trip(address).map_err(|error| format!("{}\n{error}", differences.join("\n")))?;
+            dump::round_trip(address)
+                .map_err(|error| format!("{}\n{error}", differences.join("\n")))?;
         }
         Ok(differences)
     })
@@ -173,15 +211,25 @@ fn engine(path: &Path, workers: u32) -> Engine {
     if workers == 1 || stays { Engine::Partita } else { Engine::SpreadPartita }
 }
 
-/// Runs something on a new Partita. Gives the differences. `Err`: the server has crashed or panicked.
-fn on_partita(path: &Path, workers: u32, run: impl FnOnce(&Address) -> Result<Vec<String>, String>) -> Result<Vec<String>, String> {
+/// Runs something on a new Partita. Gives the differences. `Err`: the server has crashed or
+/// panicked.
+fn on_partita(
+    path: &Path,
+    workers: u32,
+    run: impl FnOnce(&Address) -> Result<Vec<String>, String>,
+) -> Result<Vec<String>, String> {
     let directory = tempfile::Builder::new().prefix("partita-tests-").tempdir().unwrap();
     let mut partita = Partita::start(directory.path(), workers)?;
-    let executor = forced_executor().or((workers > 1).then_some("batch")).filter(|_| !is_below(path, &[PARTITA_ONLY]));
+    let executor = forced_executor()
+        .or((workers > 1).then_some("batch"))
+        .filter(|_| !is_below(path, &[PARTITA_ONLY]));
     let differences = run(&Address { executor, ..partita.address().clone() })?;
     let log = partita.process.log_end();
     if !partita.process.is_running() || log.contains("panicked at") {
-        return Err(format!("the server has crashed or panicked:\n{log}\n{}", differences.join("\n")));
+        return Err(format!(
+            "the server has crashed or panicked:\n{log}\n{}",
+            differences.join("\n")
+        ));
     }
     // One that may still be busy with a statement that was given up is killed.
     if differences.is_empty() {

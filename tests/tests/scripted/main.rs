@@ -1,6 +1,8 @@
-//! Tests that are files: each script runs on PostgreSQL and on Partita, as one test for each target.
+//! Tests that are files: each script runs on PostgreSQL and on Partita, as one test for each
+//! target.
 //!
-//! `cargo test --workspace --test scripted -- [SUITE] [FILTER] [OPTIONS]` runs the suite `logic`, `isolation` or `clients`, or all three.
+//! `cargo test --workspace --test scripted -- [SUITE] [FILTER] [OPTIONS]` runs the suite `logic`,
+//! `isolation` or `clients`, or all three.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod clients;
@@ -18,7 +20,8 @@ use tests::postgres::Postgres;
 /// A name, and the function that lists the tests.
 type Suite = (&'static str, fn() -> Vec<Trial>);
 
-const SUITES: [Suite; 3] = [("logic", logic::suite), ("isolation", isolation::suite), ("clients", clients::suite)];
+const SUITES: [Suite; 3] =
+    [("logic", logic::suite), ("isolation", isolation::suite), ("clients", clients::suite)];
 
 static POSTGRES_USED: AtomicBool = AtomicBool::new(false);
 
@@ -26,14 +29,19 @@ fn main() -> ExitCode {
     assert_each_suite_has_a_part();
     let mut words: Vec<String> = std::env::args().collect();
     let mut suites = SUITES.to_vec();
-    if let Some(chosen) = SUITES.into_iter().find(|(name, _)| words.get(1).is_some_and(|word| word == name)) {
+    if let Some(chosen) =
+        SUITES.into_iter().find(|(name, _)| words.get(1).is_some_and(|word| word == name))
+    {
         suites = vec![chosen];
         words.remove(1);
     }
     let mut arguments = Arguments::from_iter(words);
     // Two processes of Partita at a time are enough for a small machine.
     arguments.test_threads = arguments.test_threads.or(Some(2));
-    let conclusion = libtest_mimic::run(&arguments, suites.into_iter().flat_map(|(_, trials)| trials()).collect());
+    let conclusion = libtest_mimic::run(
+        &arguments,
+        suites.into_iter().flat_map(|(_, trials)| trials()).collect(),
+    );
     if POSTGRES_USED.load(Ordering::Relaxed) {
         Postgres::shared().stop_shared();
     }
@@ -44,7 +52,10 @@ fn main() -> ExitCode {
 fn assert_each_suite_has_a_part() {
     let script = std::fs::read_to_string(tests::crate_directory().join("run")).unwrap();
     for (name, _) in SUITES {
-        assert!(script.contains(&format!("--test scripted -- {name}")), "tests/run has no part for the suite {name}");
+        assert!(
+            script.contains(&format!("--test scripted -- {name}")),
+            "tests/run has no part for the suite {name}"
+        );
     }
 }
 
@@ -64,7 +75,10 @@ fn files(directory: &Path, extension: &str) -> BTreeMap<String, PathBuf> {
             if path.is_dir() {
                 open.push(path);
             } else if path.extension().is_some_and(|e| e == extension) {
-                found.insert(path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned(), path);
+                found.insert(
+                    path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned(),
+                    path,
+                );
             }
         }
     }

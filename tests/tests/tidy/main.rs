@@ -13,7 +13,8 @@ use cargo_metadata::{Metadata, MetadataCommand, Package};
 const LINES_MAX: usize = 1_000;
 /// Files in one folder, at most.
 const FOLDER_FILES_MAX: usize = 25;
-/// Edges that the levels would allow and the architecture does not: a crate, or any crate in its folder, and what it must not depend on.
+/// Edges that the levels would allow and the architecture does not: a crate, or any crate in its
+/// folder, and what it must not depend on.
 const FORBIDDEN: [(&str, &str); 6] = [
     ("worker", "sql"),
     ("query", "sql"),
@@ -23,9 +24,19 @@ const FORBIDDEN: [(&str, &str); 6] = [
     ("sql/syntax", "functions"),
 ];
 /// Crates that build and test without DataFusion.
-const WITHOUT_DATAFUSION: [&str; 9] =
-    ["replication", "common", "types", "partition", "storage", "rpc", "catalog", "sql/syntax", "sql/plpgsql"];
-/// The crate whose folders are one recursion: statements run constraints and triggers, which run statements.
+const WITHOUT_DATAFUSION: [&str; 9] = [
+    "replication",
+    "common",
+    "types",
+    "partition",
+    "storage",
+    "rpc",
+    "catalog",
+    "sql/syntax",
+    "sql/plpgsql",
+];
+/// The crate whose folders are one recursion: statements run constraints and triggers, which run
+/// statements.
 const RECURSIVE: &str = "coordinator/executor";
 
 #[test]
@@ -35,11 +46,15 @@ fn dependencies_point_to_lower_levels() {
     let mut wrong = Vec::new();
     for package in metadata.workspace_packages() {
         let from = crate_directory(package);
-        let level = levels.get(&from).unwrap_or_else(|| panic!("ARCHITECTURE.md has no line for the crate {from}"));
+        let level = levels
+            .get(&from)
+            .unwrap_or_else(|| panic!("ARCHITECTURE.md has no line for the crate {from}"));
         for dependency in package.dependencies.iter().filter(|d| d.path.is_some()) {
             let to = relative(dependency.path.as_ref().unwrap().as_std_path());
             let is_lower = levels[&to] < *level;
-            let is_forbidden = FORBIDDEN.iter().any(|(user, used)| Path::new(&from).starts_with(user) && Path::new(&to).starts_with(used));
+            let is_forbidden = FORBIDDEN.iter().any(|(user, used)| {
+                Path::new(&from).starts_with(user) && Path::new(&to).starts_with(used)
+            });
             if !is_lower || is_forbidden {
                 wrong.push(format!("{from} must not depend on {to}"));
             }
@@ -63,11 +78,22 @@ fn the_crates_below_plans_are_free_of_datafusion() {
 fn no_import_cycle_spans_folders() {
     let files = repository_files();
     let mut wrong = Vec::new();
-    for name in metadata().workspace_packages().into_iter().map(crate_directory).filter(|name| name != RECURSIVE) {
+    for name in metadata()
+        .workspace_packages()
+        .into_iter()
+        .map(crate_directory)
+        .filter(|name| name != RECURSIVE)
+    {
         let root = tests::workspace_directory().join(&name).join("src");
         let rust_files = files.iter().filter(|path| path.extension().is_some_and(|e| e == "rs"));
-        let sources = rust_files.filter_map(|path| Some((path.strip_prefix(&root).ok()?.to_owned(), read(path)))).collect();
-        wrong.extend(imports::cycles_across_folders(&sources).iter().map(|cycle| format!("{name}: {cycle:?}")));
+        let sources = rust_files
+            .filter_map(|path| Some((path.strip_prefix(&root).ok()?.to_owned(), read(path))))
+            .collect();
+        wrong.extend(
+            imports::cycles_across_folders(&sources)
+                .iter()
+                .map(|cycle| format!("{name}: {cycle:?}")),
+        );
     }
     assert!(wrong.is_empty(), "these files import each other:\n{}", wrong.join("\n"));
 }
@@ -88,7 +114,8 @@ fn rust_files_are_short_documented_and_finished() {
     let unfinished = [concat!("FIX", "ME"), concat!("TO", "DO"), concat!("XX", "X")];
     let ignored = concat!("#[ign", "ore");
     let mut wrong = Vec::new();
-    for path in repository_files().iter().filter(|path| path.extension().is_some_and(|e| e == "rs")) {
+    for path in repository_files().iter().filter(|path| path.extension().is_some_and(|e| e == "rs"))
+    {
         let text = read(path);
         let mut tell = |what: &str| wrong.push(format!("{}: {what}", path.display()));
         if text.lines().count() > LINES_MAX {
@@ -103,7 +130,8 @@ fn rust_files_are_short_documented_and_finished() {
         if text.lines().any(|line| line.trim_start().starts_with(ignored)) {
             tell("ignores a test");
         }
-        let comments = text.lines().filter_map(|line| line.split_once("//")).map(|(_, comment)| comment);
+        let comments =
+            text.lines().filter_map(|line| line.split_once("//")).map(|(_, comment)| comment);
         if comments.flat_map(words).any(|found| unfinished.contains(&found)) {
             tell("says that it is not finished");
         }
@@ -131,16 +159,28 @@ fn dependencies_are_declared_once() {
     let mut wrong = Vec::new();
     for package in metadata().workspace_packages() {
         let manifest = read(package.manifest_path.as_std_path());
-        let has_own =
-            |line: &&str| line.contains("version = \"") || line.split_once(" = ").is_some_and(|(_, v)| v.starts_with('"') && is_version(v));
-        let dependencies = manifest.split("dependencies]").skip(1).flat_map(|part| part.split("\n[").next().unwrap_or_default().lines());
+        let has_own = |line: &&str| {
+            line.contains("version = \"")
+                || line.split_once(" = ").is_some_and(|(_, v)| v.starts_with('"') && is_version(v))
+        };
+        let dependencies = manifest
+            .split("dependencies]")
+            .skip(1)
+            .flat_map(|part| part.split("\n[").next().unwrap_or_default().lines());
         wrong.extend(dependencies.filter(has_own).map(|line| format!("{}: {line}", package.name)));
     }
-    assert!(wrong.is_empty(), "versions belong into [workspace.dependencies]:\n{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "versions belong into [workspace.dependencies]:\n{}",
+        wrong.join("\n")
+    );
 }
 
 fn is_version(value: &str) -> bool {
-    value.trim_matches('"').trim_start_matches(['=', '^', '~']).starts_with(|c: char| c.is_ascii_digit())
+    value
+        .trim_matches('"')
+        .trim_start_matches(['=', '^', '~'])
+        .starts_with(|c: char| c.is_ascii_digit())
 }
 
 /// The levels that ARCHITECTURE.md gives the crates. What has none stands above all others.
@@ -175,7 +215,11 @@ fn metadata() -> Metadata {
 /// What git has or would take: the files of the project without what builds leave behind.
 fn repository_files() -> Vec<PathBuf> {
     let root = tests::workspace_directory();
-    let listed = Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard"]).current_dir(&root).output().unwrap();
+    let listed = Command::new("git")
+        .args(["ls-files", "--cached", "--others", "--exclude-standard"])
+        .current_dir(&root)
+        .output()
+        .unwrap();
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
     let listed = String::from_utf8(listed.stdout).unwrap();
     listed.lines().map(|line| root.join(line)).filter(|path| path.is_file()).collect()

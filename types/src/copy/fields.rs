@@ -25,8 +25,11 @@ impl Splitter<'_> {
         let escapes = memchr(b'\\', line).is_some();
         let mut from = 0;
         while self.spans.len() < self.limit {
-            let (to, unescape) =
-                if escapes { end_of_text_field(line, from, delimiter) } else { (end_of_field(line, from, delimiter), false) };
+            let (to, unescape) = if escapes {
+                end_of_text_field(line, from, delimiter)
+            } else {
+                (end_of_field(line, from, delimiter), false)
+            };
             let field = &line[from..to];
             let span = if field == null {
                 Span::Null
@@ -102,7 +105,8 @@ impl Splitter<'_> {
     }
 
     fn quoted(&mut self, from: usize) -> Result<(Span, usize), ValueError> {
-        let (delimiter, quote, escape) = (self.options.delimiter, self.options.quote, self.options.escape);
+        let (delimiter, quote, escape) =
+            (self.options.delimiter, self.options.quote, self.options.escape);
         let start = self.unescaped.len();
         let mut in_quotes = false;
         let mut at = from;
@@ -116,7 +120,9 @@ impl Splitter<'_> {
                 if !in_quotes {
                     self.unescaped.push(byte);
                 }
-            } else if byte == escape && self.line.get(at + 1).is_some_and(|next| *next == escape || *next == quote) {
+            } else if byte == escape
+                && self.line.get(at + 1).is_some_and(|next| *next == escape || *next == quote)
+            {
                 at += 1;
                 self.unescaped.push(self.line[at]);
             } else if byte == quote {
@@ -180,7 +186,9 @@ fn unescape_text(field: &[u8], out: &mut Vec<u8>) {
             b'x' if rest.first().is_some_and(u8::is_ascii_hexdigit) => {
                 let mut value = 0;
                 for _ in 0..2 {
-                    let Some(digit) = rest.first().and_then(|b| char::from(*b).to_digit(16)) else { break };
+                    let Some(digit) = rest.first().and_then(|b| char::from(*b).to_digit(16)) else {
+                        break;
+                    };
                     value = value * 16 + digit;
                     rest = &rest[1..];
                 }

@@ -1,9 +1,10 @@
 //! Reading the rows of COPY from chunks of any size.
 //!
-//! Two steps: find where a row ends (which may need the next chunk), then cut it into fields. A field that has nothing to unescape is a
-//! slice of the chunk's copy; the others are unescaped into one buffer for the row. Scanning goes on where it stopped when a chunk
-//! arrives, so no byte is looked at twice. Data in another encoding becomes UTF-8 as it arrives, because a byte of a multi-byte character
-//! may look like a delimiter.
+//! Two steps: find where a row ends (which may need the next chunk), then cut it into fields. A
+//! field that has nothing to unescape is a slice of the chunk's copy; the others are unescaped into
+//! one buffer for the row. Scanning goes on where it stopped when a chunk arrives, so no byte is
+//! looked at twice. Data in another encoding becomes UTF-8 as it arrives, because a byte of a
+//! multi-byte character may look like a delimiter.
 
 use std::ops::Range;
 
@@ -40,7 +41,8 @@ enum Found {
     End,
 }
 
-/// Reads rows. Push chunks, take rows until there is none, and [`CopyReader::finish`] after the last chunk.
+/// Reads rows. Push chunks, take rows until there is none, and [`CopyReader::finish`] after the
+/// last chunk.
 #[derive(Debug)]
 pub struct CopyReader {
     options: CopyOptions,
@@ -70,7 +72,12 @@ pub struct CopyReader {
 }
 
 fn bad_with_hint(message: &str, hint: &str) -> ValueError {
-    ValueError::Other { sqlstate: SqlState::BAD_COPY_FILE_FORMAT, message: message.to_owned(), detail: None, hint: Some(hint.to_owned()) }
+    ValueError::Other {
+        sqlstate: SqlState::BAD_COPY_FILE_FORMAT,
+        message: message.to_owned(),
+        detail: None,
+        hint: Some(hint.to_owned()),
+    }
 }
 
 impl CopyReader {
@@ -121,7 +128,8 @@ impl CopyReader {
         }
     }
 
-    /// The number of the line (for the binary format, of the row) that was read last, from 1; the header counts.
+    /// The number of the line (for the binary format, of the row) that was read last, from 1; the
+    /// header counts.
     pub fn line(&self) -> u64 {
         self.lines
     }
@@ -171,10 +179,12 @@ impl CopyReader {
         }
     }
 
-    /// Tells that there is no more data, and reads the last row if it had no line end. To be called until it answers `None`.
+    /// Tells that there is no more data, and reads the last row if it had no line end. To be called
+    /// until it answers `None`.
     pub fn finish(&mut self) -> Result<Option<CopyRow<'_>>, ValueError> {
         if self.conversion_error.is_none() && !self.unconverted.is_empty() {
-            self.conversion_error = self.options.encoding.decode(&self.unconverted, &mut self.buffer).err();
+            self.conversion_error =
+                self.options.encoding.decode(&self.unconverted, &mut self.buffer).err();
         }
         // A row that a bad character cuts short is no last row.
         self.finished = self.conversion_error.is_none();
@@ -187,8 +197,13 @@ impl CopyReader {
         if self.options.format != CopyFormat::Binary {
             self.spans.clear();
             let line = &self.buffer[from..to];
-            let mut splitter =
-                Splitter { options: &self.options, limit: self.columns + 1, line, spans: &mut self.spans, unescaped: &mut self.unescaped };
+            let mut splitter = Splitter {
+                options: &self.options,
+                limit: self.columns + 1,
+                line,
+                spans: &mut self.spans,
+                unescaped: &mut self.unescaped,
+            };
             match self.options.format {
                 CopyFormat::Csv => splitter.csv()?,
                 CopyFormat::Text | CopyFormat::Binary => splitter.text(),
@@ -266,12 +281,22 @@ impl CopyReader {
         };
         if self.line_end != LineEnd::Unknown && self.line_end != style {
             return Err(match (style == LineEnd::Newline, csv) {
-                (true, false) => bad_with_hint("literal newline found in data", "Use \"\\n\" to represent newline."),
-                (true, true) => bad_with_hint("unquoted newline found in data", "Use quoted CSV field to represent newline."),
-                (false, false) => bad_with_hint("literal carriage return found in data", "Use \"\\r\" to represent carriage return."),
-                (false, true) => {
-                    bad_with_hint("unquoted carriage return found in data", "Use quoted CSV field to represent carriage return.")
-                }
+                (true, false) => bad_with_hint(
+                    "literal newline found in data",
+                    "Use \"\\n\" to represent newline.",
+                ),
+                (true, true) => bad_with_hint(
+                    "unquoted newline found in data",
+                    "Use quoted CSV field to represent newline.",
+                ),
+                (false, false) => bad_with_hint(
+                    "literal carriage return found in data",
+                    "Use \"\\r\" to represent carriage return.",
+                ),
+                (false, true) => bad_with_hint(
+                    "unquoted carriage return found in data",
+                    "Use quoted CSV field to represent carriage return.",
+                ),
             });
         }
         self.line_end = style;
@@ -338,7 +363,9 @@ impl CopyReader {
     fn find_binary_row(&mut self) -> Result<Found, ValueError> {
         let data = &self.buffer[self.row..];
         if self.header_is_due {
-            let Some(used) = binary_header(data, self.finished)? else { return Ok(Found::NeedMore) };
+            let Some(used) = binary_header(data, self.finished)? else {
+                return Ok(Found::NeedMore);
+            };
             self.header_is_due = false;
             self.row += used;
             self.at = self.row;

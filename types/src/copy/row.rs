@@ -24,7 +24,8 @@ pub struct CopyRow<'a> {
 }
 
 impl<'a> CopyRow<'a> {
-    /// How many fields the row has; no more than one above the columns that the reader was made for.
+    /// How many fields the row has; no more than one above the columns that the reader was made
+    /// for.
     pub fn len(&self) -> usize {
         self.spans.len()
     }

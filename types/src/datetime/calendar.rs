@@ -1,4 +1,5 @@
-//! The proleptic Gregorian calendar over days since 1970-01-01, and the limits of PostgreSQL's date types.
+//! The proleptic Gregorian calendar over days since 1970-01-01, and the limits of PostgreSQL's date
+//! types.
 //!
 //! Years are astronomical inside (0 is 1 BC); text forms turn them into BC.
 
@@ -27,8 +28,8 @@ pub const END_DAY: i32 = 2_145_042_906;
 
 /// The earliest timestamp.
 pub const FIRST_TIMESTAMP: i64 = FIRST_DAY as i64 * DAY;
-/// The first instant after the last timestamp. Counting from 1970 instead of 2000, 64 bits end 30 years before PostgreSQL's last
-/// timestamp, in January 294247.
+/// The first instant after the last timestamp. Counting from 1970 instead of 2000, 64 bits end 30
+/// years before PostgreSQL's last timestamp, in January 294247.
 pub const END_TIMESTAMP: i64 = i64::MAX;
 
 /// A day of the calendar.
@@ -75,7 +76,8 @@ pub fn civil_from_days(days: i64) -> Civil {
     let shifted = days + 719_468;
     let era = shifted.div_euclid(146_097);
     let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let year_of_era =
+        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
@@ -134,10 +136,24 @@ pub fn is_timestamp(micros: i64) -> bool {
 }
 
 /// Names as PostgreSQL prints them.
-pub const MONTHS: [&str; 12] =
-    ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
-pub const MONTHS_SHORT: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-pub const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+pub const MONTHS: [&str; 12] = [
+    "January",
+    "February",
+    "March",
+    "April",
+    "May",
+    "June",
+    "July",
+    "August",
+    "September",
+    "October",
+    "November",
+    "December",
+];
+pub const MONTHS_SHORT: [&str; 12] =
+    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+pub const WEEKDAYS: [&str; 7] =
+    ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,8 @@
 //! The year, month and day of a date that is being read.
 //!
-//! Bare numbers fill whichever of month, day and year is free, in that order. Only the first number is special: it is the year if it has three or
-//! more digits or DateStyle says YMD, and the day if DateStyle says DMY. Three digits after a lone year are a day of the year.
+//! Bare numbers fill whichever of month, day and year is free, in that order. Only the first number
+//! is special: it is the year if it has three or more digits or DateStyle says YMD, and the day if
+//! DateStyle says DMY. Three digits after a lone year are a day of the year.
 
 use crate::datetime::calendar::{Civil, civil_from_days, days_from_civil, days_in_month};
 use crate::datetime::tokens::{FieldError, Keyword, keyword};
@@ -56,7 +57,9 @@ impl DateParts {
     }
 
     fn set(&mut self, year: Year, month: i64, day: i64) -> Result<(), FieldError> {
-        fill(&mut self.year, year).and(fill(&mut self.month, Month::Number(month))).and(fill(&mut self.day, Day::OfMonth(day)))
+        fill(&mut self.year, year)
+            .and(fill(&mut self.month, Month::Number(month)))
+            .and(fill(&mut self.day, Day::OfMonth(day)))
     }
 
     /// Sets the whole date, in days since 1970-01-01.
@@ -75,7 +78,9 @@ impl DateParts {
     pub(super) fn add_number(&mut self, digits: &str, order: DateOrder) -> Result<(), FieldError> {
         let (value, is_long) = (number(digits)?, digits.len() > 2);
         match (self.year, self.month, self.day) {
-            (None, None | Some(Month::Name(_)), None) if is_long || order == DateOrder::Ymd => self.year = Some(written_year(digits)?),
+            (None, None | Some(Month::Name(_)), None) if is_long || order == DateOrder::Ymd => {
+                self.year = Some(written_year(digits)?)
+            }
             (None, None, None) if order == DateOrder::Dmy => self.day = Some(Day::OfMonth(value)),
             (Some(_), None, None) if digits.len() == 3 && (1..=366).contains(&value) => {
                 (self.month, self.day) = (Some(Month::Number(1)), Some(Day::OfYear(value)));
@@ -114,7 +119,8 @@ impl DateParts {
         }
         let mut numbers = parts().filter(|part| !is_word(part));
         while let Some(digits) = numbers.next() {
-            // A packed time is not allowed here either, but an overflow right after it is the error that is reported.
+            // A packed time is not allowed here either, but an overflow right after it is the error
+            // that is reported.
             if self.is_complete() && matches!(digits.len(), 4 | 6) {
                 return numbers.next().map_or(Ok(0), number).and(Err(FieldError::BadFormat));
             }
@@ -129,20 +135,31 @@ impl DateParts {
             None => None,
             Some(Year::Astronomical(year)) => Some(year),
             Some(Year::Short(year)) if !is_bc => Some(1970 + (year + 30) % 100),
-            Some(Year::Short(year @ 1..) | Year::Full(year @ 1..)) => Some(if is_bc { 1 - year } else { year }),
+            Some(Year::Short(year @ 1..) | Year::Full(year @ 1..)) => {
+                Some(if is_bc { 1 - year } else { year })
+            }
             Some(Year::Short(_) | Year::Full(_)) => return Err(FieldError::FieldOverflow),
         };
-        match (year, self.month.map(|(Month::Number(month) | Month::Name(month))| month), self.day) {
-            (_, Some(..=0 | 13..), _) | (_, _, Some(Day::OfMonth(..=0 | 32..))) => Err(FieldError::MonthDayOverflow),
-            (Some(year), Some(month), Some(Day::OfMonth(day))) if day > days_in_month(year, month) => Err(FieldError::FieldOverflow),
-            (Some(year), Some(month), Some(Day::OfMonth(day) | Day::OfYear(day))) => Ok(Some(days_from_civil(year, month, day))),
+        match (year, self.month.map(|(Month::Number(month) | Month::Name(month))| month), self.day)
+        {
+            (_, Some(..=0 | 13..), _) | (_, _, Some(Day::OfMonth(..=0 | 32..))) => {
+                Err(FieldError::MonthDayOverflow)
+            }
+            (Some(year), Some(month), Some(Day::OfMonth(day)))
+                if day > days_in_month(year, month) =>
+            {
+                Err(FieldError::FieldOverflow)
+            }
+            (Some(year), Some(month), Some(Day::OfMonth(day) | Day::OfYear(day))) => {
+                Ok(Some(days_from_civil(year, month, day)))
+            }
             _ => Ok(None),
         }
     }
 }
 
-/// The runs of letters and of digits in an ASCII text. The character after a run is a separator, whatever it is; more than one at the end yields an
-/// empty part.
+/// The runs of letters and of digits in an ASCII text. The character after a run is a separator,
+/// whatever it is; more than one at the end yields an empty part.
 struct CompoundParts<'a>(&'a str);
 
 impl<'a> Iterator for CompoundParts<'a> {

@@ -5,7 +5,9 @@ use common::sqlstate::SqlState;
 use crate::datetime::calendar::{DAY, SECOND, julian_day, split};
 use crate::datetime::date_parts::{DateParts, Day, Month, Year, fill, number};
 use crate::datetime::phrases::{Phrase, Zone};
-use crate::datetime::tokens::{Clock, FieldError, Keyword, Unit, fraction_micros, leading_i32, offset_seconds};
+use crate::datetime::tokens::{
+    Clock, FieldError, Keyword, Unit, fraction_micros, leading_i32, offset_seconds,
+};
 use crate::datetime::zone;
 use crate::error::ValueError;
 use crate::format_settings::{FormatSettings, TimeZone};
@@ -54,25 +56,48 @@ pub(super) struct Fields {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(target: Target, settings: &'a FormatSettings) -> Self {
-        Self { settings, target, date: DateParts::default(), clock: [None; 4], zone: None, modifiers: Vec::new(), constant: None }
+        Self {
+            settings,
+            target,
+            date: DateParts::default(),
+            clock: [None; 4],
+            zone: None,
+            modifiers: Vec::new(),
+            constant: None,
+        }
     }
 
     pub(super) fn add(&mut self, phrase: Phrase<'_>) -> Result<(), FieldError> {
         let wants_date = self.target == Target::Date && !self.date.is_complete();
-        let wants_day = self.target == Target::Date && (self.date.month.is_none() || self.date.day.is_none());
+        let wants_day =
+            self.target == Target::Date && (self.date.month.is_none() || self.date.day.is_none());
         match phrase {
-            Phrase::Digits(text) if wants_date && text.len() < 6 => self.date.add_number(text, self.settings.date_order),
+            Phrase::Digits(text) if wants_date && text.len() < 6 => {
+                self.date.add_number(text, self.settings.date_order)
+            }
             Phrase::Digits(text) if wants_date => self.date.set_packed(text),
             // Nothing is left for the number to be, but an overflow is reported as such.
-            Phrase::Digits(text) if self.target == Target::Date && self.has_whole_clock() => number(text).and(Err(FieldError::BadFormat)),
+            Phrase::Digits(text) if self.target == Target::Date && self.has_whole_clock() => {
+                number(text).and(Err(FieldError::BadFormat))
+            }
             Phrase::Decimal(text) if wants_date => self.add_date(text),
             Phrase::Digits(text) | Phrase::Decimal(text) => self.set_packed_time(text),
             Phrase::Compound(text) if wants_day => self.add_date(text),
-            Phrase::Compound(text) if text.starts_with(|c: char| c.is_ascii_alphabetic()) => fill(&mut self.zone, named_zone(text)?),
+            Phrase::Compound(text) if text.starts_with(|c: char| c.is_ascii_alphabetic()) => {
+                fill(&mut self.zone, named_zone(text)?)
+            }
             Phrase::Compound(text) | Phrase::TimeWithOffset(text) => {
-                let (time, offset) = text.split_at(text.find('-').filter(|_| !self.has_whole_clock()).ok_or(FieldError::BadFormat)?);
+                let (time, offset) = text.split_at(
+                    text.find('-')
+                        .filter(|_| !self.has_whole_clock())
+                        .ok_or(FieldError::BadFormat)?,
+                );
                 let offset = offset_seconds(offset)?;
-                if wants_date && time.len() >= 6 { self.date.set_packed(time) } else { self.set_packed_time(time) }?;
+                if wants_date && time.len() >= 6 {
+                    self.date.set_packed(time)
+                } else {
+                    self.set_packed_time(time)
+                }?;
                 fill(&mut self.zone, Zone::Offset(offset))
             }
             Phrase::Clock(text) => {
@@ -95,10 +120,13 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds a date with punctuation. Only other parts of the date and a standard-time zone may come before it.
+    /// Adds a date with punctuation. Only other parts of the date and a standard-time zone may come
+    /// before it.
     pub(super) fn add_date(&mut self, text: &str) -> Result<(), FieldError> {
         self.date.add_compound(text, self.settings.date_order)?;
-        let is_first = self.clock == [None; 4] && self.modifiers.is_empty() && !matches!(self.zone, Some(Zone::SummerOffset(_)));
+        let is_first = self.clock == [None; 4]
+            && self.modifiers.is_empty()
+            && !matches!(self.zone, Some(Zone::SummerOffset(_)));
         if is_first { Ok(()) } else { Err(FieldError::BadFormat) }
     }
 
@@ -111,7 +139,10 @@ impl<'a> Draft<'a> {
     }
 
     fn set_all(&mut self, days: i64, time: i64, offset: i64) -> Result<(), FieldError> {
-        self.date.set_days(days).and(self.set_clock(Clock::of(time))).and(fill(&mut self.zone, Zone::Offset(offset)))
+        self.date
+            .set_days(days)
+            .and(self.set_clock(Clock::of(time)))
+            .and(fill(&mut self.zone, Zone::Offset(offset)))
     }
 
     /// `hhmm` or `hhmmss`, with a fraction or without.
@@ -135,17 +166,22 @@ impl<'a> Draft<'a> {
             (Unit::Julian, "") => self.date.set_days(value - julian_day(0)),
             (Unit::Julian, _) => {
                 let part_of_day: f64 = fraction.parse().map_err(|_| FieldError::BadFormat)?;
-                self.date.set_days(value - julian_day(0)).and(self.set_clock(Clock::of((part_of_day * DAY as f64) as i64)))
+                self.date
+                    .set_days(value - julian_day(0))
+                    .and(self.set_clock(Clock::of((part_of_day * DAY as f64) as i64)))
             }
             (Unit::Year, "") => fill(&mut self.date.year, Year::Full(value)),
             // After a month and an hour, `m` is the minute.
-            (Unit::Month, "") if self.date.month.is_some() && self.clock[HOURS].is_some() => fill(&mut self.clock[MINUTES], value),
+            (Unit::Month, "") if self.date.month.is_some() && self.clock[HOURS].is_some() => {
+                fill(&mut self.clock[MINUTES], value)
+            }
             (Unit::Month, "") => fill(&mut self.date.month, Month::Number(value)),
             (Unit::Day, "") => fill(&mut self.date.day, Day::OfMonth(value)),
             (Unit::Hour, "") => fill(&mut self.clock[HOURS], value),
             (Unit::Minute, "") => fill(&mut self.clock[MINUTES], value),
             (Unit::Second, "") => fill(&mut self.clock[SECONDS], value),
-            (Unit::Second, _) => fill(&mut self.clock[SECONDS], value).and(fill(&mut self.clock[MICROS], fraction_micros(fraction)?)),
+            (Unit::Second, _) => fill(&mut self.clock[SECONDS], value)
+                .and(fill(&mut self.clock[MICROS], fraction_micros(fraction)?)),
             _ => Err(FieldError::BadFormat),
         }
     }
@@ -177,7 +213,10 @@ impl<'a> Draft<'a> {
             Keyword::Weekday => self.add_modifier(keyword, &[keyword]),
             Keyword::Epoch | Keyword::Infinity | Keyword::NegativeInfinity => {
                 self.constant = Some(keyword);
-                self.add_modifier(keyword, &[Keyword::Epoch, Keyword::Infinity, Keyword::NegativeInfinity])
+                self.add_modifier(
+                    keyword,
+                    &[Keyword::Epoch, Keyword::Infinity, Keyword::NegativeInfinity],
+                )
             }
         }
     }
@@ -190,7 +229,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Sets the date that is so many days from the start of the transaction, or that instant itself.
+    /// Sets the date that is so many days from the start of the transaction, or that instant
+    /// itself.
     fn set_from_now(&mut self, days: Option<i64>) -> Result<(), FieldError> {
         self.constant = None;
         let now = self.settings.transaction_micros;
@@ -218,13 +258,21 @@ impl<'a> Draft<'a> {
             clock: Clock(clock),
             has_whole_clock: self.has_whole_clock(),
             zone: self.zone,
-            has_stray_dst: has(Keyword::DaylightSaving) && !matches!(self.zone, Some(Zone::Offset(_) | Zone::SummerOffset(_))),
+            has_stray_dst: has(Keyword::DaylightSaving)
+                && !matches!(self.zone, Some(Zone::Offset(_) | Zone::SummerOffset(_))),
         })
     }
 }
 
 fn named_zone(name: &str) -> Result<Zone, FieldError> {
-    zone::named(name).map(TimeZone::Named).or_else(|| zone::posix(name)).map(Zone::Rules).ok_or_else(|| {
-        FieldError::Other(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized")))
-    })
+    zone::named(name)
+        .map(TimeZone::Named)
+        .or_else(|| zone::posix(name))
+        .map(Zone::Rules)
+        .ok_or_else(|| {
+            FieldError::Other(ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("time zone \"{name}\" not recognized"),
+            ))
+        })
 }

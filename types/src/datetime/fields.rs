@@ -1,7 +1,7 @@
 //! Fields of dates and times: `extract` and `date_part`.
 //!
-//! `extract` answers numerics, `date_part` doubles; the fields are the same. A [`FieldReader`] has found the field once and reads it from
-//! many values.
+//! `extract` answers numerics, `date_part` doubles; the fields are the same. A [`FieldReader`] has
+//! found the field once and reads it from many values.
 
 use bigdecimal::BigDecimal;
 use common::datum::Datum;
@@ -12,7 +12,8 @@ use common::types::{Scalar, SqlType};
 use num_bigint::BigInt;
 
 use crate::datetime::calendar::{
-    DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, HOUR, MINUTE, SECOND, civil_from_days, day_of_year, iso_week, julian_day, split, weekday,
+    DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, HOUR, MINUTE, SECOND, civil_from_days, day_of_year,
+    iso_week, julian_day, split, weekday,
 };
 use crate::datetime::interval_text::Parts;
 use crate::datetime::timetz::TimeTz;
@@ -52,7 +53,10 @@ pub(crate) fn field(name: &str) -> Option<Field> {
 }
 
 pub(crate) fn not_supported(name: &str, ty: Scalar) -> ValueError {
-    ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("unit \"{name}\" not supported for type {}", SqlType::from(ty).display_name()))
+    ValueError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("unit \"{name}\" not supported for type {}", SqlType::from(ty).display_name()),
+    )
 }
 
 pub(crate) fn not_recognized(name: &str, ty: Scalar) -> ValueError {
@@ -86,7 +90,12 @@ fn count_from_one(year: i64, length: i64) -> i64 {
 }
 
 /// `extract(field from value)`; `None` is NULL: a field that an infinite value does not have.
-pub fn extract(name: &str, value: &Datum, ty: SqlType, settings: &FormatSettings) -> Result<Option<Numeric>, ValueError> {
+pub fn extract(
+    name: &str,
+    value: &Datum,
+    ty: SqlType,
+    settings: &FormatSettings,
+) -> Result<Option<Numeric>, ValueError> {
     let lower = name.to_ascii_lowercase();
     let scalar = ty.scalar;
     let found = field(&lower).ok_or_else(|| not_recognized(&lower, scalar))?;
@@ -94,37 +103,55 @@ pub fn extract(name: &str, value: &Datum, ty: SqlType, settings: &FormatSettings
         Datum::Null => Ok(None),
         Datum::Date(days) => match *days {
             DATE_INFINITY | DATE_NEGATIVE_INFINITY => {
-                of_infinity(found, *days > 0, scalar == Scalar::Date).ok_or_else(|| not_supported(&lower, scalar))
+                of_infinity(found, *days > 0, scalar == Scalar::Date)
+                    .ok_or_else(|| not_supported(&lower, scalar))
             }
-            days => of_date(found, i64::from(days)).map(Some).ok_or_else(|| not_supported(&lower, scalar)),
+            days => of_date(found, i64::from(days))
+                .map(Some)
+                .ok_or_else(|| not_supported(&lower, scalar)),
         },
         Datum::Timestamp(micros) if !is_finite_timestamp(*micros) => {
             of_infinity(found, *micros > 0, false).ok_or_else(|| not_supported(&lower, scalar))
         }
         Datum::Timestamp(micros) => {
-            let offset = (scalar == Scalar::Timestamptz).then(|| i64::from(zone::offset_at(settings.time_zone, *micros)));
-            of_timestamp(found, *micros, offset)?.map(Some).ok_or_else(|| not_supported(&lower, scalar))
+            let offset = (scalar == Scalar::Timestamptz)
+                .then(|| i64::from(zone::offset_at(settings.time_zone, *micros)));
+            of_timestamp(found, *micros, offset)?
+                .map(Some)
+                .ok_or_else(|| not_supported(&lower, scalar))
         }
-        Datum::Time(micros) => of_time(found, *micros).map(Some).ok_or_else(|| not_supported(&lower, scalar)),
+        Datum::Time(micros) => {
+            of_time(found, *micros).map(Some).ok_or_else(|| not_supported(&lower, scalar))
+        }
         Datum::Bytea(bytes) if scalar == Scalar::Timetz => {
             let value = TimeTz::from_bytes(bytes).ok_or_else(|| not_recognized(&lower, scalar))?;
             of_timetz(found, value).map(Some).ok_or_else(|| not_supported(&lower, scalar))
         }
-        Datum::Interval(span) => of_interval(found, *span).map(Some).ok_or_else(|| not_supported(&lower, scalar)),
+        Datum::Interval(span) => {
+            of_interval(found, *span).map(Some).ok_or_else(|| not_supported(&lower, scalar))
+        }
         _ => Err(not_recognized(&lower, scalar)),
     }
 }
 
-/// Fields that grow with time are infinite, the others NULL. The outer `None`: not a field of the type.
+/// Fields that grow with time are infinite, the others NULL. The outer `None`: not a field of the
+/// type.
 fn of_infinity(found: Field, positive: bool, is_date: bool) -> Option<Option<Numeric>> {
     let infinite = Some(if positive { Numeric::Infinity } else { Numeric::NegativeInfinity });
     match found {
         Field::IsoYear | Field::Epoch => Some(infinite),
-        Field::Unit(Unit::Year | Unit::Decade | Unit::Century | Unit::Millennium | Unit::Julian) => Some(infinite),
-        Field::Unit(Unit::Day | Unit::Month | Unit::Quarter | Unit::Week) | Field::Dow | Field::IsoDow | Field::Doy => Some(None),
+        Field::Unit(
+            Unit::Year | Unit::Decade | Unit::Century | Unit::Millennium | Unit::Julian,
+        ) => Some(infinite),
+        Field::Unit(Unit::Day | Unit::Month | Unit::Quarter | Unit::Week)
+        | Field::Dow
+        | Field::IsoDow
+        | Field::Doy => Some(None),
         _ if is_date => None,
         Field::Unit(Unit::Time | Unit::Unusable) => None,
-        Field::Unit(_) | Field::Timezone | Field::TimezoneHour | Field::TimezoneMinute => Some(None),
+        Field::Unit(_) | Field::Timezone | Field::TimezoneHour | Field::TimezoneMinute => {
+            Some(None)
+        }
     }
 }
 
@@ -166,7 +193,8 @@ fn of_clock_scaled(found: Field, micros: i64) -> Option<i64> {
     })
 }
 
-/// The digits after the point of a field of the clock; no other field has any, except epoch and julian.
+/// The digits after the point of a field of the clock; no other field has any, except epoch and
+/// julian.
 fn clock_digits(found: Field) -> i8 {
     match found {
         Field::Unit(Unit::Millisecond) => 3,
@@ -184,7 +212,11 @@ fn of_clock(found: Field, micros: i64) -> Option<Numeric> {
 }
 
 /// `offset` is there for a timestamp with time zone.
-fn of_timestamp(found: Field, micros: i64, offset: Option<i64>) -> Result<Option<Numeric>, ValueError> {
+fn of_timestamp(
+    found: Field,
+    micros: i64,
+    offset: Option<i64>,
+) -> Result<Option<Numeric>, ValueError> {
     let (days, time) = split(micros.saturating_add(offset.unwrap_or(0) * SECOND));
     Ok(match (found, offset) {
         (Field::Epoch, _) => Some(decimal_of(i128::from(micros), 6)),
@@ -221,7 +253,9 @@ fn of_interval(found: Field, span: Interval) -> Option<Numeric> {
     if found == Field::Epoch {
         // Years of 365.25 days.
         let parts = Parts::from(span);
-        let quarter_days = i128::from(parts.years) * 1461 + i128::from(parts.months) * 120 + i128::from(parts.days) * 4;
+        let quarter_days = i128::from(parts.years) * 1461
+            + i128::from(parts.months) * 120
+            + i128::from(parts.days) * 4;
         return Some(decimal_of(quarter_days * i128::from(DAY / 4) + i128::from(span.micros), 6));
     }
     of_clock(found, span.micros).or_else(|| of_interval_scaled(found, span).map(whole))
@@ -264,14 +298,16 @@ impl FieldReader {
         known.then_some(reader)
     }
 
-    /// Whether an infinite value's field is infinite; the other fields are NULL then. Intervals and times are finite.
+    /// Whether an infinite value's field is infinite; the other fields are NULL then. Intervals and
+    /// times are finite.
     pub fn grows(self) -> bool {
         matches!(self.ty, Scalar::Date | Scalar::Timestamp | Scalar::Timestamptz)
             && matches!(of_infinity(self.field, true, false), Some(Some(_)))
     }
 
-    /// The digits after the point that all its values have, where they fit into 64 bits: then the readers below answer the value times
-    /// ten to the power of this. `None` for epoch and julian, which may have more.
+    /// The digits after the point that all its values have, where they fit into 64 bits: then the
+    /// readers below answer the value times ten to the power of this. `None` for epoch and julian,
+    /// which may have more.
     pub fn digits(self) -> Option<i8> {
         match (self.field, self.ty) {
             (Field::Epoch | Field::Unit(Unit::Julian), Scalar::Date) => Some(0),
@@ -290,7 +326,8 @@ impl FieldReader {
         }
     }
 
-    /// The scaled field of a finite timestamp on the clock of its zone, which is so many seconds east.
+    /// The scaled field of a finite timestamp on the clock of its zone, which is so many seconds
+    /// east.
     pub fn of_timestamp(self, micros: i64, offset: i32) -> Option<i64> {
         let offset = i64::from(offset);
         let (days, time) = split(micros.saturating_add(offset * SECOND));
@@ -325,26 +362,41 @@ impl FieldReader {
 }
 
 /// `date_part(field, value)` of any value; `None` is NULL.
-pub fn date_part(name: &str, value: &Datum, ty: SqlType, settings: &FormatSettings) -> Result<Option<f64>, ValueError> {
+pub fn date_part(
+    name: &str,
+    value: &Datum,
+    ty: SqlType,
+    settings: &FormatSettings,
+) -> Result<Option<f64>, ValueError> {
     if let (Datum::Date(days), Scalar::Date) = (value, ty.scalar) {
         // A date is its midnight here, so that it has hours.
         let midnight = Datum::Timestamp(crate::datetime::date_to_timestamp(*days)?);
         return date_part(name, &midnight, Scalar::Timestamp.into(), settings);
     }
     let Some(number) = extract(name, value, ty, settings)? else { return Ok(None) };
-    let Some(reader) = FieldReader::new(name, ty.scalar) else { return decimal::to_float8(&number).map(Some) };
+    let Some(reader) = FieldReader::new(name, ty.scalar) else {
+        return decimal::to_float8(&number).map(Some);
+    };
     Ok(Some(match (reader.field, reader.digits(), value, &number) {
         (_, _, _, Numeric::Infinity) => f64::INFINITY,
         (_, _, _, Numeric::NegativeInfinity) => f64::NEG_INFINITY,
-        (Field::Epoch, _, Datum::Timestamp(micros) | Datum::Time(micros), _) => *micros as f64 / SECOND as f64,
+        (Field::Epoch, _, Datum::Timestamp(micros) | Datum::Time(micros), _) => {
+            *micros as f64 / SECOND as f64
+        }
         (Field::Epoch, _, Datum::Interval(span), _) => interval_epoch(*span),
         (Field::Unit(Unit::Julian), _, Datum::Timestamp(micros), _) => {
-            let offset = if ty.scalar == Scalar::Timestamptz { zone::offset_at(settings.time_zone, *micros) } else { 0 };
+            let offset = if ty.scalar == Scalar::Timestamptz {
+                zone::offset_at(settings.time_zone, *micros)
+            } else {
+                0
+            };
             let (days, time) = split(micros.saturating_add(i64::from(offset) * SECOND));
             let seconds = (time / SECOND) as f64 + (time % SECOND) as f64 / SECOND as f64;
             julian_day(days) as f64 + seconds / 86_400.0
         }
-        (_, Some(digits), ..) => reader.float_of_scaled(number.to_unscaled(digits).and_then(|n| i64::try_from(n).ok()).unwrap_or_default()),
+        (_, Some(digits), ..) => reader.float_of_scaled(
+            number.to_unscaled(digits).and_then(|n| i64::try_from(n).ok()).unwrap_or_default(),
+        ),
         (_, None, ..) => decimal::to_float8(&number)?,
     }))
 }

@@ -1,15 +1,17 @@
-//! Parsing date, time, timestamp and their variants with time zone. The accepted forms are those of PostgreSQL's manual (section 8.5.1 and appendix B).
+//! Parsing date, time, timestamp and their variants with time zone. The accepted forms are those of
+//! PostgreSQL's manual (section 8.5.1 and appendix B).
 //!
-//! The text is split into tokens (`lexer`), the tokens are classified (`phrases`), and the phrases fill the fields of a `draft`, with the
-//! rules for ambiguous dates in `date_parts`. This file checks that the type has the fields that it needs, and converts them. Plain ISO dates and
+//! The text is split into tokens (`lexer`), the tokens are classified (`phrases`), and the phrases
+//! fill the fields of a `draft`, with the rules for ambiguous dates in `date_parts`. This file
+//! checks that the type has the fields that it needs, and converts them. Plain ISO dates and
 //! timestamps take a shortcut.
 
 use chrono_tz::Tz;
 use common::sqlstate::SqlState;
 
 use crate::datetime::calendar::{
-    DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEGATIVE_INFINITY, SECOND, days_from_civil, days_in_month, is_date,
-    is_timestamp, split,
+    DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEGATIVE_INFINITY, SECOND,
+    days_from_civil, days_in_month, is_date, is_timestamp, split,
 };
 use crate::datetime::draft::{Draft, Fields, Target};
 use crate::datetime::lexer::{Shape, tokens};
@@ -32,7 +34,11 @@ pub fn parse_date(text: &str, settings: &FormatSettings) -> Result<i32, ValueErr
         Some(Keyword::Infinity) => Ok(DATE_INFINITY),
         Some(Keyword::NegativeInfinity) => Ok(DATE_NEGATIVE_INFINITY),
         Some(_) => Ok(0),
-        None => fields.days.filter(|days| is_date(*days)).and_then(|days| days.try_into().ok()).ok_or_else(|| out_of_range("date", text)),
+        None => fields
+            .days
+            .filter(|days| is_date(*days))
+            .and_then(|days| days.try_into().ok())
+            .ok_or_else(|| out_of_range("date", text)),
     }
 }
 
@@ -43,13 +49,18 @@ pub fn parse_time(text: &str, settings: &FormatSettings) -> Result<i64, ValueErr
 
 /// Reads a time of day with time zone; the default is the session's zone.
 pub fn parse_timetz(text: &str, settings: &FormatSettings) -> Result<TimeTz, ValueError> {
-    let (time, fields) = read_time(text, settings).map_err(|error| error.with_text("time with time zone", text))?;
+    let (time, fields) =
+        read_time(text, settings).map_err(|error| error.with_text("time with time zone", text))?;
     // Daylight saving time depends on the date: the text's, or today's.
-    let day = fields.days.unwrap_or_else(|| split(zone::to_local(settings.time_zone, settings.transaction_micros)).0);
+    let day = fields.days.unwrap_or_else(|| {
+        split(zone::to_local(settings.time_zone, settings.transaction_micros)).0
+    });
     // Far in the future, the rules repeat with the calendar.
     let local = day.min(day % DAYS_OF_400_YEARS + DAYS_OF_400_YEARS).saturating_mul(DAY) + time;
     let offset = match fields.zone.unwrap_or(Zone::Rules(settings.time_zone)) {
-        Zone::Offset(offset) | Zone::SummerOffset(offset) => i32::try_from(offset).map_err(|_| out_of_range("time", text))?,
+        Zone::Offset(offset) | Zone::SummerOffset(offset) => {
+            i32::try_from(offset).map_err(|_| out_of_range("time", text))?
+        }
         Zone::Rules(zone) => zone::offset_at_local(zone, local),
         Zone::Abbreviation(tz, name) => zone::offset_of_abbreviation(tz, name, local),
     };
@@ -67,15 +78,19 @@ pub fn parse_timestamp(text: &str, settings: &FormatSettings) -> Result<i64, Val
 
 /// Reads a timestamp with time zone; the default is the session's zone.
 pub fn parse_timestamptz(text: &str, settings: &FormatSettings) -> Result<i64, ValueError> {
-    if let Some(instant) = iso_timestamp(text).and_then(|local| zone::to_utc(settings.time_zone, local)) {
+    if let Some(instant) =
+        iso_timestamp(text).and_then(|local| zone::to_utc(settings.time_zone, local))
+    {
         return Ok(instant);
     }
-    let fields = read_dated(text, settings).map_err(|error| error.with_text("timestamp with time zone", text))?;
+    let fields = read_dated(text, settings)
+        .map_err(|error| error.with_text("timestamp with time zone", text))?;
     instant(&fields, fields.zone.unwrap_or(Zone::Rules(settings.time_zone)), text)
 }
 
 fn instant(fields: &Fields, zone: Zone, text: &str) -> Result<i64, ValueError> {
-    let local = fields.days.and_then(|days| days.checked_mul(DAY)?.checked_add(fields.clock.micros()?));
+    let local =
+        fields.days.and_then(|days| days.checked_mul(DAY)?.checked_add(fields.clock.micros()?));
     let to_utc = |local: i64| match zone {
         Zone::Offset(offset) | Zone::SummerOffset(offset) => local.checked_sub(offset * SECOND),
         Zone::Rules(zone) => zone::to_utc(zone, local),
@@ -88,7 +103,10 @@ fn instant(fields: &Fields, zone: Zone, text: &str) -> Result<i64, ValueError> {
         Some(Keyword::Infinity) => Ok(INFINITY),
         Some(Keyword::NegativeInfinity) => Ok(NEGATIVE_INFINITY),
         Some(_) => Ok(0),
-        None => local.and_then(to_utc).filter(|t| is_timestamp(*t)).ok_or_else(|| out_of_range("timestamp", text)),
+        None => local
+            .and_then(to_utc)
+            .filter(|t| is_timestamp(*t))
+            .ok_or_else(|| out_of_range("timestamp", text)),
     }
 }
 
@@ -97,7 +115,9 @@ fn read(text: &str, target: Target, settings: &FormatSettings) -> Result<Fields,
     let tokens = tokens(&text)?;
     let (mut draft, mut phrases) = (Draft::new(target, settings), phrases(&tokens).peekable());
     // A time may begin with a date, if a clock follows it or a zone name ends the text.
-    if let (Target::Time, [first, second, ..], Some(last)) = (target, tokens.as_slice(), tokens.last()) {
+    if let (Target::Time, [first, second, ..], Some(last)) =
+        (target, tokens.as_slice(), tokens.last())
+    {
         let is_date = |phrase: &Phrase<'_>| match phrase {
             Phrase::Compound(_) => last.shape == Shape::Compound || second.shape == Shape::Clock,
             Phrase::Decimal(_) => last.shape == Shape::Compound,
@@ -114,15 +134,24 @@ fn read(text: &str, target: Target, settings: &FormatSettings) -> Result<Fields,
 /// Reads a text that has to have a whole date or a constant.
 fn read_dated(text: &str, settings: &FormatSettings) -> Result<Fields, FieldError> {
     let fields = read(text, Target::Date, settings)?;
-    if fields.constant.is_some() || fields.days.is_some() && !fields.has_stray_dst { Ok(fields) } else { Err(FieldError::BadFormat) }
+    if fields.constant.is_some() || fields.days.is_some() && !fields.has_stray_dst {
+        Ok(fields)
+    } else {
+        Err(FieldError::BadFormat)
+    }
 }
 
 /// Reads a text that has to have a time of day, and returns that in microseconds too.
 fn read_time(text: &str, settings: &FormatSettings) -> Result<(i64, Fields), FieldError> {
     let fields = read(text, Target::Time, settings)?;
     let time = fields.clock.time_of_day()?;
-    let lacks_date = fields.days.is_none() && matches!(fields.zone, Some(Zone::Rules(TimeZone::Named(tz))) if !has_one_offset(tz));
-    if !fields.has_whole_clock || fields.has_stray_dst || lacks_date { Err(FieldError::BadFormat) } else { Ok((time, fields)) }
+    let lacks_date = fields.days.is_none()
+        && matches!(fields.zone, Some(Zone::Rules(TimeZone::Named(tz))) if !has_one_offset(tz));
+    if !fields.has_whole_clock || fields.has_stray_dst || lacks_date {
+        Err(FieldError::BadFormat)
+    } else {
+        Ok((time, fields))
+    }
 }
 
 fn has_one_offset(tz: Tz) -> bool {
@@ -134,7 +163,10 @@ fn has_one_offset(tz: Tz) -> bool {
 }
 
 fn out_of_range(type_name: &str, text: &str) -> ValueError {
-    ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{type_name} out of range: \"{text}\""))
+    ValueError::new(
+        SqlState::DATETIME_FIELD_OVERFLOW,
+        format!("{type_name} out of range: \"{text}\""),
+    )
 }
 
 /// The commonest form of a date, and what comes after it.
@@ -145,7 +177,8 @@ fn iso_date(text: &str) -> Option<(i64, &str)> {
         return None;
     }
     let (year, month, day) = (digits(&date[..4])?, digits(&date[5..7])?, digits(&date[8..])?);
-    let is_valid = year >= 1 && (1..=12).contains(&month) && day >= 1 && day <= days_in_month(year, month);
+    let is_valid =
+        year >= 1 && (1..=12).contains(&month) && day >= 1 && day <= days_in_month(year, month);
     is_valid.then(|| (days_from_civil(year, month, day), &text[10..]))
 }
 
@@ -169,7 +202,9 @@ fn iso_timestamp(text: &str) -> Option<i64> {
     }
     let micros = match fraction {
         [] => 0,
-        [b'.', rest @ ..] if (1..=6).contains(&rest.len()) => digits(rest)? * 10_i64.pow(6 - rest.len() as u32),
+        [b'.', rest @ ..] if (1..=6).contains(&rest.len()) => {
+            digits(rest)? * 10_i64.pow(6 - rest.len() as u32)
+        }
         _ => return None,
     };
     Some(days * DAY + hour * HOUR + minute * MINUTE + second * SECOND + micros)

@@ -1,4 +1,5 @@
-//! Arithmetic of intervals. Months, days and microseconds stay apart; only fractions cascade downwards.
+//! Arithmetic of intervals. Months, days and microseconds stay apart; only fractions cascade
+//! downwards.
 
 use common::interval::Interval;
 
@@ -85,14 +86,21 @@ pub fn justify_hours(a: Interval) -> Result<Interval, ValueError> {
 
 /// `justify_days`: 30 days are a month.
 pub fn justify_days(a: Interval) -> Result<Interval, ValueError> {
-    let (months, days) = carry(i128::from(a.months) * i128::from(DAYS_IN_MONTH) + i128::from(a.days), i64::from(DAYS_IN_MONTH))?;
+    let (months, days) = carry(
+        i128::from(a.months) * i128::from(DAYS_IN_MONTH) + i128::from(a.days),
+        i64::from(DAYS_IN_MONTH),
+    )?;
     Ok(Interval { months, days: days as i32, ..a })
 }
 
 /// `justify_interval`: both, and one sign for all.
 pub fn justify_interval(a: Interval) -> Result<Interval, ValueError> {
     const MONTH: i64 = DAYS_IN_MONTH as i64 * DAY;
-    let total = |micros: i64| i128::from(a.months) * i128::from(MONTH) + i128::from(a.days) * i128::from(DAY) + i128::from(micros);
+    let total = |micros: i64| {
+        i128::from(a.months) * i128::from(MONTH)
+            + i128::from(a.days) * i128::from(DAY)
+            + i128::from(micros)
+    };
     // The whole days have to fit by themselves, even if the rest of the time would take one back.
     carry(total(a.micros / DAY * DAY), MONTH)?;
     let (months, rest) = carry(total(a.micros), MONTH)?;
@@ -126,7 +134,10 @@ pub fn make_interval(of: MakeInterval) -> Result<Interval, ValueError> {
     let days = of.weeks.checked_mul(7).and_then(|d| d.checked_add(of.days));
     let micros = (of.seconds * SECOND as f64).round_ties_even();
     let clock = i64::from(of.hours) * HOUR + i64::from(of.minutes) * MINUTE;
-    let micros = (micros.abs() < 2_f64.powi(63)).then(|| clock.checked_add(micros as i64)).flatten();
-    let (Some(months), Some(days), Some(micros)) = (months, days, micros) else { return Err(out_of_range()) };
+    let micros =
+        (micros.abs() < 2_f64.powi(63)).then(|| clock.checked_add(micros as i64)).flatten();
+    let (Some(months), Some(days), Some(micros)) = (months, days, micros) else {
+        return Err(out_of_range());
+    };
     Ok(Interval { months, days, micros })
 }

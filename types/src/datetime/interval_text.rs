@@ -1,7 +1,7 @@
 //! The text forms of intervals, and their type modifiers.
 //!
-//! Input is either a list of `terms` (`1 year 2 days 03:04`, `1-2 3 4:05`) or an ISO 8601 duration (`iso`); both add up an `amount`. `output` writes the
-//! four IntervalStyles.
+//! Input is either a list of `terms` (`1 year 2 days 03:04`, `1-2 3 4:05`) or an ISO 8601 duration
+//! (`iso`); both add up an `amount`. `output` writes the four IntervalStyles.
 
 mod amount;
 mod iso;
@@ -28,7 +28,8 @@ const RANGE_SECOND: i32 = 1 << 12;
 const RANGE_FULL: i32 = 0x7fff;
 const PRECISION_FULL: i32 = 0xffff;
 
-/// The modifier of `interval first to last (precision)`, with the fields in lower case; `None` when there is no such type.
+/// The modifier of `interval first to last (precision)`, with the fields in lower case; `None` when
+/// there is no such type.
 pub fn typmod(first: Option<&str>, last: Option<&str>, precision: Option<i32>) -> Option<i32> {
     /// From the largest down.
     const FIELDS: [(&str, i32); 6] = [
@@ -61,15 +62,21 @@ pub(crate) fn out_of_range() -> ValueError {
     ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")
 }
 
-/// Reads an interval. `typmod` is the type's modifier (-1 for none); it also tells what a number without a unit means.
+/// Reads an interval. `typmod` is the type's modifier (-1 for none); it also tells what a number
+/// without a unit means.
 pub fn parse(text: &str, typmod: i32, style: IntervalStyle) -> Result<Interval, ValueError> {
     let range = if typmod < 0 { RANGE_FULL } else { (typmod >> 16) & RANGE_FULL };
-    let context = terms::Context { default_unit: default_unit(range), pair_is_minutes: range == RANGE_MINUTE | RANGE_SECOND, style };
+    let context = terms::Context {
+        default_unit: default_unit(range),
+        pair_is_minutes: range == RANGE_MINUTE | RANGE_SECOND,
+        style,
+    };
     let found = match (terms::parse(text, context), text.strip_prefix('P')) {
         (Err(FieldError::BadFormat), Some(duration)) => iso::parse(duration),
         (found, _) => found,
     };
-    let found = found.and_then(|amount| amount.to_interval().ok_or_else(|| FieldError::Other(out_of_range())));
+    let found = found
+        .and_then(|amount| amount.to_interval().ok_or_else(|| FieldError::Other(out_of_range())));
     let interval = found.map_err(|error| match error {
         FieldError::FieldOverflow => FieldError::IntervalOverflow.with_text("interval", text),
         other => other.with_text("interval", text),
@@ -102,16 +109,22 @@ pub fn apply_typmod(value: Interval, typmod: i32) -> Result<Interval, ValueError
     Ok(value)
 }
 
-/// Refuses a modifier that no type has: one whose fields do not follow each other, or with more than six digits of the second.
+/// Refuses a modifier that no type has: one whose fields do not follow each other, or with more
+/// than six digits of the second.
 pub fn check_typmod(typmod: i32) -> Result<(), ValueError> {
     const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
     if typmod < 0 {
         return Ok(());
     }
     let range = (typmod >> 16) & RANGE_FULL;
-    let is_range = |first: usize, last: usize| typmod_range(FIELDS[first], (last != first).then_some(FIELDS[last])) == Some(range);
+    let is_range = |first: usize, last: usize| {
+        typmod_range(FIELDS[first], (last != first).then_some(FIELDS[last])) == Some(range)
+    };
     if range != RANGE_FULL && !(0..6).any(|first| (first..6).any(|last| is_range(first, last))) {
-        return Err(ValueError::new(SqlState::INTERNAL_ERROR, format!("unrecognized interval typmod: {typmod}")));
+        return Err(ValueError::new(
+            SqlState::INTERNAL_ERROR,
+            format!("unrecognized interval typmod: {typmod}"),
+        ));
     }
     let precision = typmod & PRECISION_FULL;
     if precision != PRECISION_FULL && precision > 6 {

@@ -1,6 +1,7 @@
 //! Splits the text of a date, time or interval into tokens.
 //!
-//! The token forms are a table of patterns, [`RULES`]; at each position the first that matches wins. Whitespace and other punctuation only separate tokens.
+//! The token forms are a table of patterns, [`RULES`]; at each position the first that matches
+//! wins. Whitespace and other punctuation only separate tokens.
 
 use std::borrow::Cow;
 
@@ -98,7 +99,9 @@ const RULES: &[(Shape, &[Piece])] = &[
 /// The length of the pattern's match at the start of the text.
 fn matched(pattern: &[Piece], text: &str) -> Option<usize> {
     pattern.iter().try_fold(0, |at, piece| {
-        let run = |wanted: Class, limit: usize| text.bytes().skip(at).take(limit).take_while(|byte| class(*byte) & wanted != 0).count();
+        let run = |wanted: Class, limit: usize| {
+            text.bytes().skip(at).take(limit).take_while(|byte| class(*byte) & wanted != 0).count()
+        };
         match *piece {
             One(wanted) => (run(wanted, 1) == 1).then_some(at + 1),
             Several(wanted) => Some(at + run(wanted, usize::MAX)).filter(|end| *end > at),
@@ -113,12 +116,17 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, FieldError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(FieldError::BadFormat);
     }
-    let only_separates = |c: char| c.is_ascii() && is_space(c as u8) || c.is_ascii_punctuation() && !matches!(c, '+' | '-' | '.');
+    let only_separates = |c: char| {
+        c.is_ascii() && is_space(c as u8)
+            || c.is_ascii_punctuation() && !matches!(c, '+' | '-' | '.')
+    };
     let mut found = Vec::new();
     let mut rest = text.trim_start_matches(only_separates);
     while !rest.is_empty() {
-        let first_match = RULES.iter().find_map(|(shape, pattern)| Some((*shape, matched(pattern, rest)?)));
-        let (shape, length) = first_match.filter(|_| found.len() < TOKENS_MAX).ok_or(FieldError::BadFormat)?;
+        let first_match =
+            RULES.iter().find_map(|(shape, pattern)| Some((*shape, matched(pattern, rest)?)));
+        let (shape, length) =
+            first_match.filter(|_| found.len() < TOKENS_MAX).ok_or(FieldError::BadFormat)?;
         let mut text = Cow::Borrowed(&rest[..length]);
         // A sign may stand apart from what it belongs to.
         if text.bytes().nth(1).is_some_and(is_space) {

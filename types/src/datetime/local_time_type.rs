@@ -1,4 +1,5 @@
-//! The result of looking up an instant in a time zone; the name is the one that the time zone database uses.
+//! The result of looking up an instant in a time zone; the name is the one that the time zone
+//! database uses.
 
 /// What a zone says about an instant.
 #[derive(Clone, PartialEq, Eq, Debug)]

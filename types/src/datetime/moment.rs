@@ -22,8 +22,12 @@ impl Moment {
         match self {
             Self::Date(date) => written(|out| write_date(date, &settings, out)),
             Self::Time(time) => written(|out| write_time(time, out)),
-            Self::Timetz(time) => format!("{}{}", Self::Time(time.time).text(), offset_text(time.offset)),
-            Self::Timestamp(timestamp) => written(|out| write_timestamp(timestamp, &settings, out)).replacen(' ', "T", 1),
+            Self::Timetz(time) => {
+                format!("{}{}", Self::Time(time.time).text(), offset_text(time.offset))
+            }
+            Self::Timestamp(timestamp) => {
+                written(|out| write_timestamp(timestamp, &settings, out)).replacen(' ', "T", 1)
+            }
             Self::Timestamptz(timestamp, offset) => {
                 let local = timestamp.saturating_add(i64::from(offset) * 1_000_000);
                 let text = Self::Timestamp(local).text();
@@ -43,6 +47,12 @@ fn written(write: impl FnOnce(&mut Vec<u8>)) -> String {
 /// `+05:20`
 fn offset_text(offset: i32) -> String {
     let size = offset.unsigned_abs();
-    let seconds = if size.is_multiple_of(60) { String::new() } else { format!(":{:02}", size % 60) };
-    format!("{}{:02}:{:02}{seconds}", if offset < 0 { '-' } else { '+' }, size / 3600, size / 60 % 60)
+    let seconds =
+        if size.is_multiple_of(60) { String::new() } else { format!(":{:02}", size % 60) };
+    format!(
+        "{}{:02}:{:02}{seconds}",
+        if offset < 0 { '-' } else { '+' },
+        size / 3600,
+        size / 60 % 60
+    )
 }

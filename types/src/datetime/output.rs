@@ -1,8 +1,8 @@
 //! Writing date, time, timestamp and timestamp with time zone in every DateStyle.
 
 use crate::datetime::calendar::{
-    Civil, DATE_INFINITY, DATE_NEGATIVE_INFINITY, HOUR, INFINITY, MINUTE, MONTHS_SHORT, NEGATIVE_INFINITY, SECOND, WEEKDAYS,
-    civil_from_days, split, weekday,
+    Civil, DATE_INFINITY, DATE_NEGATIVE_INFINITY, HOUR, INFINITY, MINUTE, MONTHS_SHORT,
+    NEGATIVE_INFINITY, SECOND, WEEKDAYS, civil_from_days, split, weekday,
 };
 use crate::datetime::zone;
 use crate::format_settings::{DateFormat, DateOrder, FormatSettings};
@@ -25,7 +25,8 @@ pub(crate) fn put_padded(value: i64, width: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(digits.as_bytes());
 }
 
-/// Appends `:ss` or `:ss.ffffff`, or what there is without the colon; trailing zeros of the fraction are left out.
+/// Appends `:ss` or `:ss.ffffff`, or what there is without the colon; trailing zeros of the
+/// fraction are left out.
 pub(crate) fn put_seconds(micros_in_minute: i64, width: usize, out: &mut Vec<u8>) {
     let magnitude = micros_in_minute.unsigned_abs();
     put_padded((magnitude / SECOND as u64) as i64, width, out);
@@ -116,12 +117,20 @@ pub fn write_timestamptz(micros: i64, settings: &FormatSettings, out: &mut Vec<u
         return;
     }
     let suffix = if settings.date_format == DateFormat::Iso {
-        ZoneSuffix { offset: zone::offset_at(settings.time_zone, micros), abbreviation: String::new() }
+        ZoneSuffix {
+            offset: zone::offset_at(settings.time_zone, micros),
+            abbreviation: String::new(),
+        }
     } else {
         let moment = zone::moment(settings.time_zone, micros);
         ZoneSuffix { offset: moment.offset, abbreviation: moment.abbreviation }
     };
-    put_timestamp(micros.saturating_add(i64::from(suffix.offset) * SECOND), Some(&suffix), settings, out);
+    put_timestamp(
+        micros.saturating_add(i64::from(suffix.offset) * SECOND),
+        Some(&suffix),
+        settings,
+        out,
+    );
 }
 
 fn put_infinite(micros: i64, out: &mut Vec<u8>) -> bool {
@@ -133,7 +142,12 @@ fn put_infinite(micros: i64, out: &mut Vec<u8>) -> bool {
     true
 }
 
-fn put_timestamp(local: i64, suffix: Option<&ZoneSuffix>, settings: &FormatSettings, out: &mut Vec<u8>) {
+fn put_timestamp(
+    local: i64,
+    suffix: Option<&ZoneSuffix>,
+    settings: &FormatSettings,
+    out: &mut Vec<u8>,
+) {
     let (days, time) = split(local);
     let civil = civil_from_days(days);
     if settings.date_format == DateFormat::Postgres {
@@ -159,7 +173,13 @@ fn put_timestamp(local: i64, suffix: Option<&ZoneSuffix>, settings: &FormatSetti
 }
 
 /// `Wed Dec 17 07:37:16 1997`.
-fn put_postgres_timestamp(days: i64, civil: Civil, time: i64, settings: &FormatSettings, out: &mut Vec<u8>) {
+fn put_postgres_timestamp(
+    days: i64,
+    civil: Civil,
+    time: i64,
+    settings: &FormatSettings,
+    out: &mut Vec<u8>,
+) {
     let weekday = WEEKDAYS[weekday(days) as usize];
     let month = MONTHS_SHORT[(civil.month - 1) as usize];
     out.extend_from_slice(&weekday.as_bytes()[..3]);

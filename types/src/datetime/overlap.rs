@@ -1,8 +1,11 @@
 //! OVERLAPS: whether two periods have a moment in common.
 
-/// Whether the periods overlap; `None` when a missing end leaves it open. A period is its two ends in any order, and has its start but
-/// not its end, unless they are the same.
-pub fn overlaps<T: Copy + Ord>(first: (Option<T>, Option<T>), second: (Option<T>, Option<T>)) -> Option<bool> {
+/// Whether the periods overlap; `None` when a missing end leaves it open. A period is its two ends
+/// in any order, and has its start but not its end, unless they are the same.
+pub fn overlaps<T: Copy + Ord>(
+    first: (Option<T>, Option<T>),
+    second: (Option<T>, Option<T>),
+) -> Option<bool> {
     let ((start, end), (other_start, other_end)) = (ordered(first)?, ordered(second)?);
     let (end, later_start, earlier_end) = match start.cmp(&other_start) {
         std::cmp::Ordering::Equal => return (end.is_some() && other_end.is_some()).then_some(true),

@@ -1,7 +1,8 @@
 //! Classifies tokens into phrases, by their form and their neighbours alone.
 //!
-//! Labels such as the `J` of `J2451187` and the `T` of ISO 8601 are joined to their values here, and words are looked up. What a bare number means
-//! depends on the fields before it, and is left to `Draft`.
+//! Labels such as the `J` of `J2451187` and the `T` of ISO 8601 are joined to their values here,
+//! and words are looked up. What a bare number means depends on the fields before it, and is left
+//! to `Draft`.
 
 use chrono_tz::Tz;
 
@@ -67,7 +68,11 @@ pub(super) fn phrases<'a>(tokens: &'a [Token<'_>]) -> impl Iterator<Item = Phras
             (Shape::Clock | Shape::Compound, Some(_)) => Phrase::Invalid,
         };
         match phrase {
-            Phrase::Keyword(Keyword::IsoTime) if !tokens.get(at + 1).is_some_and(is_unsigned_value) => return Phrase::Invalid,
+            Phrase::Keyword(Keyword::IsoTime)
+                if !tokens.get(at + 1).is_some_and(is_unsigned_value) =>
+            {
+                return Phrase::Invalid;
+            }
             Phrase::Keyword(Keyword::IsoTime) => label = Some(Unit::Time),
             Phrase::Keyword(Keyword::Unit(unit)) => label = Some(unit),
             _ => {}
@@ -83,7 +88,11 @@ fn is_unsigned_value(token: &Token<'_>) -> bool {
 /// Zone abbreviations take precedence over keywords, and keywords over zone names.
 fn word(text: &str) -> Phrase<'static> {
     let named = || zone::named(text).map(|tz| Phrase::Zone(Zone::Rules(TimeZone::Named(tz))));
-    abbreviation(text).map(Phrase::Zone).or_else(|| keyword(text).map(Phrase::Keyword)).or_else(named).unwrap_or(Phrase::Invalid)
+    abbreviation(text)
+        .map(Phrase::Zone)
+        .or_else(|| keyword(text).map(Phrase::Keyword))
+        .or_else(named)
+        .unwrap_or(Phrase::Invalid)
 }
 
 fn abbreviation(text: &str) -> Option<Zone> {

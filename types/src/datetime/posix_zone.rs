@@ -4,10 +4,13 @@
 //! name offset [name [offset] [,change[/time],change[/time]]]
 //! ```
 //!
-//! Offsets count west of Greenwich. The changes, to daylight saving and back, are `Mmonth.week.weekday`, `Jday` (29 February never counts) or `day`
-//! (from 0, and it does); without them they are those of the United States since 2007. They hold in every year.
+//! Offsets count west of Greenwich. The changes, to daylight saving and back, are
+//! `Mmonth.week.weekday`, `Jday` (29 February never counts) or `day` (from 0, and it does); without
+//! them they are those of the United States since 2007. They hold in every year.
 
-use crate::datetime::calendar::{DAY, SECOND, civil_from_days, days_from_civil, days_in_month, is_leap, split, weekday};
+use crate::datetime::calendar::{
+    DAY, SECOND, civil_from_days, days_from_civil, days_in_month, is_leap, split, weekday,
+};
 use crate::datetime::local_time_type::LocalTimeType;
 
 /// The changes of a zone that names none.
@@ -71,7 +74,11 @@ impl PosixZone {
             let is_named = !rest.starts_with(['+', '-', ',']);
             let name = take_name(&mut rest, place).filter(|_| is_named)?;
             let has_offset = !rest.is_empty() && !rest.starts_with(',');
-            let offset = if has_offset { -i32::try_from(take_clock(&mut rest)?).ok()? } else { standard.offset + 3600 };
+            let offset = if has_offset {
+                -i32::try_from(take_clock(&mut rest)?).ok()?
+            } else {
+                standard.offset + 3600
+            };
             let changes = if rest.is_empty() { USUAL_CHANGES } else { rest.strip_prefix(',')? };
             let (start, end) = changes.split_once(',')?;
             Some((Clock { offset, name }, [Change::parse(start)?, Change::parse(end)?]))
@@ -85,7 +92,10 @@ impl PosixZone {
     }
 
     fn part(&self, (from, to): (u8, u8)) -> &str {
-        self.text.get(usize::from(from)..usize::from(to)).and_then(|part| std::str::from_utf8(part).ok()).unwrap_or_default()
+        self.text
+            .get(usize::from(from)..usize::from(to))
+            .and_then(|part| std::str::from_utf8(part).ok())
+            .unwrap_or_default()
     }
 
     /// What the clocks show at an instant.
@@ -96,7 +106,11 @@ impl PosixZone {
         let year = civil_from_days(split(local.saturating_mul(SECOND)).0).year;
         let start = start.seconds(year) - i64::from(self.standard.offset);
         let end = end.seconds(year) - i64::from(daylight.offset);
-        let is_dst = if start < end { (start..end).contains(&seconds) } else { !(end..start).contains(&seconds) };
+        let is_dst = if start < end {
+            (start..end).contains(&seconds)
+        } else {
+            !(end..start).contains(&seconds)
+        };
         if is_dst { (daylight, true) } else { (self.standard, false) }
     }
 
@@ -108,7 +122,11 @@ impl PosixZone {
     /// Offset, daylight saving and abbreviation at an instant.
     pub(crate) fn moment(&self, utc_micros: i64) -> LocalTimeType {
         let (clock, is_dst) = self.clock(utc_micros);
-        LocalTimeType { offset: clock.offset, is_dst, abbreviation: self.part(clock.name).to_owned() }
+        LocalTimeType {
+            offset: clock.offset,
+            is_dst,
+            abbreviation: self.part(clock.name).to_owned(),
+        }
     }
 }
 
@@ -118,14 +136,20 @@ impl Change {
             Some((day, mut time)) => (day, take_clock(&mut time).filter(|_| time.is_empty())?),
             None => (text, USUAL_TIME),
         };
-        let number = |text: &str, from: i64, to: i64| text.parse().ok().filter(|number| (from..=to).contains(number));
+        let number = |text: &str, from: i64, to: i64| {
+            text.parse().ok().filter(|number| (from..=to).contains(number))
+        };
         let day = if let Some(parts) = day.strip_prefix('M') {
             let mut parts = parts.split('.');
             let (month, week, weekday) = (parts.next()?, parts.next()?, parts.next()?);
             if parts.next().is_some() {
                 return None;
             }
-            ChangeDay::Weekday { month: number(month, 1, 12)?, week: number(week, 1, 5)?, weekday: number(weekday, 0, 6)? }
+            ChangeDay::Weekday {
+                month: number(month, 1, 12)?,
+                week: number(week, 1, 5)?,
+                weekday: number(weekday, 0, 6)?,
+            }
         } else if let Some(day) = day.strip_prefix('J') {
             ChangeDay::Julian(number(day, 1, 365)?)
         } else {
@@ -161,7 +185,8 @@ fn take_name(rest: &mut &str, place: impl Fn(&str) -> u8) -> Option<(u8, u8)> {
         return Some((from, to));
     }
     let from = place(rest);
-    *rest = rest.trim_start_matches(|c: char| !(c.is_ascii_digit() || matches!(c, ',' | '-' | '+')));
+    *rest =
+        rest.trim_start_matches(|c: char| !(c.is_ascii_digit() || matches!(c, ',' | '-' | '+')));
     Some((from, place(rest)))
 }
 
@@ -190,10 +215,15 @@ mod tests {
     #[test]
     fn clocks_change() {
         let zone = PosixZone::parse("pst8pdt,M3.2.0,M11.1.0").unwrap();
-        let at = |year, month, day, hour: i64| zone.moment(days_from_civil(year, month, day) * DAY + hour * 3600 * SECOND);
+        let at = |year, month, day, hour: i64| {
+            zone.moment(days_from_civil(year, month, day) * DAY + hour * 3600 * SECOND)
+        };
         assert_eq!(zone.name(), "PST8PDT,M3.2.0,M11.1.0");
         assert_eq!((at(2020, 3, 8, 9).offset, at(2020, 3, 8, 10).offset), (-28_800, -25_200));
-        assert_eq!((at(2020, 11, 1, 8).abbreviation, at(2020, 11, 1, 9).abbreviation), ("PDT".into(), "PST".into()));
+        assert_eq!(
+            (at(2020, 11, 1, 8).abbreviation, at(2020, 11, 1, 9).abbreviation),
+            ("PDT".into(), "PST".into())
+        );
         assert_eq!(PosixZone::parse("UTC+5:30").unwrap().offset_at(0), -19_800);
         assert_eq!(PosixZone::parse("<+03>-03").unwrap().moment(0).abbreviation, "+03");
         for wrong in ["ABC", "ABC168", "A3B,M13.1.0,M4.1.0", "A3B,M1.1.0", "A3B,M1.1.0,M2.1.0 "] {

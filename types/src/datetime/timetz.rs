@@ -1,7 +1,7 @@
 //! The type `time with time zone`: a time of the day and the offset of the clock that shows it.
 //!
-//! A value travels as 12 bytes whose order is the values': the time in UTC (it may lie outside of the day), then the seconds west, both
-//! big-endian with the sign bit flipped.
+//! A value travels as 12 bytes whose order is the values': the time in UTC (it may lie outside of
+//! the day), then the seconds west, both big-endian with the sign bit flipped.
 
 use common::interval::Interval;
 use common::sqlstate::SqlState;
@@ -63,7 +63,10 @@ impl TimeTz {
             return Err(ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range"));
         }
         if west <= -WEST_MAX || west >= WEST_MAX {
-            return Err(ValueError::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, "time zone displacement out of range"));
+            return Err(ValueError::new(
+                SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+                "time zone displacement out of range",
+            ));
         }
         Ok(Self { time, offset: -west })
     }
@@ -93,7 +96,8 @@ impl TimeTz {
 
     /// A time of the day on the session's clock, with the offset of today.
     pub fn of_time(time: i64, settings: &FormatSettings) -> Self {
-        let local = split(zone::to_local(settings.time_zone, settings.transaction_micros)).0 * DAY + time;
+        let local =
+            split(zone::to_local(settings.time_zone, settings.transaction_micros)).0 * DAY + time;
         Self { time, offset: zone::offset_at_local(settings.time_zone, local) }
     }
 
@@ -103,10 +107,9 @@ impl TimeTz {
         if !datetime::is_finite_timestamp(start) {
             return Ok(start);
         }
-        start
-            .checked_add(self.utc())
-            .filter(|t| datetime::calendar::is_timestamp(*t))
-            .ok_or_else(|| ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range"))
+        start.checked_add(self.utc()).filter(|t| datetime::calendar::is_timestamp(*t)).ok_or_else(
+            || ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range"),
+        )
     }
 
     /// The same time on the clock of another zone, as it is at `now`.

@@ -1,4 +1,5 @@
-//! The vocabulary of date, time and interval input: keywords, units, numbers, and the errors that the parsers share.
+//! The vocabulary of date, time and interval input: keywords, units, numbers, and the errors that
+//! the parsers share.
 
 use common::sqlstate::SqlState;
 
@@ -22,24 +23,28 @@ pub(crate) enum FieldError {
 impl FieldError {
     pub(crate) fn with_text(self, type_name: &str, text: &str) -> ValueError {
         match self {
-            Self::BadFormat => {
-                ValueError::new(SqlState::INVALID_DATETIME_FORMAT, format!("invalid input syntax for type {type_name}: \"{text}\""))
-            }
-            Self::FieldOverflow => {
-                ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{text}\""))
-            }
+            Self::BadFormat => ValueError::new(
+                SqlState::INVALID_DATETIME_FORMAT,
+                format!("invalid input syntax for type {type_name}: \"{text}\""),
+            ),
+            Self::FieldOverflow => ValueError::new(
+                SqlState::DATETIME_FIELD_OVERFLOW,
+                format!("date/time field value out of range: \"{text}\""),
+            ),
             Self::MonthDayOverflow => ValueError::Other {
                 sqlstate: SqlState::DATETIME_FIELD_OVERFLOW,
                 message: format!("date/time field value out of range: \"{text}\""),
                 detail: None,
                 hint: Some("Perhaps you need a different \"datestyle\" setting.".to_owned()),
             },
-            Self::IntervalOverflow => {
-                ValueError::new(SqlState::INTERVAL_FIELD_OVERFLOW, format!("interval field value out of range: \"{text}\""))
-            }
-            Self::ZoneOverflow => {
-                ValueError::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, format!("time zone displacement out of range: \"{text}\""))
-            }
+            Self::IntervalOverflow => ValueError::new(
+                SqlState::INTERVAL_FIELD_OVERFLOW,
+                format!("interval field value out of range: \"{text}\""),
+            ),
+            Self::ZoneOverflow => ValueError::new(
+                SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+                format!("time zone displacement out of range: \"{text}\""),
+            ),
             Self::Other(error) => error,
         }
     }
@@ -130,8 +135,9 @@ pub(crate) fn keyword(word: &str) -> Option<Keyword> {
         "y" => K::Unit(Unit::Year),
         "dow" | "doy" | "isodow" | "isoyear" => K::Unit(Unit::Unusable),
         "t" => K::IsoTime,
-        "sun" | "sunday" | "mon" | "monday" | "tue" | "tues" | "tuesday" | "wed" | "weds" | "wednesday" | "thu" | "thur" | "thurs"
-        | "thursday" | "fri" | "friday" | "sat" | "saturday" => K::Weekday,
+        "sun" | "sunday" | "mon" | "monday" | "tue" | "tues" | "tuesday" | "wed" | "weds"
+        | "wednesday" | "thu" | "thur" | "thurs" | "thursday" | "fri" | "friday" | "sat"
+        | "saturday" => K::Weekday,
         other => K::Month(month(other)?),
     })
 }
@@ -155,7 +161,8 @@ fn month(word: &str) -> Option<i64> {
     })
 }
 
-/// The unit of an interval's number, as in `3 days`; also what `extract` and `date_trunc` take. `word` is in lower case.
+/// The unit of an interval's number, as in `3 days`; also what `extract` and `date_trunc` take.
+/// `word` is in lower case.
 pub(crate) fn unit(word: &str) -> Option<Unit> {
     Some(match shortened(word) {
         "us" | "usec" | "usecond" | "useconds" | "usecs" | "microsecon" => Unit::Microsecond,
@@ -230,7 +237,9 @@ pub(crate) fn offset_seconds(text: &str) -> Result<i64, FieldError> {
     let unsigned = text.strip_prefix(['+', '-']).ok_or(FieldError::BadFormat)?;
     let (numbers, rest) = colon_separated(unsigned).map_err(|_| FieldError::ZoneOverflow)?;
     let parts = match numbers {
-        [Some(packed), None, _] if unsigned.len() > 2 && rest.is_empty() => [packed / 100, packed % 100, 0],
+        [Some(packed), None, _] if unsigned.len() > 2 && rest.is_empty() => {
+            [packed / 100, packed % 100, 0]
+        }
         _ => numbers.map(Option::unwrap_or_default),
     };
     match parts {
@@ -247,13 +256,16 @@ pub(crate) fn offset_seconds(text: &str) -> Result<i64, FieldError> {
 pub(crate) struct Clock(pub(crate) [i64; 4]);
 
 impl Clock {
-    /// Reads `h:m`, `m:s.f` or `h:m:s[.f]`, with any number of hours. `pair_is_minutes` makes the first form `m:s`.
+    /// Reads `h:m`, `m:s.f` or `h:m:s[.f]`, with any number of hours. `pair_is_minutes` makes the
+    /// first form `m:s`.
     pub(crate) fn parse(text: &str, pair_is_minutes: bool) -> Result<Self, FieldError> {
         let (numbers, rest) = colon_separated(text)?;
         let micros = if rest.is_empty() { 0 } else { fraction_micros(rest)? };
         let clock = match numbers {
             [Some(hours), Some(minutes), Some(seconds)] => Self([hours, minutes, seconds, micros]),
-            [Some(minutes), Some(seconds), None] if pair_is_minutes || !rest.is_empty() => Self([0, minutes, seconds, micros]),
+            [Some(minutes), Some(seconds), None] if pair_is_minutes || !rest.is_empty() => {
+                Self([0, minutes, seconds, micros])
+            }
             [Some(hours), Some(minutes), None] => Self([hours, minutes, 0, 0]),
             _ => return Err(FieldError::BadFormat),
         };
@@ -272,11 +284,16 @@ impl Clock {
 
     /// The total in microseconds; `None` if it overflows.
     pub(crate) fn micros(self) -> Option<i64> {
-        self.0.into_iter().zip([HOUR, MINUTE, SECOND, 1]).try_fold(0_i64, |sum, (count, unit)| sum.checked_add(count.checked_mul(unit)?))
+        self.0
+            .into_iter()
+            .zip([HOUR, MINUTE, SECOND, 1])
+            .try_fold(0_i64, |sum, (count, unit)| sum.checked_add(count.checked_mul(unit)?))
     }
 
     /// The total, which has to be within 00:00 and 24:00.
     pub(crate) fn time_of_day(self) -> Result<i64, FieldError> {
-        self.micros().filter(|micros| self.is_normal() && *micros <= DAY).ok_or(FieldError::FieldOverflow)
+        self.micros()
+            .filter(|micros| self.is_normal() && *micros <= DAY)
+            .ok_or(FieldError::FieldOverflow)
     }
 }

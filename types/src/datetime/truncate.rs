@@ -1,11 +1,13 @@
-//! Cutting dates and times to a unit, and their distance in years, months and days: `date_trunc`, `date_bin`, `age`.
+//! Cutting dates and times to a unit, and their distance in years, months and days: `date_trunc`,
+//! `date_bin`, `age`.
 
 use common::interval::Interval;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 
 use crate::datetime::calendar::{
-    DAY, HOUR, INFINITY, MINUTE, NEGATIVE_INFINITY, SECOND, civil_from_days, days_from_civil, days_in_month, is_timestamp, split, weekday,
+    DAY, HOUR, INFINITY, MINUTE, NEGATIVE_INFINITY, SECOND, civil_from_days, days_from_civil,
+    days_in_month, is_timestamp, split, weekday,
 };
 use crate::datetime::fields::{Field, field, not_recognized, not_supported};
 use crate::datetime::interval_text::out_of_range;
@@ -44,7 +46,9 @@ fn trunc_unit(name: &str, ty: Scalar) -> Result<(String, Unit), ValueError> {
     let lower = name.to_ascii_lowercase();
     match field(&lower) {
         Some(Field::Unit(found)) if found != Unit::Julian => Ok((lower, found)),
-        Some(Field::Timezone | Field::TimezoneHour | Field::TimezoneMinute) => Err(not_supported(&lower, ty)),
+        Some(Field::Timezone | Field::TimezoneHour | Field::TimezoneMinute) => {
+            Err(not_supported(&lower, ty))
+        }
         _ => Err(not_recognized(&lower, ty)),
     }
 }
@@ -74,17 +78,26 @@ impl Truncation {
             return Ok(timestamp);
         }
         let offset = i64::from(zone::offset_at(time_zone, timestamp)) * SECOND;
-        let cut = truncated(timestamp.saturating_add(offset), self.0).ok_or_else(timestamp_out_of_range)?;
+        let cut = truncated(timestamp.saturating_add(offset), self.0)
+            .ok_or_else(timestamp_out_of_range)?;
         // Within a day the offset stays; an hour that the clock shows twice is cut where it is.
-        let within_day = matches!(self.0, Unit::Hour | Unit::Minute | Unit::Second | Unit::Millisecond | Unit::Microsecond);
-        let instant = if within_day { cut.checked_sub(offset) } else { zone::to_utc(time_zone, cut) };
+        let within_day = matches!(
+            self.0,
+            Unit::Hour | Unit::Minute | Unit::Second | Unit::Millisecond | Unit::Microsecond
+        );
+        let instant =
+            if within_day { cut.checked_sub(offset) } else { zone::to_utc(time_zone, cut) };
         instant.filter(|t| is_timestamp(*t)).ok_or_else(timestamp_out_of_range)
     }
 }
 
 /// `date_trunc(field, timestamp)`. Infinity has no unit that could be wrong.
 pub fn date_trunc(name: &str, timestamp: i64) -> Result<i64, ValueError> {
-    if is_finite_timestamp(timestamp) { Truncation::new(name, Scalar::Timestamp)?.timestamp(timestamp) } else { Ok(timestamp) }
+    if is_finite_timestamp(timestamp) {
+        Truncation::new(name, Scalar::Timestamp)?.timestamp(timestamp)
+    } else {
+        Ok(timestamp)
+    }
 }
 
 /// `date_trunc(field, timestamptz)` and `date_trunc(field, timestamptz, zone)`.
@@ -122,7 +135,9 @@ pub fn date_trunc_interval(name: &str, span: Interval) -> Result<Interval, Value
                 hint: None,
             });
         }
-        Unit::Julian | Unit::Time | Unit::Unusable => return Err(not_supported(&lower, Scalar::Interval)),
+        Unit::Julian | Unit::Time | Unit::Unusable => {
+            return Err(not_supported(&lower, Scalar::Interval));
+        }
     })
 }
 
@@ -140,7 +155,10 @@ pub fn date_bin(stride: Interval, source: i64, origin: i64) -> Result<i64, Value
             "timestamps cannot be binned into intervals containing months or years",
         ));
     }
-    let length = i64::from(stride.days).checked_mul(DAY).and_then(|days| days.checked_add(stride.micros)).ok_or_else(out_of_range)?;
+    let length = i64::from(stride.days)
+        .checked_mul(DAY)
+        .and_then(|days| days.checked_add(stride.micros))
+        .ok_or_else(out_of_range)?;
     if length <= 0 {
         return Err(overflow("stride must be greater than zero"));
     }
@@ -177,6 +195,8 @@ pub fn age(a: i64, b: i64) -> Result<Interval, ValueError> {
 
 /// `age(a, b)` of timestamps with time zone, on the clock of the session's zone.
 pub fn age_tz(a: i64, b: i64, time_zone: TimeZone) -> Result<Interval, ValueError> {
-    let local = |t: i64| if t == INFINITY || t == NEGATIVE_INFINITY { t } else { zone::to_local(time_zone, t) };
+    let local = |t: i64| {
+        if t == INFINITY || t == NEGATIVE_INFINITY { t } else { zone::to_local(time_zone, t) }
+    };
     age(local(a), local(b))
 }

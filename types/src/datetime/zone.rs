@@ -1,7 +1,8 @@
-//! Time zones: finding one by the ways in which SQL names it, and its offset at an instant or at a local time.
+//! Time zones: finding one by the ways in which SQL names it, and its offset at an instant or at a
+//! local time.
 //!
-//! Offsets are seconds east of Greenwich. A local time that a clock change skips is read with the offset before the change, one that
-//! happens twice with the offset after it, as PostgreSQL does.
+//! Offsets are seconds east of Greenwich. A local time that a clock change skips is read with the
+//! offset before the change, one that happens twice with the offset after it, as PostgreSQL does.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -9,7 +10,9 @@ use std::sync::LazyLock;
 use chrono::{NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeZone as _};
 use chrono_tz::{OffsetComponents, OffsetName, TZ_VARIANTS, Tz};
 
-use crate::datetime::calendar::{DAY, SECOND, civil_from_days, days_from_civil, is_leap, split, weekday};
+use crate::datetime::calendar::{
+    DAY, SECOND, civil_from_days, days_from_civil, is_leap, split, weekday,
+};
 use crate::datetime::local_time_type::LocalTimeType;
 use crate::datetime::posix_zone::PosixZone;
 use crate::datetime::zone_abbreviations::{self, Meaning};
@@ -18,12 +21,14 @@ use crate::format_settings::TimeZone;
 /// The largest offset in a text form, in hours, not included.
 pub(crate) const MAX_OFFSET_HOURS: i64 = 15;
 
-/// From this year on the zone database has no explicit clock changes; a year of the same shape before it stands for the later one.
+/// From this year on the zone database has no explicit clock changes; a year of the same shape
+/// before it stands for the later one.
 const RULES_END: i64 = 2090;
 
 /// The zones by lower-case name.
-static BY_NAME: LazyLock<HashMap<String, Tz>> =
-    LazyLock::new(|| TZ_VARIANTS.iter().map(|zone| (zone.name().to_ascii_lowercase(), *zone)).collect());
+static BY_NAME: LazyLock<HashMap<String, Tz>> = LazyLock::new(|| {
+    TZ_VARIANTS.iter().map(|zone| (zone.name().to_ascii_lowercase(), *zone)).collect()
+});
 
 /// A zone of the IANA database, by its name in any case.
 pub fn named(name: &str) -> Option<Tz> {
@@ -35,7 +40,8 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     TZ_VARIANTS.iter().map(|zone| zone.name())
 }
 
-/// The abbreviations with what they mean at an instant: seconds east, and whether it is daylight-saving time.
+/// The abbreviations with what they mean at an instant: seconds east, and whether it is
+/// daylight-saving time.
 pub fn abbreviations(utc_micros: i64) -> impl Iterator<Item = (&'static str, i32, bool)> {
     zone_abbreviations::all().filter_map(move |(name, meaning)| match meaning {
         Meaning::Offset(offset, is_dst) => Some((name, offset, is_dst)),
@@ -47,13 +53,16 @@ pub fn abbreviations(utc_micros: i64) -> impl Iterator<Item = (&'static str, i32
     })
 }
 
-/// The instant (seconds are enough: no zone changes within one), moved into the years that the database covers.
+/// The instant (seconds are enough: no zone changes within one), moved into the years that the
+/// database covers.
 fn covered(utc_micros: i64) -> NaiveDateTime {
     let (days, micros) = split(utc_micros);
     let civil = civil_from_days(days);
     let days = if civil.year >= RULES_END {
         let shape = |year: i64| (is_leap(year), weekday(days_from_civil(year, 1, 1)));
-        let twin = (RULES_END - 28..RULES_END).find(|year| shape(*year) == shape(civil.year)).unwrap_or(RULES_END - 1);
+        let twin = (RULES_END - 28..RULES_END)
+            .find(|year| shape(*year) == shape(civil.year))
+            .unwrap_or(RULES_END - 1);
         days - days_from_civil(civil.year, 1, 1) + days_from_civil(twin, 1, 1)
     } else if civil.year < 1800 {
         // Before the first entry every zone has its local mean time.
@@ -67,8 +76,9 @@ fn covered(utc_micros: i64) -> NaiveDateTime {
     date.and_time(NaiveTime::from_num_seconds_from_midnight_opt(seconds, 0).unwrap_or_default())
 }
 
-/// What the clocks of a zone that is no place show while there is no daylight saving in the whole country. The newest database takes these zones for
-/// cities, which had a time of their own before there were zones, and summers of their own between the country's laws.
+/// What the clocks of a zone that is no place show while there is no daylight saving in the whole
+/// country. The newest database takes these zones for cities, which had a time of their own before
+/// there were zones, and summers of their own between the country's laws.
 fn standard_time(tz: Tz, utc_micros: i64) -> Option<(i32, &'static str)> {
     let (hours, abbreviation, has_summers) = match tz {
         Tz::EST5EDT => (-5, "EST", true),
@@ -80,7 +90,8 @@ fn standard_time(tz: Tz, utc_micros: i64) -> Option<(i32, &'static str)> {
         Tz::HST => (-10, "HST", false),
         _ => return None,
     };
-    let by_law = || matches!(civil_from_days(split(utc_micros).0).year, 1918..=1919 | 1942..=1945 | 1967..);
+    let by_law =
+        || matches!(civil_from_days(split(utc_micros).0).year, 1918..=1919 | 1942..=1945 | 1967..);
     (!has_summers || !by_law()).then_some((hours * 3600, abbreviation))
 }
 
@@ -100,18 +111,26 @@ pub fn offset_at(zone: TimeZone, utc_micros: i64) -> i32 {
 /// Offset, daylight saving and abbreviation at an instant.
 pub fn moment(zone: TimeZone, utc_micros: i64) -> LocalTimeType {
     match zone {
-        TimeZone::Fixed(offset) => LocalTimeType { offset, is_dst: false, abbreviation: clock_abbreviation(offset) },
+        TimeZone::Fixed(offset) => {
+            LocalTimeType { offset, is_dst: false, abbreviation: clock_abbreviation(offset) }
+        }
         TimeZone::Posix(zone) => zone.moment(utc_micros),
         TimeZone::Named(tz) => {
             if let Some((offset, abbreviation)) = standard_time(tz, utc_micros) {
-                return LocalTimeType { offset, is_dst: false, abbreviation: abbreviation.to_owned() };
+                return LocalTimeType {
+                    offset,
+                    is_dst: false,
+                    abbreviation: abbreviation.to_owned(),
+                };
             }
             let found = tz.offset_from_utc_datetime(&covered(utc_micros));
             let offset = found.fix().local_minus_utc();
             LocalTimeType {
                 offset,
                 is_dst: !found.dst_offset().is_zero(),
-                abbreviation: found.abbreviation().map_or_else(|| numeric_abbreviation(offset), str::to_owned),
+                abbreviation: found
+                    .abbreviation()
+                    .map_or_else(|| numeric_abbreviation(offset), str::to_owned),
             }
         }
     }
@@ -131,8 +150,8 @@ pub(crate) fn clock_abbreviation(offset: i32) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// The offset that an abbreviation has in a zone: the one that it stood for last before the instant, or else first after it. When the
-/// zone never used it, the zone's own offset.
+/// The offset that an abbreviation has in a zone: the one that it stood for last before the
+/// instant, or else first after it. When the zone never used it, the zone's own offset.
 pub(crate) fn offset_of_abbreviation(tz: Tz, name: &str, utc_micros: i64) -> i32 {
     /// Nobody keeps an abbreviation for a shorter time than this.
     const STEP: i64 = 30 * DAY;
@@ -142,7 +161,10 @@ pub(crate) fn offset_of_abbreviation(tz: Tz, name: &str, utc_micros: i64) -> i32
         let found = moment(zone, utc_micros.saturating_add(steps * STEP));
         found.abbreviation.eq_ignore_ascii_case(name).then_some(found.offset)
     };
-    (0..STEPS_MAX).find_map(|i| means(-i)).or_else(|| (1..STEPS_MAX).find_map(means)).unwrap_or_else(|| offset_at(zone, utc_micros))
+    (0..STEPS_MAX)
+        .find_map(|i| means(-i))
+        .or_else(|| (1..STEPS_MAX).find_map(means))
+        .unwrap_or_else(|| offset_at(zone, utc_micros))
 }
 
 /// The offset at a local time.
@@ -157,7 +179,9 @@ pub fn offset_at_local(zone: TimeZone, local_micros: i64) -> i32 {
     if before == after {
         return before;
     }
-    let holds = |offset: i32| offset_at(tz, local_micros.saturating_sub(i64::from(offset) * SECOND)) == offset;
+    let holds = |offset: i32| {
+        offset_at(tz, local_micros.saturating_sub(i64::from(offset) * SECOND)) == offset
+    };
     match (holds(before), holds(after)) {
         (_, true) => after,
         // Skipped by the change, or only before it.
@@ -219,7 +243,8 @@ mod tests {
     #[test]
     fn clock_changes_are_read_as_postgresql_reads_them() {
         let new_york = TimeZone::Named(Tz::America__New_York);
-        // Skipped: 02:30 on 2024-03-10 with the offset before. Twice: 01:30 on 2024-11-03 with the offset after.
+        // Skipped: 02:30 on 2024-03-10 with the offset before. Twice: 01:30 on 2024-11-03 with the
+        // offset after.
         assert_eq!(offset_at_local(new_york, local(2024, 3, 10, 2) + HOUR / 2), -18_000);
         assert_eq!(offset_at_local(new_york, local(2024, 11, 3, 1) + HOUR / 2), -18_000);
         assert_eq!(offset_at_local(new_york, local(2024, 3, 10, 3)), -14_400);
@@ -235,6 +260,9 @@ mod tests {
         assert_eq!(find("europe/berlin"), Some(ZoneWord::Zone(Tz::Europe__Berlin)));
         assert_eq!(time_zone("UTC+5:30").map(|zone| offset_at(zone, 0)), Some(-19_800));
         assert_eq!(time_zone("nowhere"), None);
-        assert_eq!(moment(TimeZone::Named(Tz::Europe__Berlin), local(2024, 7, 1, 0)).abbreviation, "CEST");
+        assert_eq!(
+            moment(TimeZone::Named(Tz::Europe__Berlin), local(2024, 7, 1, 0)).abbreviation,
+            "CEST"
+        );
     }
 }

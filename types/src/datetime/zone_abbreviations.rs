@@ -1,4 +1,5 @@
-//! The time zone abbreviations that PostgreSQL knows by default (its `timezone_abbreviations = 'Default'`).
+//! The time zone abbreviations that PostgreSQL knows by default (its
+//! `timezone_abbreviations = 'Default'`).
 //!
 //! Invariant: sorted by name, so that it can be searched by halving; a test checks it.
 

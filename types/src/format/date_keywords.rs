@@ -13,7 +13,8 @@ pub(crate) enum Case {
     Lower,
 }
 
-/// What a key word stands for. The years, and the days of the year and of the week, are there in the calendar of ISO weeks too.
+/// What a key word stands for. The years, and the days of the year and of the week, are there in
+/// the calendar of ISO weeks too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Key {
     /// `AD`; with points.
@@ -99,7 +100,9 @@ impl Key {
             | Self::WeekOfMonth
             | Self::YearWithComma
             | Self::Year(_) => Some(DateMode::Gregorian),
-            Self::IsoDayOfYear | Self::IsoWeekday | Self::IsoWeek | Self::IsoYear(_) => Some(DateMode::IsoWeek),
+            Self::IsoDayOfYear | Self::IsoWeekday | Self::IsoWeek | Self::IsoYear(_) => {
+                Some(DateMode::IsoWeek)
+            }
             _ => None,
         }
     }
@@ -111,9 +114,10 @@ macro_rules! keywords {
 
 use Case::{Lower, Title, Upper};
 use Key::{
-    Century, Day, DayName, DayOfYear, DayShort, Era, Exact, Fraction, HalfOfDay, Hour12, Hour24, IsoDayOfYear, IsoWeek, IsoWeekday,
-    IsoYear, Julian, Microsecond, Millisecond, Minute, Month, MonthName, MonthShort, Offset, Quarter, RomanMonth, Second, SecondOfDay,
-    Week, WeekOfMonth, Weekday, Year, YearWithComma, Zone, ZoneHour, ZoneMinute,
+    Century, Day, DayName, DayOfYear, DayShort, Era, Exact, Fraction, HalfOfDay, Hour12, Hour24,
+    IsoDayOfYear, IsoWeek, IsoWeekday, IsoYear, Julian, Microsecond, Millisecond, Minute, Month,
+    MonthName, MonthShort, Offset, Quarter, RomanMonth, Second, SecondOfDay, Week, WeekOfMonth,
+    Weekday, Year, YearWithComma, Zone, ZoneHour, ZoneMinute,
 };
 
 /// All of them: a key word stands before the shorter ones that it begins with.
@@ -166,8 +170,9 @@ pub(crate) fn date_template(template: &str) -> Rc<DateTemplate> {
     thread_local! {
         static CACHE: RefCell<TemplateCache<DateTemplate>> = const { RefCell::new(TemplateCache::new()) };
     }
-    let parsed: Result<_, std::convert::Infallible> =
-        CACHE.with_borrow_mut(|cache| cache.find(template, |text| Ok(parse(text, KEYWORDS, Kind::Dates))));
+    let parsed: Result<_, std::convert::Infallible> = CACHE.with_borrow_mut(|cache| {
+        cache.find(template, |text| Ok(parse(text, KEYWORDS, Kind::Dates)))
+    });
     match parsed {
         Ok(parsed) => parsed,
         Err(never) => match never {},
@@ -175,4 +180,5 @@ pub(crate) fn date_template(template: &str) -> Rc<DateTemplate> {
 }
 
 /// The Roman numerals of the months.
-pub(crate) const ROMAN_MONTHS: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
+pub(crate) const ROMAN_MONTHS: [&str; 12] =
+    ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];

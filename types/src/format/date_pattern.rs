@@ -1,7 +1,7 @@
 //! Templates of `to_date` and `to_timestamp`, compiled into the steps that read a text.
 //!
-//! All that depends on the template alone is decided here: where `FX` applies, which numbers have a fixed width, which slot each field fills, and
-//! which fields cannot be read.
+//! All that depends on the template alone is decided here: where `FX` applies, which numbers have a
+//! fixed width, which slot each field fills, and which fields cannot be read.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -21,7 +21,8 @@ const WEEKDAYS_SHORT: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sa
 pub(super) enum Rules {
     /// Those of `to_timestamp`: it need not match.
     Lenient,
-    /// Those of the SQL standard, for jsonpath: it has to match, and text and template have to end together.
+    /// Those of the SQL standard, for jsonpath: it has to match, and text and template have to end
+    /// together.
     Standard,
 }
 
@@ -102,7 +103,12 @@ impl Slot {
 
 /// 22007.
 pub(super) fn refused(message: String, detail: Option<String>, hint: Option<&str>) -> ValueError {
-    ValueError::Other { sqlstate: SqlState::INVALID_DATETIME_FORMAT, message, detail, hint: hint.map(str::to_owned) }
+    ValueError::Other {
+        sqlstate: SqlState::INVALID_DATETIME_FORMAT,
+        message,
+        detail,
+        hint: hint.map(str::to_owned),
+    }
 }
 
 /// The steps of a template.
@@ -111,39 +117,65 @@ pub(super) fn steps(template: &str, rules: Rules) -> Rc<Vec<Step>> {
         static CACHES: RefCell<[TemplateCache<Vec<Step>>; 2]> = const { RefCell::new([TemplateCache::new(), TemplateCache::new()]) };
     }
     let compiled = |text: &str| Ok::<_, Infallible>(compile(&date_template(text), rules));
-    let Ok(steps) = CACHES.with_borrow_mut(|caches| caches[rules as usize].find(template, compiled));
+    let Ok(steps) =
+        CACHES.with_borrow_mut(|caches| caches[rules as usize].find(template, compiled));
     steps
 }
 
 fn compile(nodes: &[Node<Key>], rules: Rules) -> Vec<Step> {
-    let key_of = |node: &Node<Key>| if let Node::Key(keyword, _) = node { Some(keyword.key) } else { None };
-    let lenient_nodes = if rules == Rules::Lenient { nodes.iter().take_while(|node| key_of(node) != Some(Key::Exact)).count() } else { 0 };
+    let key_of =
+        |node: &Node<Key>| if let Node::Key(keyword, _) = node { Some(keyword.key) } else { None };
+    let lenient_nodes = if rules == Rules::Lenient {
+        nodes.iter().take_while(|node| key_of(node) != Some(Key::Exact)).count()
+    } else {
+        0
+    };
     let calendar = nodes.iter().find_map(|node| key_of(node)?.date_mode());
     let step = |(at, node): (usize, &Node<Key>)| match *node {
-        Node::Space(c) | Node::Separator(c) if rules == Rules::Standard => Step::Exactly(c, "separator"),
+        Node::Space(c) | Node::Separator(c) if rules == Rules::Standard => {
+            Step::Exactly(c, "separator")
+        }
         Node::Char(c) if rules == Rules::Standard => Step::Exactly(c, "character"),
         Node::Space(_) | Node::Separator(_) if at < lenient_nodes => Step::Separator,
         Node::Char(_) if at < lenient_nodes => Step::Filler,
         Node::Space(_) | Node::Separator(_) | Node::Char(_) => Step::AnyCharacter,
-        Node::Key(keyword, _) if keyword.key.date_mode().is_some_and(|mode| Some(mode) != calendar) => {
-            let hint = "Do not mix Gregorian and ISO week date conventions in a formatting template.";
-            Step::Fail(refused("invalid combination of date conventions".to_owned(), None, Some(hint)))
+        Node::Key(keyword, _)
+            if keyword.key.date_mode().is_some_and(|mode| Some(mode) != calendar) =>
+        {
+            let hint =
+                "Do not mix Gregorian and ISO week date conventions in a formatting template.";
+            Step::Fail(refused(
+                "invalid combination of date conventions".to_owned(),
+                None,
+                Some(hint),
+            ))
         }
-        Node::Key(keyword, modifiers) => field(keyword, modifiers, nodes.get(at + 1), at < lenient_nodes),
+        Node::Key(keyword, modifiers) => {
+            field(keyword, modifiers, nodes.get(at + 1), at < lenient_nodes)
+        }
     };
     let leading = (lenient_nodes > 0 && key_of(&nodes[0]).is_none()).then_some(Step::Whitespace);
     leading.into_iter().chain(nodes.iter().enumerate().map(step)).collect()
 }
 
-fn field(keyword: &'static Keyword<Key>, modifiers: Modifiers, next: Option<&Node<Key>>, is_padded: bool) -> Step {
+fn field(
+    keyword: &'static Keyword<Key>,
+    modifiers: Modifiers,
+    next: Option<&Node<Key>>,
+    is_padded: bool,
+) -> Step {
     let digits_follow = match next {
         Some(Node::Key(next, _)) => next.key.is_digits(),
         Some(Node::Char(c)) => c.is_ascii_digit(),
         Some(Node::Separator(_) | Node::Space(_)) | None => false,
     };
     let is_fixed = digits_follow && !modifiers.fill && modifiers.ordinal.is_none();
-    let number = |slot: Slot, width: usize| (Some(slot), if is_fixed { Syntax::Fixed(width) } else { Syntax::Delimited(width) });
-    let word = |slot: Slot, words: &'static [&'static str], first: i32| (Some(slot), Syntax::Word(words, first));
+    let number = |slot: Slot, width: usize| {
+        (Some(slot), if is_fixed { Syntax::Fixed(width) } else { Syntax::Delimited(width) })
+    };
+    let word = |slot: Slot, words: &'static [&'static str], first: i32| {
+        (Some(slot), Syntax::Word(words, first))
+    };
     let (slot, syntax) = match keyword.key {
         Key::Era(_, true) => word(Slot::BeforeChrist, &["a.d.", "b.c."], 0),
         Key::Era(_, false) => word(Slot::BeforeChrist, &["ad", "bc"], 0),
@@ -178,10 +210,18 @@ fn field(keyword: &'static Keyword<Key>, modifiers: Modifiers, next: Option<&Nod
         Key::ZoneMinute => number(Slot::ZoneMinute, 2),
         Key::Exact => return Step::Nothing,
         Key::Zone(_) | Key::Offset => {
-            let message = format!("formatting field \"{}\" is only supported in to_char", keyword.name);
+            let message =
+                format!("formatting field \"{}\" is only supported in to_char", keyword.name);
             return Step::Fail(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
     };
-    let takes_suffix = !matches!(syntax, Syntax::Word(..)) && !matches!(keyword.key, Key::ZoneHour | Key::ZoneMinute);
-    Step::Field(Field { keyword, slot, syntax, is_padded, has_suffix: takes_suffix && modifiers.ordinal.is_some() })
+    let takes_suffix = !matches!(syntax, Syntax::Word(..))
+        && !matches!(keyword.key, Key::ZoneHour | Key::ZoneMinute);
+    Step::Field(Field {
+        keyword,
+        slot,
+        syntax,
+        is_padded,
+        has_suffix: takes_suffix && modifiers.ordinal.is_some(),
+    })
 }

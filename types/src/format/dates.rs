@@ -86,13 +86,21 @@ pub fn timestamp_to_char(timestamp: i64, template: &str) -> Result<Option<String
 }
 
 /// `to_char(timestamptz, text)` on the clock of a zone.
-pub fn timestamptz_to_char(timestamp: i64, template: &str, time_zone: TimeZone) -> Result<Option<String>, ValueError> {
+pub fn timestamptz_to_char(
+    timestamp: i64,
+    template: &str,
+    time_zone: TimeZone,
+) -> Result<Option<String>, ValueError> {
     if template.is_empty() || !is_finite_timestamp(timestamp) {
         return Ok(None);
     }
     let moment = zone::moment(time_zone, timestamp);
     let local = timestamp.saturating_add(i64::from(moment.offset) * SECOND);
-    let fields = Fields { offset: moment.offset, zone: Some(moment.abbreviation), ..Fields::of_local(local) };
+    let fields = Fields {
+        offset: moment.offset,
+        zone: Some(moment.abbreviation),
+        ..Fields::of_local(local)
+    };
     write(&fields, template).map(Some)
 }
 
@@ -144,7 +152,13 @@ fn has_meaning_for_intervals(key: Key) -> bool {
 
 fn write_key(fields: &Fields, key: Key, modifiers: Modifiers, out: &mut String) {
     match key {
-        Key::Era(..) | Key::HalfOfDay(..) | Key::DayName(_) | Key::DayShort(_) | Key::MonthName(_) | Key::MonthShort(_) | Key::Zone(_) => {
+        Key::Era(..)
+        | Key::HalfOfDay(..)
+        | Key::DayName(_)
+        | Key::DayShort(_)
+        | Key::MonthName(_)
+        | Key::MonthShort(_)
+        | Key::Zone(_) => {
             write_word(fields, key, modifiers, out);
         }
         Key::ZoneHour | Key::Offset => {
@@ -184,9 +198,14 @@ fn cased(text: &str, case: Case) -> String {
 fn write_word(fields: &Fields, key: Key, modifiers: Modifiers, out: &mut String) {
     /// The longest names of months and days.
     const NAME_WIDTH: usize = 9;
-    let name = |names: &[&'static str], at: i64| usize::try_from(at).ok().and_then(|at| names.get(at).copied()).unwrap_or("");
+    let name = |names: &[&'static str], at: i64| {
+        usize::try_from(at).ok().and_then(|at| names.get(at).copied()).unwrap_or("")
+    };
     let (word, case) = match key {
-        Key::Era(case, points) => (if fields.year <= 0 { ["BC", "B.C."] } else { ["AD", "A.D."] }[usize::from(points)], case),
+        Key::Era(case, points) => (
+            if fields.year <= 0 { ["BC", "B.C."] } else { ["AD", "A.D."] }[usize::from(points)],
+            case,
+        ),
         Key::HalfOfDay(case, points) => {
             let second_half = fields.hour % 24 >= 12;
             (if second_half { ["PM", "P.M."] } else { ["AM", "A.M."] }[usize::from(points)], case)
@@ -196,12 +215,16 @@ fn write_word(fields: &Fields, key: Key, modifiers: Modifiers, out: &mut String)
         Key::MonthName(case) => (name(&MONTHS, fields.month - 1), case),
         Key::MonthShort(case) => (name(&MONTHS_SHORT, fields.month - 1), case),
         // Abbreviations of zones have their own case.
-        Key::Zone(case) => (fields.zone.as_deref().unwrap_or(""), if case == Case::Lower { case } else { Case::Title }),
+        Key::Zone(case) => (
+            fields.zone.as_deref().unwrap_or(""),
+            if case == Case::Lower { case } else { Case::Title },
+        ),
         _ => return,
     };
     let start = out.len();
     out.push_str(&cased(word, case));
-    if matches!(key, Key::DayName(_) | Key::MonthName(_)) && !modifiers.fill && !modifiers.translate {
+    if matches!(key, Key::DayName(_) | Key::MonthName(_)) && !modifiers.fill && !modifiers.translate
+    {
         let missing = NAME_WIDTH.saturating_sub(out.len() - start);
         out.extend(std::iter::repeat_n(' ', missing));
     }
@@ -284,13 +307,17 @@ fn short_year(fields: &Fields, year: i64, digits: u8, modifiers: Modifiers) -> S
     match digits {
         4 => padded_as(shown, 4, signed, modifiers),
         1 => (shown % 10).to_string(),
-        digits => padded_as(shown % 10_i64.pow(u32::from(digits)), usize::from(digits), signed, modifiers),
+        digits => {
+            padded_as(shown % 10_i64.pow(u32::from(digits)), usize::from(digits), signed, modifiers)
+        }
     }
 }
 
-/// The number of a day as astronomers count; also of the months 0 and below that intervals have, for which PostgreSQL's formula is it.
+/// The number of a day as astronomers count; also of the months 0 and below that intervals have,
+/// for which PostgreSQL's formula is it.
 fn julian_day(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 { (year + 4800, month + 1) } else { (year + 4799, month + 13) };
+    let (year, month) =
+        if month > 2 { (year + 4800, month + 1) } else { (year + 4799, month + 13) };
     let century = year / 100;
     year * 365 - 32_167 + year / 4 - century + century / 4 + 7834 * month / 256 + day
 }

@@ -30,11 +30,21 @@ impl Values {
     fn store(&mut self, field: &Field, written: i32, length: usize) -> Result<(), ValueError> {
         let Some(slot) = field.slot else { return Ok(()) };
         if self.get(slot).is_some_and(|earlier| earlier != i64::from(written)) {
-            let message = format!("conflicting values for \"{}\" field in formatting string", field.keyword.name);
-            return Err(refused(message, Some("This value contradicts a previous setting for the same field type.".to_owned()), None));
+            let message = format!(
+                "conflicting values for \"{}\" field in formatting string",
+                field.keyword.name
+            );
+            return Err(refused(
+                message,
+                Some(
+                    "This value contradicts a previous setting for the same field type.".to_owned(),
+                ),
+                None,
+            ));
         }
         let key = field.keyword.key;
-        let fraction = |places: usize| (length..places).fold(written, |value, _| value.saturating_mul(10));
+        let fraction =
+            |places: usize| (length..places).fold(written, |value, _| value.saturating_mul(10));
         self.slots[slot as usize] = match key {
             Key::Year(..4) | Key::IsoYear(..4) if length < 4 => year_near_2020(written),
             Key::DayName(_) | Key::DayShort(_) => written + 1,
@@ -48,7 +58,9 @@ impl Values {
             Key::Hour12 | Key::HalfOfDay(..) => self.is_12_hour_clock = true,
             Key::Fraction(digits) => self.precision = Some(i32::from(digits)),
             Key::ZoneMinute => self.zone_sign = self.zone_sign.or(Some(1)),
-            _ if slot == Slot::Year => self.is_year_of_century = matches!(key, Key::Year(..=2) | Key::IsoYear(..=2)),
+            _ if slot == Slot::Year => {
+                self.is_year_of_century = matches!(key, Key::Year(..=2) | Key::IsoYear(..=2))
+            }
             _ => {}
         }
         Ok(())
@@ -70,14 +82,21 @@ pub(super) fn read(text: &str, template: &str, rules: Rules) -> Result<Values, V
     let fail = |message: &str| Err(refused(message.to_owned(), None, None));
     for step in steps(template, rules).iter() {
         match step {
-            _ if cursor.rest.is_empty() && rules == Rules::Standard => return fail("input string is too short for datetime format"),
+            _ if cursor.rest.is_empty() && rules == Rules::Standard => {
+                return fail("input string is too short for datetime format");
+            }
             _ if cursor.rest.is_empty() => break,
             Step::Whitespace => cursor.skip_whitespace(),
-            Step::Separator => cursor.surplus -= isize::from(cursor.take(|c| is_space(c) || is_separator(c)).is_none()),
+            Step::Separator => {
+                cursor.surplus -=
+                    isize::from(cursor.take(|c| is_space(c) || is_separator(c)).is_none())
+            }
             Step::Filler if cursor.surplus > 0 => cursor.surplus -= 1,
             Step::Filler | Step::AnyCharacter => _ = cursor.take(|_| true),
             Step::Exactly(wanted, kind) => {
-                cursor.take(|c| c == *wanted).ok_or_else(|| refused(format!("unmatched format {kind} \"{wanted}\""), None, None))?;
+                cursor.take(|c| c == *wanted).ok_or_else(|| {
+                    refused(format!("unmatched format {kind} \"{wanted}\""), None, None)
+                })?;
             }
             Step::Field(field) => cursor.field(field, &mut values)?,
             Step::Nothing => {}
@@ -115,8 +134,12 @@ impl Cursor<'_> {
             self.skip_whitespace();
         }
         if field.slot == Some(Slot::ZoneHour) {
-            // In a text with more separators than the template, a minus that was skipped as one is the sign.
-            let skipped = self.text[..self.text.len() - self.rest.len()].chars().next_back().filter(|_| self.surplus > 0);
+            // In a text with more separators than the template, a minus that was skipped as one is
+            // the sign.
+            let skipped = self.text[..self.text.len() - self.rest.len()]
+                .chars()
+                .next_back()
+                .filter(|_| self.surplus > 0);
             let sign = self.take(|c| matches!(c, '+' | '-' | ' ')).or(skipped);
             values.zone_sign = Some(if sign == Some('-') { -1 } else { 1 });
         }
@@ -137,32 +160,52 @@ impl Cursor<'_> {
 
 /// The value at the start of a text, and its length.
 fn scan(text: &str, field: &Field) -> Result<(i32, usize), ValueError> {
-    const FM_HINT: Option<&str> = Some("If your source string is not fixed-width, try using the \"FM\" modifier.");
+    const FM_HINT: Option<&str> =
+        Some("If your source string is not fixed-width, try using the \"FM\" modifier.");
     let name = field.keyword.name;
-    let invalid =
-        |shown: &str, detail: &str, hint| refused(format!("invalid value \"{shown}\" for \"{name}\""), Some(detail.to_owned()), hint);
+    let invalid = |shown: &str, detail: &str, hint| {
+        refused(format!("invalid value \"{shown}\" for \"{name}\""), Some(detail.to_owned()), hint)
+    };
     let unpadded = text.trim_start_matches(is_space);
     let padding = text.len() - unpadded.len();
-    let window = |width: usize| String::from_utf8_lossy(&unpadded.as_bytes()[..width.min(unpadded.len())]);
+    let window =
+        |width: usize| String::from_utf8_lossy(&unpadded.as_bytes()[..width.min(unpadded.len())]);
     let no_integer = |width: usize| invalid(&window(width), "Value must be an integer.", None);
     let (value, length) = match field.syntax {
         Syntax::Word(words, first) => {
-            let fits = |word: &str| text.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
-            let longest = (first..).zip(words).filter(|(_, word)| fits(word)).max_by_key(|(_, word)| word.len());
+            let fits = |word: &str| {
+                text.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word))
+            };
+            let longest = (first..)
+                .zip(words)
+                .filter(|(_, word)| fits(word))
+                .max_by_key(|(_, word)| word.len());
             let detail = "The given value did not match any of the allowed values for this field.";
             let shown = text.split(is_space).next().unwrap_or("");
-            return longest.map(|(value, word)| (value, word.len())).ok_or_else(|| invalid(shown, detail, None));
+            return longest
+                .map(|(value, word)| (value, word.len()))
+                .ok_or_else(|| invalid(shown, detail, None));
         }
-        Syntax::Thousands => return thousands(text).ok_or_else(|| refused("invalid input string for \"Y,YYY\"".to_owned(), None, None)),
+        Syntax::Thousands => {
+            return thousands(text).ok_or_else(|| {
+                refused("invalid input string for \"Y,YYY\"".to_owned(), None, None)
+            });
+        }
         Syntax::Delimited(width) => integer(text, usize::MAX).ok_or_else(|| no_integer(width))?,
         Syntax::Fixed(width) if unpadded.len() < width => {
-            let detail = format!("Field requires {width} characters, but only {} remain.", unpadded.len());
-            return Err(refused(format!("source string too short for \"{name}\" formatting field"), Some(detail), FM_HINT));
+            let detail =
+                format!("Field requires {width} characters, but only {} remain.", unpadded.len());
+            return Err(refused(
+                format!("source string too short for \"{name}\" formatting field"),
+                Some(detail),
+                FM_HINT,
+            ));
         }
         Syntax::Fixed(width) => match integer(unpadded, width) {
             Some((value, used)) if used == width => (value, padding + width),
             Some((_, used)) => {
-                let detail = format!("Field requires {width} characters, but only {used} could be parsed.");
+                let detail =
+                    format!("Field requires {width} characters, but only {used} could be parsed.");
                 return Err(invalid(&window(width), &detail, FM_HINT));
             }
             // Whitespace alone reads as 0.
@@ -182,14 +225,21 @@ fn scan(text: &str, field: &Field) -> Result<(i32, usize), ValueError> {
 fn thousands(text: &str) -> Option<(i32, usize)> {
     let (high, comma) = integer(text, usize::MAX)?;
     let (low, length) = integer(text[comma..].strip_prefix(',')?, 3)?;
-    Some((i32::try_from(high.saturating_mul(1000).saturating_add(low)).unwrap_or(i32::MAX), comma + 1 + length))
+    Some((
+        i32::try_from(high.saturating_mul(1000).saturating_add(low)).unwrap_or(i32::MAX),
+        comma + 1 + length,
+    ))
 }
 
-/// A signed integer of at most `width` bytes after any whitespace, and where it ends. One that is too large is `i64::MAX`.
+/// A signed integer of at most `width` bytes after any whitespace, and where it ends. One that is
+/// too large is `i64::MAX`.
 fn integer(text: &str, width: usize) -> Option<(i64, usize)> {
     let start = text.len() - text.trim_start_matches(is_space).len();
-    let belongs = |(at, byte): &(usize, u8)| byte.is_ascii_digit() || *at == 0 && matches!(byte, b'+' | b'-');
+    let belongs =
+        |(at, byte): &(usize, u8)| byte.is_ascii_digit() || *at == 0 && matches!(byte, b'+' | b'-');
     let end = start + text[start..].bytes().take(width).enumerate().take_while(belongs).count();
     let number = &text[start..end];
-    number.ends_with(|c: char| c.is_ascii_digit()).then(|| (number.parse().unwrap_or(i64::MAX), end))
+    number
+        .ends_with(|c: char| c.is_ascii_digit())
+        .then(|| (number.parse().unwrap_or(i64::MAX), end))
 }

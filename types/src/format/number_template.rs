@@ -35,8 +35,8 @@ pub(crate) enum Key {
 }
 
 use Key::{
-    AnchoredSign, Blank, Bracket, Comma, Currency, Ending, Exponent, Fill, Ignored, LowerRoman, Minus, Nine, Plus, PlusMinus, Point, Shift,
-    UpperRoman, Zero,
+    AnchoredSign, Blank, Bracket, Comma, Currency, Ending, Exponent, Fill, Ignored, LowerRoman,
+    Minus, Nine, Plus, PlusMinus, Point, Shift, UpperRoman, Zero,
 };
 
 macro_rules! keywords {
@@ -65,15 +65,24 @@ const CONFLICTS: &[(Key, &[Key], &str)] = &[
     (Point, &[Shift], r#"cannot use "V" and decimal point together"#),
     (Shift, &[Point], r#"cannot use "V" and decimal point together"#),
     (AnchoredSign, &[AnchoredSign], r#"cannot use "S" twice"#),
-    (AnchoredSign, &[Plus, Minus, PlusMinus, Bracket], r#"cannot use "S" and "PL"/"MI"/"SG"/"PR" together"#),
+    (
+        AnchoredSign,
+        &[Plus, Minus, PlusMinus, Bracket],
+        r#"cannot use "S" and "PL"/"MI"/"SG"/"PR" together"#,
+    ),
     (Minus, &[AnchoredSign], r#"cannot use "S" and "MI" together"#),
     (Plus, &[AnchoredSign], r#"cannot use "S" and "PL" together"#),
     (PlusMinus, &[AnchoredSign], r#"cannot use "S" and "SG" together"#),
-    (Bracket, &[AnchoredSign, Plus, Minus, PlusMinus], r#"cannot use "PR" and "S"/"PL"/"MI"/"SG" together"#),
+    (
+        Bracket,
+        &[AnchoredSign, Plus, Minus, PlusMinus],
+        r#"cannot use "PR" and "S"/"PL"/"MI"/"SG" together"#,
+    ),
 ];
 
 /// The patterns that rule out `EEEE`.
-const NOT_WITH_EXPONENT: &[Key] = &[AnchoredSign, Bracket, Minus, Plus, PlusMinus, Blank, Fill, UpperRoman, LowerRoman, Shift];
+const NOT_WITH_EXPONENT: &[Key] =
+    &[AnchoredSign, Bracket, Minus, Plus, PlusMinus, Blank, Fill, UpperRoman, LowerRoman, Shift];
 
 /// A part of a template.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -123,16 +132,24 @@ impl NumberTemplate {
             Node::Separator(c) | Node::Space(c) | Node::Char(c) => Item::Literal(c),
         };
         let items: Vec<Item> = parse(text, KEYWORDS, Kind::Numbers).into_iter().map(item).collect();
-        let keys: Vec<Key> = items.iter().filter_map(|item| if let Item::Pattern(key) = item { Some(*key) } else { None }).collect();
+        let keys: Vec<Key> = items
+            .iter()
+            .filter_map(|item| if let Item::Pattern(key) = item { Some(*key) } else { None })
+            .collect();
         let used = check(&keys)?;
 
         let position = |key: Key| keys.iter().position(|found| *found == key);
-        let (point, scaled_from) = (position(Point).unwrap_or(keys.len()), position(Shift).unwrap_or(keys.len()));
+        let (point, scaled_from) =
+            (position(Point).unwrap_or(keys.len()), position(Shift).unwrap_or(keys.len()));
         let digits = |keys: &[Key]| keys.iter().filter(|key| matches!(key, Nine | Zero)).count();
-        let nines_after_v = |end: usize| keys[..end].iter().skip(scaled_from).filter(|key| **key == Nine).count();
+        let nines_after_v =
+            |end: usize| keys[..end].iter().skip(scaled_from).filter(|key| **key == Nine).count();
         let unscaled_digits_before = |end: usize| digits(&keys[..end]) - nines_after_v(end);
         let integer_digits = digits(&keys[..point]);
-        let notation = match (used.contains(&Exponent), used.contains(&UpperRoman) || used.contains(&LowerRoman)) {
+        let notation = match (
+            used.contains(&Exponent),
+            used.contains(&UpperRoman) || used.contains(&LowerRoman),
+        ) {
             (true, _) => Notation::Scientific,
             (false, true) => Notation::Roman,
             (false, false) => Notation::Positional,
@@ -144,8 +161,12 @@ impl NumberTemplate {
             fraction_digits: digits(&keys[point..]),
             shift: nines_after_v(keys.len()),
             zero_padding_from: position(Zero).filter(|at| *at < point).map(unscaled_digits_before),
-            digits_to_last_zero: keys.iter().rposition(|key| *key == Zero).map_or(0, |at| digits(&keys[..=at])),
-            sign_leads: position(AnchoredSign).is_some_and(|at| unscaled_digits_before(at) < integer_digits),
+            digits_to_last_zero: keys
+                .iter()
+                .rposition(|key| *key == Zero)
+                .map_or(0, |at| digits(&keys[..=at])),
+            sign_leads: position(AnchoredSign)
+                .is_some_and(|at| unscaled_digits_before(at) < integer_digits),
             used,
         })
     }
@@ -157,9 +178,16 @@ fn check(keys: &[Key]) -> Result<Vec<Key>, ValueError> {
     for &key in keys {
         let follows = |others: &[Key]| others.iter().any(|other| earlier.contains(other));
         let conflict = if follows(&[Exponent]) {
-            Some(if key == Exponent { r#"cannot use "EEEE" twice"# } else { r#""EEEE" must be the last pattern used"# })
+            Some(if key == Exponent {
+                r#"cannot use "EEEE" twice"#
+            } else {
+                r#""EEEE" must be the last pattern used"#
+            })
         } else {
-            CONFLICTS.iter().find(|(later, others, _)| *later == key && follows(others)).map(|(.., message)| *message)
+            CONFLICTS
+                .iter()
+                .find(|(later, others, _)| *later == key && follows(others))
+                .map(|(.., message)| *message)
         };
         if let Some(message) = conflict {
             return Err(ValueError::new(SqlState::SYNTAX_ERROR, message));
@@ -168,7 +196,10 @@ fn check(keys: &[Key]) -> Result<Vec<Key>, ValueError> {
             return Err(ValueError::Other {
                 sqlstate: SqlState::SYNTAX_ERROR,
                 message: r#""EEEE" is incompatible with other formats"#.to_owned(),
-                detail: Some(r#""EEEE" may only be used together with digit and decimal point patterns."#.to_owned()),
+                detail: Some(
+                    r#""EEEE" may only be used together with digit and decimal point patterns."#
+                        .to_owned(),
+                ),
                 hint: None,
             });
         }

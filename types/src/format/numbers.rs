@@ -1,7 +1,8 @@
 //! `to_char` of numbers.
 //!
-//! A template has one of three notations. For the positional one, the number is rounded and aligned to the template's columns ([`Layout`]), and the
-//! columns are then merged with the template's other items.
+//! A template has one of three notations. For the positional one, the number is rounded and aligned
+//! to the template's columns ([`Layout`]), and the columns are then merged with the template's
+//! other items.
 
 use bigdecimal::BigDecimal;
 use common::numeric::Numeric;
@@ -56,8 +57,15 @@ fn to_char(number: Number<'_>, template: &str) -> Result<String, ValueError> {
         }
         Notation::Roman => Ok(write_roman(&roman_numeral(number.nearest_integer()?), &template)),
         Notation::Scientific => Ok(match number.scientific(template.fraction_digits)? {
-            Some((mantissa, exponent)) => format!("{}{mantissa}e{exponent:+03}", if mantissa.starts_with('-') { "" } else { " " }),
-            None => format!(" {}.{}", "#".repeat(template.integer_digits), "#".repeat(template.fraction_digits + "e+00".len())),
+            Some((mantissa, exponent)) => format!(
+                "{}{mantissa}e{exponent:+03}",
+                if mantissa.starts_with('-') { "" } else { " " }
+            ),
+            None => format!(
+                " {}.{}",
+                "#".repeat(template.integer_digits),
+                "#".repeat(template.fraction_digits + "e+00".len())
+            ),
         }),
     }
 }
@@ -75,24 +83,46 @@ impl Number<'_> {
     /// The number scaled by `V` and rounded, and how many fraction digits it was rounded to.
     fn positional(self, template: &NumberTemplate) -> Result<(String, usize), ValueError> {
         let (shift, places) = (saturated(template.shift), template.fraction_digits);
-        let scaled = |value: i64| 10_i64.checked_pow(shift.unsigned_abs()).and_then(|factor| value.checked_mul(factor));
+        let scaled = |value: i64| {
+            10_i64.checked_pow(shift.unsigned_abs()).and_then(|factor| value.checked_mul(factor))
+        };
         let integer = |value: Option<i64>, type_name: &str| {
             let value = value.ok_or_else(|| ValueError::out_of_range(type_name))?;
-            Ok((if places == 0 { value.to_string() } else { format!("{value}.{}", "0".repeat(places)) }, places))
+            Ok((
+                if places == 0 {
+                    value.to_string()
+                } else {
+                    format!("{value}.{}", "0".repeat(places))
+                },
+                places,
+            ))
         };
         match self {
             // The factor has to fit the type too.
-            Self::Int4(value) => {
-                integer(10_i32.checked_pow(shift.unsigned_abs()).and_then(|f| value.checked_mul(f)).map(i64::from), "integer")
-            }
+            Self::Int4(value) => integer(
+                10_i32
+                    .checked_pow(shift.unsigned_abs())
+                    .and_then(|f| value.checked_mul(f))
+                    .map(i64::from),
+                "integer",
+            ),
             Self::Int8(value) => integer(scaled(value), "bigint"),
-            Self::Numeric(value) if shift == 0 => Ok((decimal::round(value, saturated(places))?.to_string(), places)),
+            Self::Numeric(value) if shift == 0 => {
+                Ok((decimal::round(value, saturated(places))?.to_string(), places))
+            }
             Self::Numeric(value) => {
-                let factor = decimal::pow(&Numeric::from(10_i64), &Numeric::from(i64::from(shift)))?;
+                let factor =
+                    decimal::pow(&Numeric::from(10_i64), &Numeric::from(i64::from(shift)))?;
                 Ok((decimal::round(&decimal::mul(value, &factor)?, 0)?.to_string(), 0))
             }
-            Self::Float4(value) => Ok(rounded_float(f64::from(value * 10_f64.powi(shift) as f32), FLOAT4_DIGITS, places)),
-            Self::Float8(value) => Ok(rounded_float(value * 10_f64.powi(shift), FLOAT8_DIGITS, places)),
+            Self::Float4(value) => Ok(rounded_float(
+                f64::from(value * 10_f64.powi(shift) as f32),
+                FLOAT4_DIGITS,
+                places,
+            )),
+            Self::Float8(value) => {
+                Ok(rounded_float(value * 10_f64.powi(shift), FLOAT8_DIGITS, places))
+            }
         }
     }
 
@@ -100,7 +130,9 @@ impl Number<'_> {
     fn nearest_integer(self) -> Result<i32, ValueError> {
         match self {
             Self::Int4(value) => Ok(value),
-            Self::Int8(value) => i32::try_from(value).map_err(|_| ValueError::out_of_range("integer")),
+            Self::Int8(value) => {
+                i32::try_from(value).map_err(|_| ValueError::out_of_range("integer"))
+            }
             Self::Numeric(value) => decimal::to_int4(&decimal::round(value, 0)?),
             Self::Float4(value) => Ok(value.round_ties_even() as i32),
             Self::Float8(value) => Ok(value.round_ties_even() as i32),
@@ -115,7 +147,9 @@ impl Number<'_> {
             Self::Float4(value) => Self::Float8(f64::from(value)).scientific(places),
             Self::Float8(value) => {
                 let text = format!("{value:.places$e}");
-                Ok(text.split_once('e').and_then(|(mantissa, exponent)| Some((mantissa.to_owned(), exponent.parse().ok()?))))
+                Ok(text.split_once('e').and_then(|(mantissa, exponent)| {
+                    Some((mantissa.to_owned(), exponent.parse().ok()?))
+                }))
             }
             Self::Numeric(Numeric::Finite(value)) => {
                 let (unscaled, scale) = decimal::parts(value);
@@ -134,7 +168,8 @@ fn saturated(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
-/// A float with at most `places` fraction digits, and none beyond its `significant` digits; and how many that is.
+/// A float with at most `places` fraction digits, and none beyond its `significant` digits; and how
+/// many that is.
 fn rounded_float(value: f64, significant: usize, places: usize) -> (String, usize) {
     let text = |places: usize| format!("{value:.places$}").replace("inf", "Infinity");
     let places = places.min(significant.saturating_sub(text(0).trim_start_matches('-').len()));
@@ -143,7 +178,9 @@ fn rounded_float(value: f64, significant: usize, places: usize) -> (String, usiz
 
 fn write_positional(layout: &Layout, template: &NumberTemplate) -> Result<String, ValueError> {
     let padding = if template.has(Key::Fill) { None } else { Some(' ') };
-    let sign_at = |sign: Option<(usize, char)>, column: usize| sign.filter(|(at, _)| *at == column).map(|(_, sign)| sign);
+    let sign_at = |sign: Option<(usize, char)>, column: usize| {
+        sign.filter(|(at, _)| *at == column).map(|(_, sign)| sign)
+    };
     let mut out = String::with_capacity(template.items.len() + 2);
     let (mut column, mut previous, mut end) = (0, Cell::Padding, None);
     for item in &template.items {
@@ -166,7 +203,9 @@ fn write_positional(layout: &Layout, template: &NumberTemplate) -> Result<String
             Item::Pattern(Key::Plus | Key::PlusMinus) if !layout.is_negative => out.push('+'),
             Item::Pattern(Key::Comma | Key::Minus | Key::Plus) => out.extend(padding),
             Item::Pattern(Key::Currency) => out.push(' '),
-            Item::Pattern(Key::Ending(form)) if !template.has(Key::Point) => out.push_str(ending(layout, form)?),
+            Item::Pattern(Key::Ending(form)) if !template.has(Key::Point) => {
+                out.push_str(ending(layout, form)?)
+            }
             Item::Pattern(_) => {}
         }
     }
@@ -180,7 +219,10 @@ fn ending(layout: &Layout, form: Ordinal) -> Result<&'static str, ValueError> {
         _ if layout.is_negative => Ok(""),
         [b'#', ..] => Ok(""),
         [.., b'0'..=b'9'] => Ok(ordinal_ending(&layout.text, form)),
-        _ => Err(ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("\"{}\" is not a number", layout.text))),
+        _ => Err(ValueError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            format!("\"{}\" is not a number", layout.text),
+        )),
     }
 }
 
@@ -206,7 +248,9 @@ fn write_roman(numeral: &str, template: &NumberTemplate) -> String {
         match *item {
             Item::Literal(c) => out.push(c),
             Item::Pattern(Key::UpperRoman) => out.push_str(&format!("{numeral:>width$}")),
-            Item::Pattern(Key::LowerRoman) => out.push_str(&format!("{:>width$}", numeral.to_ascii_lowercase())),
+            Item::Pattern(Key::LowerRoman) => {
+                out.push_str(&format!("{:>width$}", numeral.to_ascii_lowercase()))
+            }
             Item::Pattern(Key::Comma | Key::Minus | Key::Plus) if width > 0 => out.push(' '),
             Item::Pattern(Key::Currency) => out.push(' '),
             Item::Pattern(_) => {}

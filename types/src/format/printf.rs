@@ -79,7 +79,9 @@ impl Cursor<'_> {
         if digits.is_empty() {
             return Ok(None);
         }
-        let value = digits.parse().map_err(|_| ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range"))?;
+        let value = digits.parse().map_err(|_| {
+            ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range")
+        })?;
         self.0 = &self.0[end..];
         self.peek()?;
         Ok(Some(value))
@@ -148,13 +150,20 @@ pub fn format(text: &str, arguments: &impl FormatArguments) -> Result<String, Va
         }
         let specifier = cursor.specifier()?;
         if !matches!(specifier.letter, 's' | 'I' | 'L') {
-            return Err(bad_specifier(format!("unrecognized format() type specifier \"{}\"", specifier.letter)));
+            return Err(bad_specifier(format!(
+                "unrecognized format() type specifier \"{}\"",
+                specifier.letter
+            )));
         }
         let mut left = specifier.left;
         let mut argument = |numbered: Option<usize>| {
             let index = numbered.unwrap_or(next);
             next = index + 1;
-            if index < arguments.count() { Ok(index) } else { Err(bad("too few arguments for format()")) }
+            if index < arguments.count() {
+                Ok(index)
+            } else {
+                Err(bad("too few arguments for format()"))
+            }
         };
         let width = match specifier.width {
             Width::None => 0,
@@ -162,7 +171,10 @@ pub fn format(text: &str, arguments: &impl FormatArguments) -> Result<String, Va
             Width::Argument(numbered) => arguments.width(argument(numbered)?)?.unwrap_or(0),
         };
         if width == i32::MIN {
-            return Err(ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range"));
+            return Err(ValueError::new(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                "number is out of range",
+            ));
         }
         left |= width < 0;
         let value = converted(arguments.text(argument(specifier.argument)?), specifier.letter)?;
@@ -188,7 +200,10 @@ fn converted(value: Option<String>, letter: char) -> Result<String, ValueError> 
 fn pad(out: &mut String, value: &str, width: usize, left: bool) -> Result<(), ValueError> {
     let blanks = width.saturating_sub(value.chars().count());
     if blanks > WIDTH_MAX {
-        return Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
+        return Err(ValueError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "requested length too large",
+        ));
     }
     if left {
         out.push_str(value);

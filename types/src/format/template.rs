@@ -1,6 +1,8 @@
-//! Templates of `to_char`, `to_date`, `to_timestamp` and `to_number`: key words, with prefixes and suffixes, among other characters.
+//! Templates of `to_char`, `to_date`, `to_timestamp` and `to_number`: key words, with prefixes and
+//! suffixes, among other characters.
 //!
-//! Templates are parsed once for a thread ([`TemplateCache`]); a statement uses the same one for all of its rows.
+//! Templates are parsed once for a thread ([`TemplateCache`]); a statement uses the same one for
+//! all of its rows.
 
 use std::rc::Rc;
 
@@ -58,7 +60,11 @@ pub(crate) enum Kind {
 }
 
 /// Splits a template. The first key word in the list that fits is taken.
-pub(crate) fn parse<K>(template: &str, keywords: &'static [Keyword<K>], kind: Kind) -> Vec<Node<K>> {
+pub(crate) fn parse<K>(
+    template: &str,
+    keywords: &'static [Keyword<K>],
+    kind: Kind,
+) -> Vec<Node<K>> {
     let mut nodes = Vec::new();
     let mut rest = template;
     while !rest.is_empty() {
@@ -151,7 +157,11 @@ impl<T> TemplateCache<T> {
     }
 
     /// The parsed template, out of the cache or by `parse`.
-    pub(crate) fn find<E>(&mut self, template: &str, parse: impl FnOnce(&str) -> Result<T, E>) -> Result<Rc<T>, E> {
+    pub(crate) fn find<E>(
+        &mut self,
+        template: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Rc<T>, E> {
         if let Some(at) = self.0.iter().position(|(text, _)| text == template) {
             self.0[..=at].rotate_right(1);
         } else {

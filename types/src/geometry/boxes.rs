@@ -14,14 +14,21 @@ impl Rectangle {
 
     /// The smallest rectangle around some points.
     pub(super) fn around(points: &[Point]) -> Self {
-        let Some(&first) = points.first() else { return Self { high: Point::ORIGIN, low: Point::ORIGIN } };
-        points.iter().fold(Self { high: first, low: first }, |all, point| all.and(Self { high: *point, low: *point }))
+        let Some(&first) = points.first() else {
+            return Self { high: Point::ORIGIN, low: Point::ORIGIN };
+        };
+        points.iter().fold(Self { high: first, low: first }, |all, point| {
+            all.and(Self { high: *point, low: *point })
+        })
     }
 
     /// The smallest rectangle around two.
     pub fn and(self, other: Self) -> Self {
         Self {
-            high: Point { x: self.high.x.larger(other.high.x), y: self.high.y.larger(other.high.y) },
+            high: Point {
+                x: self.high.x.larger(other.high.x),
+                y: self.high.y.larger(other.high.y),
+            },
             low: Point { x: self.low.x.smaller(other.low.x), y: self.low.y.smaller(other.low.y) },
         }
     }
@@ -56,7 +63,10 @@ impl Rectangle {
     /// What both cover.
     pub fn intersection(self, other: Self) -> Option<Self> {
         self.overlaps(other).then(|| Self {
-            high: Point { x: self.high.x.smaller(other.high.x), y: self.high.y.smaller(other.high.y) },
+            high: Point {
+                x: self.high.x.smaller(other.high.x),
+                y: self.high.y.smaller(other.high.y),
+            },
             low: Point { x: self.low.x.larger(other.low.x), y: self.low.y.larger(other.low.y) },
         })
     }
@@ -98,7 +108,10 @@ impl Rectangle {
     }
 
     pub fn contains(self, point: Point) -> bool {
-        self.high.x.0 >= point.x.0 && self.low.x.0 <= point.x.0 && self.high.y.0 >= point.y.0 && self.low.y.0 <= point.y.0
+        self.high.x.0 >= point.x.0
+            && self.low.x.0 <= point.x.0
+            && self.high.y.0 >= point.y.0
+            && self.low.y.0 <= point.y.0
     }
 
     pub fn contains_segment(self, segment: Segment) -> bool {
@@ -107,8 +120,14 @@ impl Rectangle {
 
     /// Left, top, bottom and right.
     fn sides(self) -> [Segment; 4] {
-        let (top_left, bottom_right) = (Point { x: self.low.x, y: self.high.y }, Point { x: self.high.x, y: self.low.y });
-        [Segment(self.low, top_left), Segment(self.high, top_left), Segment(self.low, bottom_right), Segment(self.high, bottom_right)]
+        let (top_left, bottom_right) =
+            (Point { x: self.low.x, y: self.high.y }, Point { x: self.high.x, y: self.low.y });
+        [
+            Segment(self.low, top_left),
+            Segment(self.high, top_left),
+            Segment(self.low, bottom_right),
+            Segment(self.high, bottom_right),
+        ]
     }
 
     pub fn meets_line(self, line: Line) -> bool {
@@ -123,7 +142,11 @@ impl Rectangle {
     }
 
     pub fn nearest(self, point: Point) -> (Point, Real) {
-        if self.contains(point) { (point, Real::ZERO) } else { nearest_of(self.sides().map(|side| side.nearest(point))) }
+        if self.contains(point) {
+            (point, Real::ZERO)
+        } else {
+            nearest_of(self.sides().map(|side| side.nearest(point)))
+        }
     }
 
     pub fn nearest_to_segment(self, segment: Segment) -> (Point, Real) {
@@ -139,7 +162,8 @@ impl Rectangle {
     }
 
     pub fn polygon(self) -> Polygon {
-        let (top_left, bottom_right) = (Point { x: self.low.x, y: self.high.y }, Point { x: self.high.x, y: self.low.y });
+        let (top_left, bottom_right) =
+            (Point { x: self.low.x, y: self.high.y }, Point { x: self.high.x, y: self.low.y });
         Polygon(vec![self.low, top_left, self.high, bottom_right])
     }
 

@@ -5,7 +5,12 @@ use super::{Circle, Path, Point, Polygon, Rectangle, Segment};
 
 impl Path {
     fn segments(&self) -> impl Iterator<Item = Segment> {
-        let closing = self.points.last().zip(self.points.first()).filter(|_| self.closed).map(|(last, first)| Segment(*last, *first));
+        let closing = self
+            .points
+            .last()
+            .zip(self.points.first())
+            .filter(|_| self.closed)
+            .map(|(last, first)| Segment(*last, *first));
         closing.into_iter().chain(self.points.windows(2).map(|pair| Segment(pair[0], pair[1])))
     }
 
@@ -23,11 +28,15 @@ impl Path {
     /// Whether two of their segments cross.
     pub fn meets(&self, other: &Self) -> bool {
         Rectangle::around(&self.points).overlaps(Rectangle::around(&other.points))
-            && self.segments().any(|segment| other.segments().any(|of_other| segment.crossing(of_other).is_some()))
+            && self.segments().any(|segment| {
+                other.segments().any(|of_other| segment.crossing(of_other).is_some())
+            })
     }
 
     pub fn distance(&self, other: &Self) -> Option<Real> {
-        let pairs = self.segments().flat_map(|segment| other.segments().map(move |of_other| segment.nearest_to_segment(of_other).1));
+        let pairs = self.segments().flat_map(|segment| {
+            other.segments().map(move |of_other| segment.nearest_to_segment(of_other).1)
+        });
         pairs.reduce(least)
     }
 
@@ -37,7 +46,11 @@ impl Path {
 
     /// Whether a point is on an open path, or within a closed one.
     pub fn contains(&self, point: Point) -> bool {
-        if self.closed { is_inside(point, &self.points) } else { self.segments().any(|segment| segment.contains(point)) }
+        if self.closed {
+            is_inside(point, &self.points)
+        } else {
+            self.segments().any(|segment| segment.contains(point))
+        }
     }
 
     /// One path behind the other; only of open ones.
@@ -75,8 +88,13 @@ impl Polygon {
     /// Whether the corners are the same, whichever comes first and whichever way they go around.
     pub fn is_same(&self, other: &Self) -> bool {
         let count = self.0.len();
-        let fits = |at: &dyn Fn(usize) -> usize| self.0.iter().enumerate().all(|(i, corner)| other.0[at(i)].is_at(*corner));
-        count == other.0.len() && (0..count).any(|start| fits(&|i| (start + i) % count) || fits(&|i| (start + count - i) % count))
+        let fits = |at: &dyn Fn(usize) -> usize| {
+            self.0.iter().enumerate().all(|(i, corner)| other.0[at(i)].is_at(*corner))
+        };
+        count == other.0.len()
+            && (0..count).any(|start| {
+                fits(&|i| (start + i) % count) || fits(&|i| (start + count - i) % count)
+            })
     }
 
     pub fn contains(&self, point: Point) -> bool {
@@ -84,8 +102,12 @@ impl Polygon {
     }
 
     pub fn overlaps(&self, other: &Self) -> bool {
-        let crosses = || self.sides_from(0).any(|(_, a)| other.sides_from(0).any(|(_, b)| a.crossing(b).is_some()));
-        self.bounds().overlaps(other.bounds()) && (crosses() || other.contains(self.0[0]) || self.contains(other.0[0]))
+        let crosses = || {
+            self.sides_from(0)
+                .any(|(_, a)| other.sides_from(0).any(|(_, b)| a.crossing(b).is_some()))
+        };
+        self.bounds().overlaps(other.bounds())
+            && (crosses() || other.contains(self.0[0]) || self.contains(other.0[0]))
     }
 
     /// The least distance of two sides; none where they overlap.
@@ -93,24 +115,31 @@ impl Polygon {
         if self.overlaps(other) {
             return Real::ZERO;
         }
-        let pairs =
-            self.sides_from(0).flat_map(|(_, side)| other.sides_from(0).map(move |(_, of_other)| side.nearest_to_segment(of_other).1));
+        let pairs = self.sides_from(0).flat_map(|(_, side)| {
+            other.sides_from(0).map(move |(_, of_other)| side.nearest_to_segment(of_other).1)
+        });
         pairs.reduce(least).unwrap_or(Real::ZERO)
     }
 
     pub fn contains_polygon(&self, other: &Self) -> bool {
-        self.bounds().contains_box(other.bounds()) && other.sides_from(0).all(|(_, side)| self.contains_segment(side))
+        self.bounds().contains_box(other.bounds())
+            && other.sides_from(0).all(|(_, side)| self.contains_segment(side))
     }
 
-    /// Whether a segment runs inside. It is cut where it meets sides; its parts are then compared with the sides that follow.
+    /// Whether a segment runs inside. It is cut where it meets sides; its parts are then compared
+    /// with the sides that follow.
     fn contains_segment(&self, segment: Segment) -> bool {
         let mut parts = vec![(segment, 0)];
         'parts: while let Some((part, start)) = parts.pop() {
             for (at, side) in self.sides_from(start) {
                 match (side.contains(part.0), side.contains(part.1)) {
                     (true, true) => continue 'parts,
-                    (true, false) => parts.extend(behind_touch(part, side).map(|rest| (rest, at + 1))),
-                    (false, true) => parts.extend(behind_touch(Segment(part.1, part.0), side).map(|rest| (rest, at + 1))),
+                    (true, false) => {
+                        parts.extend(behind_touch(part, side).map(|rest| (rest, at + 1)))
+                    }
+                    (false, true) => parts.extend(
+                        behind_touch(Segment(part.1, part.0), side).map(|rest| (rest, at + 1)),
+                    ),
                     (false, false) => {
                         if let Some(point) = part.crossing(side) {
                             parts.extend([part.0, part.1].map(|end| (Segment(end, point), at + 1)));
@@ -131,7 +160,8 @@ impl Polygon {
             return Real::ZERO;
         }
         let closing = self.0.first().zip(self.0.last()).map(|(first, last)| Segment(*first, *last));
-        let sides = closing.into_iter().chain(self.0.windows(2).map(|pair| Segment(pair[0], pair[1])));
+        let sides =
+            closing.into_iter().chain(self.0.windows(2).map(|pair| Segment(pair[0], pair[1])));
         sides.map(|side| side.nearest(point).1).reduce(least).unwrap_or(Real::ZERO)
     }
 
@@ -140,7 +170,8 @@ impl Polygon {
         let count = Real(self.0.len() as f64);
         let sum = self.0.iter().fold(Point::ORIGIN, |sum, corner| sum.plus(*corner));
         let center = Point { x: sum.x / count, y: sum.y / count };
-        let radius = self.0.iter().fold(Real::ZERO, |sum, corner| sum + corner.distance(center)) / count;
+        let radius =
+            self.0.iter().fold(Real::ZERO, |sum, corner| sum + corner.distance(center)) / count;
         Circle { center, radius }
     }
 }
@@ -161,7 +192,8 @@ fn behind_touch(segment: Segment, side: Segment) -> Option<Segment> {
 fn is_inside(point: Point, corners: &[Point]) -> bool {
     let mut relative = corners.last().into_iter().chain(corners).map(|corner| corner.minus(point));
     let Some(first) = relative.next() else { return false };
-    let total = relative.try_fold((first, 0), |(from, total), to| Some((to, total + winding(from, to)?)));
+    let total =
+        relative.try_fold((first, 0), |(from, total), to| Some((to, total + winding(from, to)?)));
     total.is_none_or(|(_, total)| total != 0)
 }
 
@@ -170,8 +202,8 @@ fn sign(number: Real) -> Option<i32> {
     (!number.0.is_nan()).then(|| if number.is_zero() { 0 } else { number.0.signum() as i32 })
 }
 
-/// What a side adds to twice the winding number of the origin: the change in the sign of y, if that happens to the right of the origin. `None` if the
-/// origin is on the side.
+/// What a side adds to twice the winding number of the origin: the change in the sign of y, if that
+/// happens to the right of the origin. `None` if the origin is on the side.
 fn winding(from: Point, to: Point) -> Option<i32> {
     // A NaN height counts as below the axis at the end of a side, and as across it at the start.
     let end = sign(to.y).unwrap_or(-1);

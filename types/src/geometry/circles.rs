@@ -21,7 +21,8 @@ impl Circle {
     }
 
     pub fn is_same(self, other: Self) -> bool {
-        (self.radius.0.is_nan() && other.radius.0.is_nan() || self.radius.is_near(other.radius)) && self.center.is_at(other.center)
+        (self.radius.0.is_nan() && other.radius.0.is_nan() || self.radius.is_near(other.radius))
+            && self.center.is_at(other.center)
     }
 
     pub fn overlaps(self, other: Self) -> bool {
@@ -100,14 +101,20 @@ impl Circle {
     pub fn square(self) -> Rectangle {
         let half = self.radius / Real(2.0_f64.sqrt());
         let Point { x, y } = self.center;
-        Rectangle { high: Point { x: x + half, y: y + half }, low: Point { x: x - half, y: y - half } }
+        Rectangle {
+            high: Point { x: x + half, y: y + half },
+            low: Point { x: x - half, y: y - half },
+        }
     }
 
     /// A polygon with its corners on the circle.
     pub fn polygon(self, corners: i32) -> Result<Polygon, ValueError> {
         let refuse = |sqlstate, message| Err(ValueError::new(sqlstate, message));
         if self.radius.is_zero() {
-            return refuse(SqlState::FEATURE_NOT_SUPPORTED, "cannot convert circle with radius zero to polygon");
+            return refuse(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot convert circle with radius zero to polygon",
+            );
         }
         if corners < 2 {
             return refuse(SqlState::INVALID_PARAMETER_VALUE, "must request at least 2 points");
@@ -118,7 +125,10 @@ impl Circle {
         let step = Real(2.0 * PI) / Real(f64::from(corners));
         let corner = |at: i32| {
             let angle = step * Real(f64::from(at));
-            Point { x: self.center.x - self.radius * Real(angle.0.cos()), y: self.center.y + self.radius * Real(angle.0.sin()) }
+            Point {
+                x: self.center.x - self.radius * Real(angle.0.cos()),
+                y: self.center.y + self.radius * Real(angle.0.sin()),
+            }
         };
         Ok(Polygon((0..corners).map(corner).collect()))
     }

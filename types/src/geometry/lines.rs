@@ -46,7 +46,8 @@ impl Line {
         if second.a.is_near(first.a * (second.b / first.b)) {
             return None;
         }
-        let x = (first.b * second.c - second.b * first.c) / (first.a * second.b - second.a * first.b);
+        let x =
+            (first.b * second.c - second.b * first.c) / (first.a * second.b - second.a * first.b);
         let y = -(first.a * x + first.c) / first.b;
         Some(Point { x: x.unsigned_zero(), y: y.unsigned_zero() })
     }
@@ -87,8 +88,13 @@ impl Line {
         if self.crossing(other).is_some() {
             return Real::ZERO;
         }
-        let tells = |(a, b): &&(Real, Real)| [a, b].iter().all(|number| !number.is_zero() && !number.0.is_nan());
-        let ratio = [(self.a, other.a), (self.b, other.b)].iter().find(tells).map_or(Real(1.0), |(a, b)| *a / *b);
+        let tells = |(a, b): &&(Real, Real)| {
+            [a, b].iter().all(|number| !number.is_zero() && !number.0.is_nan())
+        };
+        let ratio = [(self.a, other.a), (self.b, other.b)]
+            .iter()
+            .find(tells)
+            .map_or(Real(1.0), |(a, b)| *a / *b);
         (self.c - ratio * other.c).abs() / self.a.hypotenuse(self.b)
     }
 

@@ -73,7 +73,10 @@ impl Point {
 
     pub fn over(self, other: Self) -> Self {
         let square = other.x * other.x + other.y * other.y;
-        Self { x: (self.x * other.x + self.y * other.y) / square, y: (self.y * other.x - self.x * other.y) / square }
+        Self {
+            x: (self.x * other.x + self.y * other.y) / square,
+            y: (self.y * other.x - self.x * other.y) / square,
+        }
     }
 
     /// The point half way to another.

@@ -1,7 +1,8 @@
 //! The numbers of geometry: doubles that may not overflow, compared with a tolerance.
 //!
-//! PostgreSQL ends a computation at the first number that is too large or too small. Here it goes on, remembers what happened first, and [`checked`] refuses
-//! the answer: so formulas are written as formulas.
+//! PostgreSQL ends a computation at the first number that is too large or too small. Here it goes
+//! on, remembers what happened first, and [`checked`] refuses the answer: so formulas are written
+//! as formulas.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -40,7 +41,8 @@ fn note(fault: Fault) {
 pub fn checked<T>(compute: impl FnOnce() -> T) -> Result<T, ValueError> {
     FAULT.set(None);
     let answer = compute();
-    let out_of_range = |message| Err(ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+    let out_of_range =
+        |message| Err(ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
     match FAULT.take() {
         None => Ok(answer),
         Some(Fault::Overflow) => out_of_range("value out of range: overflow"),
@@ -148,7 +150,8 @@ impl Mul for Real {
     type Output = Self;
 
     fn mul(self, other: Self) -> Self {
-        Self(self.0 * other.0).found(self.0.is_finite() && other.0.is_finite(), self.0 != 0.0 && other.0 != 0.0)
+        Self(self.0 * other.0)
+            .found(self.0.is_finite() && other.0.is_finite(), self.0 != 0.0 && other.0 != 0.0)
     }
 }
 

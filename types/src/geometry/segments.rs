@@ -77,5 +77,6 @@ impl Segment {
 /// The first of the nearest.
 pub(super) fn nearest_of(found: [(Point, Real); 4]) -> (Point, Real) {
     let [first, rest @ ..] = found;
-    rest.into_iter().fold(first, |best, next| if next.1.exactly(best.1).is_lt() { next } else { best })
+    rest.into_iter()
+        .fold(first, |best, next| if next.1.exactly(best.1).is_lt() { next } else { best })
 }

@@ -1,4 +1,5 @@
-//! The texts of geometry. Delimiters around points and whole values may be left out or doubled, as PostgreSQL allows it.
+//! The texts of geometry. Delimiters around points and whole values may be left out or doubled, as
+//! PostgreSQL allows it.
 
 use common::sqlstate::SqlState;
 
@@ -59,11 +60,20 @@ impl<'a> Reader<'a> {
         let bytes = self.rest;
         let sign = usize::from(matches!(bytes.first(), Some(b'+' | b'-')));
         let words: [&[u8]; 3] = [b"infinity", b"inf", b"nan"];
-        let is_word = |word: &&[u8]| bytes.get(sign..sign + word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word));
+        let is_word = |word: &&[u8]| {
+            bytes.get(sign..sign + word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word))
+        };
         if let Some(word) = words.iter().find(|word| is_word(word)) {
             return sign + word.len();
         }
-        let digits = |from: usize| bytes.get(from..).unwrap_or_default().iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let digits = |from: usize| {
+            bytes
+                .get(from..)
+                .unwrap_or_default()
+                .iter()
+                .take_while(|byte| byte.is_ascii_digit())
+                .count()
+        };
         let whole = digits(sign);
         let mut end = sign + whole;
         let mut fraction = 0;
@@ -119,7 +129,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Points with or without delimiters around all of them; whether these were brackets.
-    fn points(&mut self, count: usize, may_be_open: bool) -> Result<(Vec<Point>, bool), ValueError> {
+    fn points(
+        &mut self,
+        count: usize,
+        may_be_open: bool,
+    ) -> Result<(Vec<Point>, bool), ValueError> {
         self.skip_spaces();
         let is_open = self.next_is(b'[');
         let mut enclosed = is_open;
@@ -180,7 +194,8 @@ pub(super) fn rectangle(text: &str) -> Result<Rectangle, ValueError> {
 }
 
 pub(super) fn line(text: &str) -> Result<Line, ValueError> {
-    let refuse = |message: &str| Err(ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, message));
+    let refuse =
+        |message: &str| Err(ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, message));
     let mut reader = Reader::new(text, "line");
     reader.skip_spaces();
     if !reader.accept(b'{') {
@@ -198,7 +213,11 @@ pub(super) fn line(text: &str) -> Result<Line, ValueError> {
     reader.expect(b'}')?;
     reader.skip_spaces();
     reader.end()?;
-    if a.is_zero() && b.is_zero() { refuse("invalid line specification: A and B cannot both be zero") } else { Ok(Line { a, b, c }) }
+    if a.is_zero() && b.is_zero() {
+        refuse("invalid line specification: A and B cannot both be zero")
+    } else {
+        Ok(Line { a, b, c })
+    }
 }
 
 pub(super) fn path(text: &str) -> Result<Path, ValueError> {

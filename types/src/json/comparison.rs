@@ -38,8 +38,12 @@ pub fn compare(a: &str, b: &str) -> Result<Ordering, ValueError> {
     let (a, b) = (parse_jsonb(a)?, parse_jsonb(b)?);
     Ok(match (&a, &b) {
         // At the top a scalar is stored as an array of one.
-        (Json::Array(array), scalar) if rank(scalar) < 4 => array.len().cmp(&1).then(Ordering::Greater),
-        (scalar, Json::Array(array)) if rank(scalar) < 4 => 1.cmp(&array.len()).then(Ordering::Less),
+        (Json::Array(array), scalar) if rank(scalar) < 4 => {
+            array.len().cmp(&1).then(Ordering::Greater)
+        }
+        (scalar, Json::Array(array)) if rank(scalar) < 4 => {
+            1.cmp(&array.len()).then(Ordering::Less)
+        }
         (a, b) => order(a, b),
     })
 }
@@ -49,13 +53,16 @@ fn order(a: &Json, b: &Json) -> Ordering {
         (Json::String(a), Json::String(b)) => a.as_bytes().cmp(b.as_bytes()),
         (Json::Number(a), Json::Number(b)) => numbers(a, b),
         (Json::Bool(a), Json::Bool(b)) => a.cmp(b),
-        (Json::Array(a), Json::Array(b)) => {
-            a.len().cmp(&b.len()).then_with(|| a.iter().zip(b).map(|(x, y)| order(x, y)).find(|o| o.is_ne()).unwrap_or(Ordering::Equal))
-        }
+        (Json::Array(a), Json::Array(b)) => a.len().cmp(&b.len()).then_with(|| {
+            a.iter().zip(b).map(|(x, y)| order(x, y)).find(|o| o.is_ne()).unwrap_or(Ordering::Equal)
+        }),
         (Json::Object(a), Json::Object(b)) => {
-            let by_member =
-                |((ka, va), (kb, vb)): (&(String, Json), &(String, Json))| ka.as_bytes().cmp(kb.as_bytes()).then_with(|| order(va, vb));
-            a.len().cmp(&b.len()).then_with(|| a.iter().zip(b).map(by_member).find(|o| o.is_ne()).unwrap_or(Ordering::Equal))
+            let by_member = |((ka, va), (kb, vb)): (&(String, Json), &(String, Json))| {
+                ka.as_bytes().cmp(kb.as_bytes()).then_with(|| order(va, vb))
+            };
+            a.len().cmp(&b.len()).then_with(|| {
+                a.iter().zip(b).map(by_member).find(|o| o.is_ne()).unwrap_or(Ordering::Equal)
+            })
         }
         (a, b) => rank(a).cmp(&rank(b)),
     }
@@ -66,7 +73,9 @@ pub fn contains(a: &str, b: &str) -> Result<bool, ValueError> {
     let (a, b) = (parse_jsonb(a)?, parse_jsonb(b)?);
     Ok(match (&a, &b) {
         // At the top an array contains its scalar elements on their own.
-        (Json::Array(elements), scalar) if rank(scalar) < 4 => elements.iter().any(|e| order(e, scalar).is_eq()),
+        (Json::Array(elements), scalar) if rank(scalar) < 4 => {
+            elements.iter().any(|e| order(e, scalar).is_eq())
+        }
         (a, b) => contains_deep(a, b),
     })
 }
@@ -74,10 +83,12 @@ pub fn contains(a: &str, b: &str) -> Result<bool, ValueError> {
 fn contains_deep(a: &Json, b: &Json) -> bool {
     interrupt::tick();
     match (a, b) {
-        (Json::Object(a), Json::Object(b)) => {
-            b.iter().all(|(key, wanted)| a.iter().any(|(name, value)| name == key && contains_deep(value, wanted)))
+        (Json::Object(a), Json::Object(b)) => b.iter().all(|(key, wanted)| {
+            a.iter().any(|(name, value)| name == key && contains_deep(value, wanted))
+        }),
+        (Json::Array(a), Json::Array(b)) => {
+            b.iter().all(|wanted| a.iter().any(|value| contains_deep(value, wanted)))
         }
-        (Json::Array(a), Json::Array(b)) => b.iter().all(|wanted| a.iter().any(|value| contains_deep(value, wanted))),
         (Json::Object(_) | Json::Array(_), _) | (_, Json::Object(_) | Json::Array(_)) => false,
         (a, b) => order(a, b).is_eq(),
     }

@@ -1,4 +1,5 @@
-//! What makes a new jsonb of an old one: `||`, `-`, `#-`, `jsonb_set`, `jsonb_insert`, `jsonb_strip_nulls`, `jsonb_pretty`.
+//! What makes a new jsonb of an old one: `||`, `-`, `#-`, `jsonb_set`, `jsonb_insert`,
+//! `jsonb_strip_nulls`, `jsonb_pretty`.
 
 use common::sqlstate::SqlState;
 
@@ -19,7 +20,8 @@ pub fn concat(a: &str, b: &str) -> Result<String, ValueError> {
             Json::Object(a)
         }
         (a, b) => {
-            let list = |value| if let Json::Array(elements) = value { elements } else { vec![value] };
+            let list =
+                |value| if let Json::Array(elements) = value { elements } else { vec![value] };
             let mut elements = list(a);
             elements.extend(list(b));
             Json::Array(elements)
@@ -38,7 +40,9 @@ pub fn delete_keys(a: &str, keys: &[&str]) -> Result<String, ValueError> {
     let mut value = parse_jsonb(a)?;
     match &mut value {
         Json::Object(members) => members.retain(|(name, _)| !keys.contains(&name.as_str())),
-        Json::Array(elements) => elements.retain(|element| !matches!(element, Json::String(text) if keys.contains(&text.as_str()))),
+        Json::Array(elements) => elements.retain(
+            |element| !matches!(element, Json::String(text) if keys.contains(&text.as_str())),
+        ),
         _ => return Err(bad_argument("cannot delete from scalar")),
     }
     Ok(value.to_text())
@@ -48,7 +52,9 @@ pub fn delete_keys(a: &str, keys: &[&str]) -> Result<String, ValueError> {
 pub fn delete_index(a: &str, index: i32) -> Result<String, ValueError> {
     let mut value = parse_jsonb(a)?;
     match &mut value {
-        Json::Object(_) => return Err(bad_argument("cannot delete from object using integer index")),
+        Json::Object(_) => {
+            return Err(bad_argument("cannot delete from object using integer index"));
+        }
         Json::Array(elements) => {
             let length = elements.len() as i64;
             let at = if index < 0 { length + i64::from(index) } else { i64::from(index) };
@@ -74,33 +80,67 @@ pub fn delete_path(a: &str, path: &[Option<&str>]) -> Result<String, ValueError>
 }
 
 /// `jsonb_set(a, path, value, create_if_missing)`.
-pub fn set(a: &str, path: &[Option<&str>], value: &str, create: bool) -> Result<String, ValueError> {
-    change(a, path, &Change::Set { value: parse_jsonb(value)?, create }, "cannot set path in scalar")
+pub fn set(
+    a: &str,
+    path: &[Option<&str>],
+    value: &str,
+    create: bool,
+) -> Result<String, ValueError> {
+    change(
+        a,
+        path,
+        &Change::Set { value: parse_jsonb(value)?, create },
+        "cannot set path in scalar",
+    )
 }
 
 /// `jsonb_insert(a, path, value, insert_after)`.
-pub fn insert(a: &str, path: &[Option<&str>], value: &str, after: bool) -> Result<String, ValueError> {
-    change(a, path, &Change::Insert { value: parse_jsonb(value)?, after }, "cannot set path in scalar")
+pub fn insert(
+    a: &str,
+    path: &[Option<&str>],
+    value: &str,
+    after: bool,
+) -> Result<String, ValueError> {
+    change(
+        a,
+        path,
+        &Change::Insert { value: parse_jsonb(value)?, after },
+        "cannot set path in scalar",
+    )
 }
 
-fn change(a: &str, path: &[Option<&str>], what: &Change, in_scalar: &str) -> Result<String, ValueError> {
+fn change(
+    a: &str,
+    path: &[Option<&str>],
+    what: &Change,
+    in_scalar: &str,
+) -> Result<String, ValueError> {
     let mut value = parse_jsonb(a)?;
     if is_scalar(&value) {
         return Err(bad_argument(in_scalar));
     }
     // Where there is nothing to replace, the path is not looked at.
-    let is_idle = matches!(a, "[]" | "{}") && matches!(what, Change::Set { create: false, .. } | Change::Delete);
+    let is_idle = matches!(a, "[]" | "{}")
+        && matches!(what, Change::Set { create: false, .. } | Change::Delete);
     if !path.is_empty() && !is_idle {
         change_at(&mut value, path, 0, what)?;
     }
     Ok(value.to_text())
 }
 
-fn change_at(value: &mut Json, path: &[Option<&str>], level: usize, what: &Change) -> Result<(), ValueError> {
+fn change_at(
+    value: &mut Json,
+    path: &[Option<&str>],
+    level: usize,
+    what: &Change,
+) -> Result<(), ValueError> {
     let Some(step) = path.get(level) else { return Ok(()) };
     let position = level + 1;
     let Some(step) = step else {
-        return Err(ValueError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("path element at position {position} is null")));
+        return Err(ValueError::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            format!("path element at position {position} is null"),
+        ));
     };
     let is_last = position == path.len();
     match value {
@@ -167,7 +207,9 @@ fn change_element(
             elements.remove(at);
         }
         (Some(at), Change::Set { value, .. }) => elements[at] = value.clone(),
-        (Some(at), Change::Insert { value, after }) => elements.insert(at + usize::from(*after), value.clone()),
+        (Some(at), Change::Insert { value, after }) => {
+            elements.insert(at + usize::from(*after), value.clone())
+        }
         // Beyond either end it goes to that end.
         (None, Change::Set { value, create: true } | Change::Insert { value, .. }) if is_last => {
             elements.insert(if at < 0 { 0 } else { elements.len() }, value.clone());
@@ -177,9 +219,15 @@ fn change_element(
     Ok(())
 }
 
-/// `a[…][…] = value` of an UPDATE. The steps are keys or, where `are_indexes` says so, places in arrays. What is missing on the way is made: an array for
-/// a place, an object for a key, and nulls before a place beyond an array's end.
-pub fn assign(a: Option<&str>, path: &[Option<&str>], are_indexes: &[bool], value: &str) -> Result<String, ValueError> {
+/// `a[…][…] = value` of an UPDATE. The steps are keys or, where `are_indexes` says so, places in
+/// arrays. What is missing on the way is made: an array for a place, an object for a key, and nulls
+/// before a place beyond an array's end.
+pub fn assign(
+    a: Option<&str>,
+    path: &[Option<&str>],
+    are_indexes: &[bool],
+    value: &str,
+) -> Result<String, ValueError> {
     let mut whole = a.map_or_else(|| Ok(container(are_indexes.first())), parse_jsonb)?;
     assign_at(&mut whole, path, are_indexes, 0, parse_jsonb(value)?)?;
     Ok(whole.to_text())
@@ -194,7 +242,13 @@ fn container(is_index: Option<&bool>) -> Json {
     }
 }
 
-fn assign_at(target: &mut Json, path: &[Option<&str>], are_indexes: &[bool], level: usize, value: Json) -> Result<(), ValueError> {
+fn assign_at(
+    target: &mut Json,
+    path: &[Option<&str>],
+    are_indexes: &[bool],
+    level: usize,
+    value: Json,
+) -> Result<(), ValueError> {
     let Some(step) = path.get(level) else {
         *target = value;
         return Ok(());
@@ -202,7 +256,10 @@ fn assign_at(target: &mut Json, path: &[Option<&str>], are_indexes: &[bool], lev
     let position = level + 1;
     let wrong = |sqlstate, message: String| Err(ValueError::new(sqlstate, message));
     let Some(step) = step else {
-        return wrong(SqlState::NULL_VALUE_NOT_ALLOWED, "jsonb subscript in assignment must not be null".to_owned());
+        return wrong(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "jsonb subscript in assignment must not be null".to_owned(),
+        );
     };
     let next = || container(are_indexes.get(position));
     match target {
@@ -217,12 +274,17 @@ fn assign_at(target: &mut Json, path: &[Option<&str>], are_indexes: &[bool], lev
         }
         Json::Array(elements) => {
             let Some(index) = path_index(step) else {
-                let message = format!("path element at position {position} is not an integer: \"{step}\"");
+                let message =
+                    format!("path element at position {position} is not an integer: \"{step}\"");
                 return wrong(SqlState::INVALID_TEXT_REPRESENTATION, message);
             };
-            let at = if index < 0 { elements.len() as i64 + i64::from(index) } else { i64::from(index) };
+            let at =
+                if index < 0 { elements.len() as i64 + i64::from(index) } else { i64::from(index) };
             let Ok(at) = usize::try_from(at) else {
-                return wrong(SqlState::INVALID_PARAMETER_VALUE, format!("path element at position {position} is out of range: {index}"));
+                return wrong(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("path element at position {position} is out of range: {index}"),
+                );
             };
             if at >= elements.len() {
                 elements.resize(at, Json::Null);
@@ -233,7 +295,9 @@ fn assign_at(target: &mut Json, path: &[Option<&str>], are_indexes: &[bool], lev
         _ => Err(ValueError::Other {
             sqlstate: SqlState::INVALID_PARAMETER_VALUE,
             message: "cannot replace existing key".to_owned(),
-            detail: Some("The path assumes key is a composite object, but it is a scalar value.".to_owned()),
+            detail: Some(
+                "The path assumes key is a composite object, but it is a scalar value.".to_owned(),
+            ),
             hint: None,
         }),
     }

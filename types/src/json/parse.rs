@@ -1,8 +1,9 @@
-//! JSON text: checking it with PostgreSQL's error words, reading it into a tree, and writing the canonical text of jsonb.
+//! JSON text: checking it with PostgreSQL's error words, reading it into a tree, and writing the
+//! canonical text of jsonb.
 //!
-//! The canonical text is what PostgreSQL prints for a jsonb: object keys in order of their length, then their bytes, the last of two
-//! equal keys; numbers as numeric prints them; `", "` and `": "` between things. Text that this module wrote is read back faster by
-//! skipping the sort.
+//! The canonical text is what PostgreSQL prints for a jsonb: object keys in order of their length,
+//! then their bytes, the last of two equal keys; numbers as numeric prints them; `", "` and `": "`
+//! between things. Text that this module wrote is read back faster by skipping the sort.
 
 use std::cmp::Ordering;
 
@@ -99,10 +100,18 @@ impl<'a> Reader<'a> {
     fn located(&self, error: ValueError) -> ValueError {
         /// More of a line is not shown.
         const SHOWN_BYTES_MAX: usize = 50;
-        if matches!(&error, ValueError::Other { sqlstate: SqlState::STATEMENT_TOO_COMPLEX | SqlState::NUMERIC_VALUE_OUT_OF_RANGE, .. }) {
+        if matches!(
+            &error,
+            ValueError::Other {
+                sqlstate: SqlState::STATEMENT_TOO_COMPLEX | SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                ..
+            }
+        ) {
             return error;
         }
-        let end = (self.at.min(self.text.len())..=self.text.len()).find(|at| self.text.is_char_boundary(*at)).unwrap_or(self.text.len());
+        let end = (self.at.min(self.text.len())..=self.text.len())
+            .find(|at| self.text.is_char_boundary(*at))
+            .unwrap_or(self.text.len());
         let (before, behind) = self.text.split_at(end);
         let line_start = before.rfind('\n').map_or(0, |at| at + 1);
         let mut start = line_start;
@@ -186,7 +195,9 @@ impl<'a> Reader<'a> {
     fn number(&mut self) -> Result<&'a str, ValueError> {
         let bytes = self.text.as_bytes();
         let start = self.at;
-        let digits = |from: usize| bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count();
+        let digits = |from: usize| {
+            bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count()
+        };
         let mut at = start + usize::from(bytes[start] == b'-');
         let mut valid = true;
         match bytes.get(at) {
@@ -209,10 +220,15 @@ impl<'a> Reader<'a> {
             at += count;
         }
         // Letters that follow belong to the same, wrong, token.
-        let trailing = bytes[at.min(bytes.len())..].iter().take_while(|b| is_word_byte(**b)).count();
+        let trailing =
+            bytes[at.min(bytes.len())..].iter().take_while(|b| is_word_byte(**b)).count();
         self.at = (at + trailing).min(bytes.len());
         let token = &self.text[start..self.at];
-        if valid && trailing == 0 { Ok(token) } else { Err(invalid(format!("Token \"{token}\" is invalid."))) }
+        if valid && trailing == 0 {
+            Ok(token)
+        } else {
+            Err(invalid(format!("Token \"{token}\" is invalid.")))
+        }
     }
 
     /// Steps over a string, checking its escapes.
@@ -233,13 +249,18 @@ impl<'a> Reader<'a> {
         let start = self.at;
         self.at += 1;
         loop {
-            let plain = bytes[self.at..].iter().take_while(|b| !matches!(b, b'"' | b'\\' | 0..=0x1f)).count();
+            let plain = bytes[self.at..]
+                .iter()
+                .take_while(|b| !matches!(b, b'"' | b'\\' | 0..=0x1f))
+                .count();
             if let Some(out) = out {
                 out.push_str(&self.text[self.at..self.at + plain]);
             }
             self.at += plain;
             match bytes.get(self.at) {
-                None => return Err(invalid(format!("Token \"{}\" is invalid.", &self.text[start..]))),
+                None => {
+                    return Err(invalid(format!("Token \"{}\" is invalid.", &self.text[start..])));
+                }
                 Some(b'"') => {
                     self.at += 1;
                     return Ok(());
@@ -250,7 +271,11 @@ impl<'a> Reader<'a> {
                         out.push(c);
                     }
                 }
-                Some(byte) => return Err(invalid(format!("Character with value 0x{byte:02x} must be escaped."))),
+                Some(byte) => {
+                    return Err(invalid(format!(
+                        "Character with value 0x{byte:02x} must be escaped."
+                    )));
+                }
             }
         }
     }
@@ -396,7 +421,10 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an array; `element` must read one value.
-    pub(crate) fn each_element(&mut self, mut element: impl FnMut(&mut Self) -> Result<(), ValueError>) -> Result<(), ValueError> {
+    pub(crate) fn each_element(
+        &mut self,
+        mut element: impl FnMut(&mut Self) -> Result<(), ValueError>,
+    ) -> Result<(), ValueError> {
         self.at += 1;
         if self.peek() == Some(b']') {
             self.at += 1;
@@ -416,7 +444,10 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an object; `member` gets the key and must read one value.
-    pub(crate) fn each_member(&mut self, mut member: impl FnMut(&mut Self, String) -> Result<(), ValueError>) -> Result<(), ValueError> {
+    pub(crate) fn each_member(
+        &mut self,
+        mut member: impl FnMut(&mut Self, String) -> Result<(), ValueError>,
+    ) -> Result<(), ValueError> {
         self.each_member_raw(|reader, key_at| {
             let mut key = Reader::new(reader.text, true);
             key.at = key_at;
@@ -425,7 +456,10 @@ impl<'a> Reader<'a> {
     }
 
     /// The same with the place of the key.
-    fn each_member_raw(&mut self, mut member: impl FnMut(&mut Self, usize) -> Result<(), ValueError>) -> Result<(), ValueError> {
+    fn each_member_raw(
+        &mut self,
+        mut member: impl FnMut(&mut Self, usize) -> Result<(), ValueError>,
+    ) -> Result<(), ValueError> {
         self.at += 1;
         let mut first = true;
         loop {

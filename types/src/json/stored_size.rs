@@ -1,4 +1,5 @@
-//! The sizes and offsets that a jsonb has in PostgreSQL's storage format, which `pg_column_size` and `.keyvalue()` expose.
+//! The sizes and offsets that a jsonb has in PostgreSQL's storage format, which `pg_column_size`
+//! and `.keyvalue()` expose.
 
 use crate::json::parse::Json;
 use crate::numeric::decimal::stored_size;
@@ -23,22 +24,30 @@ fn container(value: &Json) -> usize {
 fn head_and_parts(value: &Json) -> (usize, Vec<&Json>) {
     match value {
         Json::Array(elements) => (4 + 4 * elements.len(), elements.iter().collect()),
-        Json::Object(members) => {
-            (members.iter().fold(4, |end, (key, _)| end + 8 + key.len()), members.iter().map(|(_, member)| member).collect())
-        }
+        Json::Object(members) => (
+            members.iter().fold(4, |end, (key, _)| end + 8 + key.len()),
+            members.iter().map(|(_, member)| member).collect(),
+        ),
         _ => (0, Vec::new()),
     }
 }
 
-/// Tells each object in a document that begins at byte `start` where it begins; answers where the document ends.
-pub(crate) fn place_objects(value: &Json, start: usize, tell: &mut impl FnMut(&Json, usize)) -> usize {
+/// Tells each object in a document that begins at byte `start` where it begins; answers where the
+/// document ends.
+pub(crate) fn place_objects(
+    value: &Json,
+    start: usize,
+    tell: &mut impl FnMut(&Json, usize),
+) -> usize {
     match value {
         Json::Object(_) => tell(value, start.next_multiple_of(4)),
         Json::Array(_) => {}
         scalar => return start + part(scalar, start),
     }
     let (head, parts) = head_and_parts(value);
-    parts.into_iter().fold(start.next_multiple_of(4) + head, |end, value| place_objects(value, end, tell))
+    parts
+        .into_iter()
+        .fold(start.next_multiple_of(4) + head, |end, value| place_objects(value, end, tell))
 }
 
 /// What a value adds to the data behind `from` bytes.
@@ -48,7 +57,9 @@ fn part(value: &Json, from: usize) -> usize {
         Json::Null | Json::Bool(_) => 0,
         Json::String(text) => text.len(),
         Json::Moment(moment) => moment.text().len(),
-        Json::Number(_) => padding + LENGTH + value.as_numeric().map_or(0, |number| stored_size(&number)),
+        Json::Number(_) => {
+            padding + LENGTH + value.as_numeric().map_or(0, |number| stored_size(&number))
+        }
         Json::Array(_) | Json::Object(_) => padding + container(value),
     }
 }

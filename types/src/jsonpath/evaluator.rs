@@ -1,10 +1,12 @@
 //! The evaluation of paths.
 //!
-//! Items flow depth first through the steps of a chain into a [`Sink`]. What a step needs to know about its surroundings travels with the item, in an
-//! immutable [`Scope`]. Errors and the early exit of an existence test both unwind as a [`Stop`].
+//! Items flow depth first through the steps of a chain into a [`Sink`]. What a step needs to know
+//! about its surroundings travels with the item, in an immutable [`Scope`]. Errors and the early
+//! exit of an existence test both unwind as a [`Stop`].
 //!
-//! In lax mode, a step that does not work on arrays is applied to their elements, a scalar counts as an array of itself, and a missing member or
-//! element yields nothing. In strict mode these are errors. An error inside a predicate makes it unknown.
+//! In lax mode, a step that does not work on arrays is applied to their elements, a scalar counts
+//! as an array of itself, and a missing member or element yields nothing. In strict mode these are
+//! errors. An error inside a predicate makes it unknown.
 
 use std::borrow::Cow;
 
@@ -79,17 +81,40 @@ pub(super) struct Evaluator<'a> {
 }
 
 impl<'a> Evaluator<'a> {
-    pub(super) fn new(path: &Path, root: &'a Json, variables: &'a Json, time_zone: Option<TimeZone>) -> Self {
-        Self { root, variables, is_lax: !path.strict, time_zone, ids: ObjectIds::new(root, variables) }
+    pub(super) fn new(
+        path: &Path,
+        root: &'a Json,
+        variables: &'a Json,
+        time_zone: Option<TimeZone>,
+    ) -> Self {
+        Self {
+            root,
+            variables,
+            is_lax: !path.strict,
+            time_zone,
+            ids: ObjectIds::new(root, variables),
+        }
     }
 
     /// Appends what a path finds, up to the first error.
-    pub(super) fn query(&mut self, chain: &Chain, is_silent: bool, found: &mut Vec<Item<'a>>) -> Flow {
-        self.chain(chain, Scope { current: None, last_index: -1, is_tolerant: self.is_lax, is_silent }, &mut Sink::Collect(found))
+    pub(super) fn query(
+        &mut self,
+        chain: &Chain,
+        is_silent: bool,
+        found: &mut Vec<Item<'a>>,
+    ) -> Flow {
+        self.chain(
+            chain,
+            Scope { current: None, last_index: -1, is_tolerant: self.is_lax, is_silent },
+            &mut Sink::Collect(found),
+        )
     }
 
     pub(super) fn exists(&mut self, chain: &Chain, is_silent: bool) -> Result<bool, Stop> {
-        self.yields_any(chain, Scope { current: None, last_index: -1, is_tolerant: self.is_lax, is_silent })
+        self.yields_any(
+            chain,
+            Scope { current: None, last_index: -1, is_tolerant: self.is_lax, is_silent },
+        )
     }
 
     /// Strict mode has to look at everything, because an error may follow the first item.
@@ -115,7 +140,10 @@ impl<'a> Evaluator<'a> {
         if !self.is_lax || !found.iter().any(|item| is_array(item)) {
             return Ok(found);
         }
-        Ok(found.into_iter().flat_map(|item| if is_array(&item) { children(&item) } else { vec![item] }).collect())
+        Ok(found
+            .into_iter()
+            .flat_map(|item| if is_array(&item) { children(&item) } else { vec![item] })
+            .collect())
     }
 
     fn chain(&mut self, chain: &Chain, scope: Scope<'_, 'a>, sink: &mut Sink<'_, 'a>) -> Flow {
@@ -124,23 +152,41 @@ impl<'a> Evaluator<'a> {
             Head::Current => scope.current.cloned().unwrap_or(Cow::Borrowed(self.root)),
             Head::Last => number(scope.last_index),
             Head::Literal(value) => Cow::Owned(value.clone()),
-            Head::Variable(_) if matches!(self.variables, Json::Null) => Cow::Borrowed(self.variables),
-            Head::Variable(name) => items::member(&Cow::Borrowed(self.variables), name).ok_or_else(|| {
-                Stop::Fatal(ValueError::new(SqlState::UNDEFINED_OBJECT, format!("could not find jsonpath variable \"{name}\"")))
-            })?,
-            Head::Binary(op, left, right) => {
-                items::calculate(*op, &self.operand(left, scope)?, &self.operand(right, scope)?).map_err(Stop::Error)?
+            Head::Variable(_) if matches!(self.variables, Json::Null) => {
+                Cow::Borrowed(self.variables)
             }
-            Head::Predicate(predicate) => Cow::Owned(self.predicate(predicate, scope)?.map_or(Json::Null, Json::Bool)),
+            Head::Variable(name) => items::member(&Cow::Borrowed(self.variables), name)
+                .ok_or_else(|| {
+                    Stop::Fatal(ValueError::new(
+                        SqlState::UNDEFINED_OBJECT,
+                        format!("could not find jsonpath variable \"{name}\""),
+                    ))
+                })?,
+            Head::Binary(op, left, right) => {
+                items::calculate(*op, &self.operand(left, scope)?, &self.operand(right, scope)?)
+                    .map_err(Stop::Error)?
+            }
+            Head::Predicate(predicate) => {
+                Cow::Owned(self.predicate(predicate, scope)?.map_or(Json::Null, Json::Bool))
+            }
             Head::Sign { negative, operand } => {
-                return self.operand(operand, scope)?.iter().try_for_each(|item| match item.as_numeric() {
-                    Some(value) => self.follow(&chain.steps, number(if *negative { decimal::neg(&value) } else { value }), scope, sink),
-                    // An existence test passes over what is no number.
-                    None if matches!(sink, Sink::Probe) && chain.steps.is_empty() => Ok(()),
-                    None => {
-                        let message =
-                            format!("operand of unary jsonpath operator {} is not a numeric value", if *negative { '-' } else { '+' });
-                        Err(error(SqlState::SQL_JSON_NUMBER_NOT_FOUND, message))
+                return self.operand(operand, scope)?.iter().try_for_each(|item| {
+                    match item.as_numeric() {
+                        Some(value) => self.follow(
+                            &chain.steps,
+                            number(if *negative { decimal::neg(&value) } else { value }),
+                            scope,
+                            sink,
+                        ),
+                        // An existence test passes over what is no number.
+                        None if matches!(sink, Sink::Probe) && chain.steps.is_empty() => Ok(()),
+                        None => {
+                            let message = format!(
+                                "operand of unary jsonpath operator {} is not a numeric value",
+                                if *negative { '-' } else { '+' }
+                            );
+                            Err(error(SqlState::SQL_JSON_NUMBER_NOT_FOUND, message))
+                        }
                     }
                 });
             }
@@ -149,7 +195,13 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Sends an item through the steps.
-    fn follow(&mut self, steps: &[Step], item: Item<'a>, scope: Scope<'_, 'a>, sink: &mut Sink<'_, 'a>) -> Flow {
+    fn follow(
+        &mut self,
+        steps: &[Step],
+        item: Item<'a>,
+        scope: Scope<'_, 'a>,
+        sink: &mut Sink<'_, 'a>,
+    ) -> Flow {
         interrupt::tick();
         match (steps, sink) {
             ([], Sink::Probe) => Err(Stop::Found),
@@ -157,49 +209,102 @@ impl<'a> Evaluator<'a> {
                 found.push(item);
                 Ok(())
             }
-            ([step, rest @ ..], sink) if self.is_lax && is_array(&item) && !works_on_arrays(step) => {
-                children(&item).into_iter().try_for_each(|element| self.step(step, rest, element, scope, sink))
+            ([step, rest @ ..], sink)
+                if self.is_lax && is_array(&item) && !works_on_arrays(step) =>
+            {
+                children(&item)
+                    .into_iter()
+                    .try_for_each(|element| self.step(step, rest, element, scope, sink))
             }
             ([step, rest @ ..], sink) => self.step(step, rest, item, scope, sink),
         }
     }
 
     /// Applies one step, and sends what it yields through the rest.
-    fn step(&mut self, step: &Step, rest: &[Step], item: Item<'a>, scope: Scope<'_, 'a>, sink: &mut Sink<'_, 'a>) -> Flow {
+    fn step(
+        &mut self,
+        step: &Step,
+        rest: &[Step],
+        item: Item<'a>,
+        scope: Scope<'_, 'a>,
+        sink: &mut Sink<'_, 'a>,
+    ) -> Flow {
         interrupt::tick();
         let only = |sqlstate, accessor: &str, kind: &str| {
-            scope.mismatch(sqlstate, format_args!("jsonpath {accessor} can only be applied to an {kind}"))
+            scope.mismatch(
+                sqlstate,
+                format_args!("jsonpath {accessor} can only be applied to an {kind}"),
+            )
         };
         let next = match (step, &*item) {
             (Step::Key(key), Json::Object(_)) => match items::member(&item, key) {
                 Some(value) => value,
                 None => {
-                    return scope.mismatch(SqlState::SQL_JSON_MEMBER_NOT_FOUND, format_args!("JSON object does not contain key \"{key}\""));
+                    return scope.mismatch(
+                        SqlState::SQL_JSON_MEMBER_NOT_FOUND,
+                        format_args!("JSON object does not contain key \"{key}\""),
+                    );
                 }
             },
-            (Step::Key(_), _) => return only(SqlState::SQL_JSON_MEMBER_NOT_FOUND, "member accessor", "object"),
-            (Step::AnyKey, Json::Object(_)) | (Step::AnyElement, Json::Array(_)) => {
-                return children(&item).into_iter().try_for_each(|child| self.follow(rest, child, scope, sink));
+            (Step::Key(_), _) => {
+                return only(SqlState::SQL_JSON_MEMBER_NOT_FOUND, "member accessor", "object");
             }
-            (Step::AnyKey, _) => return only(SqlState::SQL_JSON_OBJECT_NOT_FOUND, "wildcard member accessor", "object"),
+            (Step::AnyKey, Json::Object(_)) | (Step::AnyElement, Json::Array(_)) => {
+                return children(&item)
+                    .into_iter()
+                    .try_for_each(|child| self.follow(rest, child, scope, sink));
+            }
+            (Step::AnyKey, _) => {
+                return only(
+                    SqlState::SQL_JSON_OBJECT_NOT_FOUND,
+                    "wildcard member accessor",
+                    "object",
+                );
+            }
             (Step::AnyElement, _) if self.is_lax => item,
-            (Step::AnyElement, _) => return only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, "wildcard array accessor", "array"),
-            (Step::Elements(ranges), Json::Array(_)) => return self.subscripted(ranges, rest, &children(&item), scope, sink),
-            (Step::Elements(ranges), _) if self.is_lax => return self.subscripted(ranges, rest, &[item], scope, sink),
-            (Step::Elements(_), _) => return only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, "array accessor", "array"),
-            (Step::AnyLevel { first, last }, _) => return self.descend((*first, *last), rest, item, scope, sink),
-            (Step::Filter(condition), _) => match self.condition(condition, Scope { current: Some(&item), ..scope })? {
-                Some(true) => item,
-                Some(false) | None => return Ok(()),
-            },
-            (Step::Datetime(template), json) => items::datetime(json, template.as_deref()).map_err(Stop::Error)?,
-            (Step::Method(Method::Type), json) => Cow::Owned(Json::String(items::type_name(json).to_owned())),
+            (Step::AnyElement, _) => {
+                return only(
+                    SqlState::SQL_JSON_ARRAY_NOT_FOUND,
+                    "wildcard array accessor",
+                    "array",
+                );
+            }
+            (Step::Elements(ranges), Json::Array(_)) => {
+                return self.subscripted(ranges, rest, &children(&item), scope, sink);
+            }
+            (Step::Elements(ranges), _) if self.is_lax => {
+                return self.subscripted(ranges, rest, &[item], scope, sink);
+            }
+            (Step::Elements(_), _) => {
+                return only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, "array accessor", "array");
+            }
+            (Step::AnyLevel { first, last }, _) => {
+                return self.descend((*first, *last), rest, item, scope, sink);
+            }
+            (Step::Filter(condition), _) => {
+                match self.condition(condition, Scope { current: Some(&item), ..scope })? {
+                    Some(true) => item,
+                    Some(false) | None => return Ok(()),
+                }
+            }
+            (Step::Datetime(template), json) => {
+                items::datetime(json, template.as_deref()).map_err(Stop::Error)?
+            }
+            (Step::Method(Method::Type), json) => {
+                Cow::Owned(Json::String(items::type_name(json).to_owned()))
+            }
             (Step::Method(Method::Size), Json::Array(elements)) => number(elements.len() as i64),
             (Step::Method(Method::Size), _) if self.is_lax => number(1_i64),
-            (Step::Method(Method::Size), _) => return only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, "item method .size()", "array"),
+            (Step::Method(Method::Size), _) => {
+                return only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, "item method .size()", "array");
+            }
             (Step::Method(Method::Double), _) => items::double(&item).map_err(Stop::Error)?,
-            (Step::Method(Method::KeyValue), json) => return self.key_values(json, rest, scope, sink),
-            (Step::Method(method @ (Method::Abs | Method::Floor | Method::Ceiling)), json) => rounded(*method, json)?,
+            (Step::Method(Method::KeyValue), json) => {
+                return self.key_values(json, rest, scope, sink);
+            }
+            (Step::Method(method @ (Method::Abs | Method::Floor | Method::Ceiling)), json) => {
+                rounded(*method, json)?
+            }
         };
         self.follow(rest, next, scope, sink)
     }
@@ -218,24 +323,35 @@ impl<'a> Evaluator<'a> {
             let from = self.index(from, scope)?;
             let to = to.as_ref().map_or(Ok(from), |to| self.index(to, scope))?;
             if !(0..=to).contains(&from) || to > scope.last_index {
-                scope.mismatch(SqlState::INVALID_SQL_JSON_SUBSCRIPT, format_args!("jsonpath array subscript is out of bounds"))?;
+                scope.mismatch(
+                    SqlState::INVALID_SQL_JSON_SUBSCRIPT,
+                    format_args!("jsonpath array subscript is out of bounds"),
+                )?;
             }
-            (from.max(0)..=to.min(scope.last_index)).try_for_each(|at| self.follow(rest, elements[at as usize].clone(), scope, sink))
+            (from.max(0)..=to.min(scope.last_index))
+                .try_for_each(|at| self.follow(rest, elements[at as usize].clone(), scope, sink))
         })
     }
 
     fn index(&mut self, chain: &Chain, scope: Scope<'_, 'a>) -> Result<i64, Stop> {
         let problem = match items::single_number(&self.sequence(chain, scope)?) {
-            Some(Numeric::Finite(value)) if let Some(index) = value.to_i64().filter(|index| i32::try_from(*index).is_ok()) => {
+            Some(Numeric::Finite(value))
+                if let Some(index) =
+                    value.to_i64().filter(|index| i32::try_from(*index).is_ok()) =>
+            {
                 return Ok(index);
             }
             Some(_) => "out of integer range",
             None => "not a single numeric value",
         };
-        Err(error(SqlState::INVALID_SQL_JSON_SUBSCRIPT, format!("jsonpath array subscript is {problem}")))
+        Err(error(
+            SqlState::INVALID_SQL_JSON_SUBSCRIPT,
+            format!("jsonpath array subscript is {problem}"),
+        ))
     }
 
-    /// `.**{first to last}`: the item and its descendants at those depths, in document order. `{last}` alone selects the scalars below the item.
+    /// `.**{first to last}`: the item and its descendants at those depths, in document order.
+    /// `{last}` alone selects the scalars below the item.
     fn descend(
         &mut self,
         depths: (Option<u32>, Option<u32>),
@@ -255,7 +371,8 @@ impl<'a> Evaluator<'a> {
                 (Some(first), _) => depth >= first,
                 (None, last) => last.is_none() && depth > 0 && !is_container(&item),
             };
-            // An error at the container itself, if it is going to be suppressed, does not hide the descendants.
+            // An error at the container itself, if it is going to be suppressed, does not hide the
+            // descendants.
             let survives_error = depth == 0 && scope.is_silent && is_container(&item);
             match if is_selected { self.follow(rest, item, scope, sink) } else { Ok(()) } {
                 Err(Stop::Error(_)) if survives_error => {}
@@ -266,14 +383,29 @@ impl<'a> Evaluator<'a> {
     }
 
     /// `.keyvalue()`
-    fn key_values(&mut self, object: &Json, rest: &[Step], scope: Scope<'_, 'a>, sink: &mut Sink<'_, 'a>) -> Flow {
+    fn key_values(
+        &mut self,
+        object: &Json,
+        rest: &[Step],
+        scope: Scope<'_, 'a>,
+        sink: &mut Sink<'_, 'a>,
+    ) -> Flow {
         let Json::Object(members) = object else {
-            return Err(error(SqlState::SQL_JSON_OBJECT_NOT_FOUND, "jsonpath item method .keyvalue() can only be applied to an object"));
+            return Err(error(
+                SqlState::SQL_JSON_OBJECT_NOT_FOUND,
+                "jsonpath item method .keyvalue() can only be applied to an object",
+            ));
         };
         let id = self.ids.of(object);
         members.iter().try_for_each(|(key, value)| {
-            let fields = [("id", Json::Number(id.to_string())), ("key", Json::String(key.clone())), ("value", value.clone())];
-            let pair = Json::Object(fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect());
+            let fields = [
+                ("id", Json::Number(id.to_string())),
+                ("key", Json::String(key.clone())),
+                ("value", value.clone()),
+            ];
+            let pair = Json::Object(
+                fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
+            );
             self.ids.enter(pair.clone());
             let outcome = self.follow(rest, Cow::Owned(pair), scope, sink);
             self.ids.leave();
@@ -296,20 +428,40 @@ impl<'a> Evaluator<'a> {
             Predicate::Not(operand) => Ok(self.condition(operand, scope)?.map(|truth| !truth)),
             Predicate::IsUnknown(operand) => Ok(Some(self.condition(operand, scope)?.is_none())),
             Predicate::Exists(operand) => suppressed(self.yields_any(operand, scope)),
-            Predicate::Compare(op, left, right) => self.any_pair(left, right, scope, |a, b| items::compare(*op, a, b, time_zone)),
-            Predicate::StartsWith(left, right) => self.any_pair(left, right, scope, |a, b| match (a, b) {
-                (Json::String(text), Json::String(prefix)) => Ok(Some(text.starts_with(prefix.as_str()))),
-                _ => Ok(None),
-            }),
+            Predicate::Compare(op, left, right) => {
+                self.any_pair(left, right, scope, |a, b| items::compare(*op, a, b, time_zone))
+            }
+            Predicate::StartsWith(left, right) => {
+                self.any_pair(left, right, scope, |a, b| match (a, b) {
+                    (Json::String(text), Json::String(prefix)) => {
+                        Ok(Some(text.starts_with(prefix.as_str())))
+                    }
+                    _ => Ok(None),
+                })
+            }
             Predicate::LikeRegex { operand, regex, .. } => {
-                let Some(texts) = suppressed(self.operand(operand, scope))? else { return Ok(None) };
-                self.any(texts.iter().map(|item| Ok(if let Json::String(text) = &**item { regex.0.is_match(text).ok() } else { None })))
+                let Some(texts) = suppressed(self.operand(operand, scope))? else {
+                    return Ok(None);
+                };
+                self.any(texts.iter().map(|item| {
+                    Ok(if let Json::String(text) = &**item {
+                        regex.0.is_match(text).ok()
+                    } else {
+                        None
+                    })
+                }))
             }
         }
     }
 
     /// `&&`, for which false is `decisive`, or `||`, for which true is.
-    fn connective(&mut self, decisive: bool, left: &Chain, right: &Chain, scope: Scope<'_, 'a>) -> Result<Truth, Stop> {
+    fn connective(
+        &mut self,
+        decisive: bool,
+        left: &Chain,
+        right: &Chain,
+        scope: Scope<'_, 'a>,
+    ) -> Result<Truth, Stop> {
         let left = self.condition(left, scope)?;
         if left == Some(decisive) {
             return Ok(left);
@@ -325,12 +477,16 @@ impl<'a> Evaluator<'a> {
         scope: Scope<'_, 'a>,
         test: impl Fn(&Json, &Json) -> Result<Truth, ValueError>,
     ) -> Result<Truth, Stop> {
-        let (left, right) = (suppressed(self.operand(left, scope))?, suppressed(self.operand(right, scope))?);
+        let (left, right) =
+            (suppressed(self.operand(left, scope))?, suppressed(self.operand(right, scope))?);
         let Some((left, right)) = left.zip(right) else { return Ok(None) };
-        self.any(left.iter().flat_map(|a| right.iter().map(move |b| (a, b))).map(|(a, b)| test(a, b)))
+        self.any(
+            left.iter().flat_map(|a| right.iter().map(move |b| (a, b))).map(|(a, b)| test(a, b)),
+        )
     }
 
-    /// Whether any test is true. In lax mode true outranks unknown; in strict mode unknown outranks true.
+    /// Whether any test is true. In lax mode true outranks unknown; in strict mode unknown outranks
+    /// true.
     fn any(&self, tests: impl Iterator<Item = Result<Truth, ValueError>>) -> Result<Truth, Stop> {
         let (decisive, mut result) = (self.is_lax.then_some(true), Some(false));
         for test in tests {
@@ -345,7 +501,13 @@ impl<'a> Evaluator<'a> {
 }
 
 fn works_on_arrays(step: &Step) -> bool {
-    matches!(step, Step::AnyElement | Step::Elements(_) | Step::AnyLevel { .. } | Step::Method(Method::Type | Method::Size))
+    matches!(
+        step,
+        Step::AnyElement
+            | Step::Elements(_)
+            | Step::AnyLevel { .. }
+            | Step::Method(Method::Type | Method::Size)
+    )
 }
 
 /// `.abs()`, `.floor()` and `.ceiling()`
@@ -353,7 +515,10 @@ fn rounded(method: Method, item: &Json) -> Result<Item<'static>, Stop> {
     let value = item.as_numeric().ok_or_else(|| {
         error(
             SqlState::NON_NUMERIC_SQL_JSON_ITEM,
-            format!("jsonpath item method .{}() can only be applied to a numeric value", method.name()),
+            format!(
+                "jsonpath item method .{}() can only be applied to a numeric value",
+                method.name()
+            ),
         )
     })?;
     let result = match method {

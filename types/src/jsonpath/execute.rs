@@ -19,31 +19,51 @@ pub struct Options<'a> {
     pub time_zone: Option<TimeZone>,
 }
 
-/// `jsonb_path_query`: the canonical texts of all that the path finds; when silent, of what it finds before an error.
+/// `jsonb_path_query`: the canonical texts of all that the path finds; when silent, of what it
+/// finds before an error.
 pub fn query(path: &Path, document: &str, options: Options<'_>) -> Result<Vec<String>, ValueError> {
     let (document, variables) = (parse_jsonb(document)?, variables(options)?);
     let mut items = Vec::new();
-    let outcome = Evaluator::new(path, &document, &variables, options.time_zone).query(&path.root, options.silent, &mut items);
+    let outcome = Evaluator::new(path, &document, &variables, options.time_zone).query(
+        &path.root,
+        options.silent,
+        &mut items,
+    );
     unless_silenced(outcome, options)?;
     Ok(items.iter().map(|item| item.to_text()).collect())
 }
 
 /// `jsonb_path_exists`; `None` for an error when silent.
-pub fn exists(path: &Path, document: &str, options: Options<'_>) -> Result<Option<bool>, ValueError> {
+pub fn exists(
+    path: &Path,
+    document: &str,
+    options: Options<'_>,
+) -> Result<Option<bool>, ValueError> {
     let (document, variables) = (parse_jsonb(document)?, variables(options)?);
-    unless_silenced(Evaluator::new(path, &document, &variables, options.time_zone).exists(&path.root, options.silent), options)
+    unless_silenced(
+        Evaluator::new(path, &document, &variables, options.time_zone)
+            .exists(&path.root, options.silent),
+        options,
+    )
 }
 
-/// `jsonb_path_match`: the truth of a condition; `None` when it is unknown, and for an error when silent.
+/// `jsonb_path_match`: the truth of a condition; `None` when it is unknown, and for an error when
+/// silent.
 pub fn test(path: &Path, document: &str, options: Options<'_>) -> Result<Option<bool>, ValueError> {
     match query(path, document, options)?.as_slice() {
         [only] if matches!(only.as_str(), "true" | "false" | "null") => Ok(only.parse().ok()),
         _ if options.silent => Ok(None),
-        _ => Err(ValueError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected")),
+        _ => Err(ValueError::new(
+            SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED,
+            "single boolean result is expected",
+        )),
     }
 }
 
-fn unless_silenced<T>(outcome: Result<T, Stop>, options: Options<'_>) -> Result<Option<T>, ValueError> {
+fn unless_silenced<T>(
+    outcome: Result<T, Stop>,
+    options: Options<'_>,
+) -> Result<Option<T>, ValueError> {
     match outcome {
         Ok(value) => Ok(Some(value)),
         Err(Stop::Fatal(error)) => Err(error),
@@ -59,7 +79,10 @@ fn variables(options: Options<'_>) -> Result<Json, ValueError> {
         _ => Err(ValueError::Other {
             sqlstate: SqlState::INVALID_PARAMETER_VALUE,
             message: "\"vars\" argument is not an object".to_owned(),
-            detail: Some("Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.".to_owned()),
+            detail: Some(
+                "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object."
+                    .to_owned(),
+            ),
             hint: None,
         }),
     }

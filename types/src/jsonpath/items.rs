@@ -1,4 +1,5 @@
-//! The items that a path works on, and the operations on single items: methods, arithmetic and comparisons.
+//! The items that a path works on, and the operations on single items: methods, arithmetic and
+//! comparisons.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -34,13 +35,17 @@ pub(super) fn children<'a>(item: &Item<'a>) -> Vec<Item<'a>> {
     fn of(json: &Json) -> Vec<Item<'_>> {
         match json {
             Json::Array(elements) => elements.iter().map(Cow::Borrowed).collect(),
-            Json::Object(members) => members.iter().map(|(_, value)| Cow::Borrowed(value)).collect(),
+            Json::Object(members) => {
+                members.iter().map(|(_, value)| Cow::Borrowed(value)).collect()
+            }
             _ => Vec::new(),
         }
     }
     match item {
         Cow::Borrowed(json) => of(json),
-        Cow::Owned(json) => of(json).into_iter().map(|child| Cow::Owned(child.into_owned())).collect(),
+        Cow::Owned(json) => {
+            of(json).into_iter().map(|child| Cow::Owned(child.into_owned())).collect()
+        }
     }
 }
 
@@ -73,14 +78,21 @@ pub(super) fn double<'a>(item: &Item<'a>) -> Result<Item<'a>, ValueError> {
     let finite = |value: f64| decimal::from_float8(value).ok().filter(|_| value.is_finite());
     let (result, message) = match &**item {
         Json::Number(_) => (
-            item.as_numeric().and_then(|value| finite(decimal::to_float8(&value).ok()?)).map(|_| item.clone()),
-            "numeric argument of jsonpath item method .double() is out of range for type double precision",
+            item.as_numeric()
+                .and_then(|value| finite(decimal::to_float8(&value).ok()?))
+                .map(|_| item.clone()),
+            "numeric argument of jsonpath item method .double() is out of range for type double \
+             precision",
         ),
         Json::String(text) => (
             parse_float8(text).ok().and_then(finite).map(number),
-            "string argument of jsonpath item method .double() is not a valid representation of a double precision number",
+            "string argument of jsonpath item method .double() is not a valid representation of a \
+             double precision number",
         ),
-        _ => (None, "jsonpath item method .double() can only be applied to a string or numeric value"),
+        _ => (
+            None,
+            "jsonpath item method .double() can only be applied to a string or numeric value",
+        ),
     };
     result.ok_or_else(|| ValueError::new(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message))
 }
@@ -89,7 +101,10 @@ pub(super) fn double<'a>(item: &Item<'a>) -> Result<Item<'a>, ValueError> {
 pub(super) fn datetime(item: &Json, template: Option<&str>) -> Result<Item<'static>, ValueError> {
     let Json::String(text) = item else {
         let message = "jsonpath item method .datetime() can only be applied to a string";
-        return Err(ValueError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message));
+        return Err(ValueError::new(
+            SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
+            message,
+        ));
     };
     Moment::read(text, template).map(|moment| Cow::Owned(Json::Moment(moment)))
 }
@@ -99,10 +114,17 @@ pub(super) fn single_number(items: &[Item<'_>]) -> Option<Numeric> {
     if let [only] = items { only.as_numeric() } else { None }
 }
 
-pub(super) fn calculate(op: Arithmetic, left: &[Item<'_>], right: &[Item<'_>]) -> Result<Item<'static>, ValueError> {
+pub(super) fn calculate(
+    op: Arithmetic,
+    left: &[Item<'_>],
+    right: &[Item<'_>],
+) -> Result<Item<'static>, ValueError> {
     let operand = |items: &[Item<'_>], side: &str| {
         single_number(items).ok_or_else(|| {
-            let message = format!("{side} operand of jsonpath operator {} is not a single numeric value", op.symbol());
+            let message = format!(
+                "{side} operand of jsonpath operator {} is not a single numeric value",
+                op.symbol()
+            );
             ValueError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, message)
         })
     };
@@ -116,8 +138,14 @@ pub(super) fn calculate(op: Arithmetic, left: &[Item<'_>], right: &[Item<'_>]) -
     function(&operand(left, "left")?, &operand(right, "right")?).map(number)
 }
 
-/// Whether a comparison holds; `None` where it makes no sense, and an error for times of which only one has a zone.
-pub(super) fn compare(op: Comparison, left: &Json, right: &Json, zone: Option<TimeZone>) -> Result<Option<bool>, ValueError> {
+/// Whether a comparison holds; `None` where it makes no sense, and an error for times of which only
+/// one has a zone.
+pub(super) fn compare(
+    op: Comparison,
+    left: &Json,
+    right: &Json,
+    zone: Option<TimeZone>,
+) -> Result<Option<bool>, ValueError> {
     if let (Json::Moment(left), Json::Moment(right)) = (left, right) {
         return Ok(left.order(*right, zone)?.map(|order| op.holds(order)));
     }

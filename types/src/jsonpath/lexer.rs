@@ -22,8 +22,8 @@ pub(super) enum Token {
 
 /// The signs, longer ones before their beginnings.
 const SIGNS: &[&str] = &[
-    "**", "&&", "||", "==", "!=", "<>", "<=", ">=", "<", ">", "!", "(", ")", "[", "]", "{", "}", ".", ",", "*", "+", "-", "/", "%", "?",
-    "@", "=",
+    "**", "&&", "||", "==", "!=", "<>", "<=", ">=", "<", ">", "!", "(", ")", "[", "]", "{", "}",
+    ".", ",", "*", "+", "-", "/", "%", "?", "@", "=",
 ];
 
 /// What ends a bare word.
@@ -54,7 +54,8 @@ pub(super) fn tokens(text: &str) -> Vec<(Token, String)> {
         let (token, length) = found.unwrap_or_else(|error| (Token::Fault(error), rest.len()));
         let (own, behind) = rest.split_at(length);
         rest = behind.trim_ascii_start();
-        // PostgreSQL shows what it has read last: the blanks behind a word, the quote that ends a string.
+        // PostgreSQL shows what it has read last: the blanks behind a word, the quote that ends a
+        // string.
         let shown = match token {
             Token::Word(_) => &behind[..behind.len() - rest.len()],
             _ if own.ends_with('"') => "\"",
@@ -86,10 +87,16 @@ fn token(rest: &str, first: char) -> Result<(Token, usize), ValueError> {
     let number = number_length(rest);
     if number > 0 {
         // The longest reading counts, which may be that as a word.
-        let junk = rest[number..].chars().next().filter(|c| is_word(*c) && *c != '\\').map(|c| number + c.len_utf8());
+        let junk = rest[number..]
+            .chars()
+            .next()
+            .filter(|c| is_word(*c) && *c != '\\')
+            .map(|c| number + c.len_utf8());
         match (junk, &rest.as_bytes()[number..]) {
             (None, _) => return Ok((Token::Number(rest[..number].to_owned()), number)),
-            (_, [b'e' | b'E', b'+' | b'-', ..]) => return Err(error_at("invalid numeric literal", &rest[..number + 2])),
+            (_, [b'e' | b'E', b'+' | b'-', ..]) => {
+                return Err(error_at("invalid numeric literal", &rest[..number + 2]));
+            }
             (Some(end), _) if rest.find(|c| !is_word(c)).unwrap_or(rest.len()) <= end => {
                 return Err(error_at("trailing junk after numeric literal", &rest[..end]));
             }
@@ -112,7 +119,9 @@ fn is_word(c: char) -> bool {
 /// Digits with a point and an exponent: `1`, `1.5`, `.5`, `1e3`.
 fn number_length(text: &str) -> usize {
     let bytes = text.as_bytes();
-    let digits = |from: usize| bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count();
+    let digits = |from: usize| {
+        bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count()
+    };
     // No digit follows a zero that a number begins with.
     let whole = if text.starts_with('0') { 1 } else { digits(0) };
     let mut end = whole;
@@ -162,16 +171,31 @@ fn string(text: &str) -> Result<(String, usize), ValueError> {
             }
         }
     }
-    Err(ValueError::new(SqlState::SYNTAX_ERROR, "unexpected end of quoted string at end of jsonpath input"))
+    Err(ValueError::new(
+        SqlState::SYNTAX_ERROR,
+        "unexpected end of quoted string at end of jsonpath input",
+    ))
 }
 
 /// Appends what an escape stands for; answers its length.
 fn escape(text: &str, out: &mut String) -> Result<usize, ValueError> {
-    let c = text[1..].chars().next().ok_or_else(|| error_at("unexpected end after backslash", "\\"))?;
+    let c =
+        text[1..].chars().next().ok_or_else(|| error_at("unexpected end after backslash", "\\"))?;
     let refused = |sqlstate, message: &str, detail: &str| {
-        Err(ValueError::Other { sqlstate, message: message.to_owned(), detail: Some(detail.to_owned()), hint: None })
+        Err(ValueError::Other {
+            sqlstate,
+            message: message.to_owned(),
+            detail: Some(detail.to_owned()),
+            hint: None,
+        })
     };
-    let unpaired = |detail| refused(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type jsonpath", detail);
+    let unpaired = |detail| {
+        refused(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            "invalid input syntax for type jsonpath",
+            detail,
+        )
+    };
     let (mut code, mut length) = match c {
         'x' | 'u' => code_point(text)?,
         'b' => (8, 2),
@@ -184,8 +208,12 @@ fn escape(text: &str, out: &mut String) -> Result<usize, ValueError> {
     };
     if (0xd800..0xdc00).contains(&code) && text[length..].starts_with("\\u") {
         match code_point(&text[length..])? {
-            (0xd800..0xdc00, _) => return unpaired("Unicode high surrogate must not follow a high surrogate."),
-            (low @ 0xdc00..0xe000, more) => (code, length) = (0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00), length + more),
+            (0xd800..0xdc00, _) => {
+                return unpaired("Unicode high surrogate must not follow a high surrogate.");
+            }
+            (low @ 0xdc00..0xe000, more) => {
+                (code, length) = (0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00), length + more)
+            }
             _ => {}
         }
     }
@@ -198,7 +226,9 @@ fn escape(text: &str, out: &mut String) -> Result<usize, ValueError> {
             );
         }
         0xd800..0xe000 => return unpaired("Unicode low surrogate must follow a high surrogate."),
-        _ => out.push(char::from_u32(code).ok_or_else(|| ValueError::new(SqlState::SYNTAX_ERROR, "invalid Unicode code point"))?),
+        _ => out.push(char::from_u32(code).ok_or_else(|| {
+            ValueError::new(SqlState::SYNTAX_ERROR, "invalid Unicode code point")
+        })?),
     }
     Ok(length)
 }
@@ -210,8 +240,10 @@ fn code_point(text: &str) -> Result<(u32, usize), ValueError> {
         [_, _, b'{', ..] => (3, 1..=6, "}", "invalid unicode sequence"),
         _ => (2, 4..=4, "", "invalid unicode sequence"),
     };
-    let end = start + text[start..].bytes().take(*digits.end()).take_while(u8::is_ascii_hexdigit).count();
-    let code =
-        u32::from_str_radix(&text[start..end], 16).ok().filter(|_| digits.contains(&(end - start)) && text[end..].starts_with(close));
+    let end =
+        start + text[start..].bytes().take(*digits.end()).take_while(u8::is_ascii_hexdigit).count();
+    let code = u32::from_str_radix(&text[start..end], 16)
+        .ok()
+        .filter(|_| digits.contains(&(end - start)) && text[end..].starts_with(close));
     code.map(|code| (code, end + close.len())).ok_or_else(|| error_at(what, &text[..end]))
 }

@@ -40,11 +40,15 @@ impl Moment {
         if let Some(template) = template {
             return to_moment(text, template);
         }
-        TEMPLATES.iter().find_map(|template| to_moment(text, template).ok()).ok_or_else(|| ValueError::Other {
-            sqlstate: SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
-            message: format!("datetime format is not recognized: \"{text}\""),
-            detail: None,
-            hint: Some("Use a datetime template argument to specify the input data format.".to_owned()),
+        TEMPLATES.iter().find_map(|template| to_moment(text, template).ok()).ok_or_else(|| {
+            ValueError::Other {
+                sqlstate: SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
+                message: format!("datetime format is not recognized: \"{text}\""),
+                detail: None,
+                hint: Some(
+                    "Use a datetime template argument to specify the input data format.".to_owned(),
+                ),
+            }
         })
     }
 
@@ -70,12 +74,20 @@ impl Moment {
         }
     }
 
-    /// The order of two; `None` where they cannot be compared. Only with a zone is one without an offset compared to one with it.
-    pub(super) fn order(self, other: Self, zone: Option<TimeZone>) -> Result<Option<Ordering>, ValueError> {
+    /// The order of two; `None` where they cannot be compared. Only with a zone is one without an
+    /// offset compared to one with it.
+    pub(super) fn order(
+        self,
+        other: Self,
+        zone: Option<TimeZone>,
+    ) -> Result<Option<Ordering>, ValueError> {
         let in_zone = |from: Self, to: &str| {
             zone.ok_or_else(|| ValueError::Other {
                 sqlstate: SqlState::FEATURE_NOT_SUPPORTED,
-                message: format!("cannot convert value from {} to {to} without time zone usage", from.short_name()),
+                message: format!(
+                    "cannot convert value from {} to {to} without time zone usage",
+                    from.short_name()
+                ),
                 detail: None,
                 hint: Some("Use *_tz() function for time zone support.".to_owned()),
             })
@@ -86,10 +98,17 @@ impl Moment {
             (Self::Timetz(a), Self::Timetz(b)) => a.to_bytes().cmp(&b.to_bytes()),
             (Self::Timestamptz(a, _), Self::Timestamptz(b, _)) => a.cmp(&b),
             (Self::Date(a), Self::Timestamp(b)) => datetime::date_to_timestamp(a)?.cmp(&b),
-            (Self::Date(a), Self::Timestamptz(b, _)) => datetime::date_to_timestamptz(a, in_zone(self, "timestamptz")?)?.cmp(&b),
-            (Self::Timestamp(a), Self::Timestamptz(b, _)) => datetime::timestamp_to_timestamptz(a, in_zone(self, "timestamptz")?)?.cmp(&b),
+            (Self::Date(a), Self::Timestamptz(b, _)) => {
+                datetime::date_to_timestamptz(a, in_zone(self, "timestamptz")?)?.cmp(&b)
+            }
+            (Self::Timestamp(a), Self::Timestamptz(b, _)) => {
+                datetime::timestamp_to_timestamptz(a, in_zone(self, "timestamptz")?)?.cmp(&b)
+            }
             (Self::Time(a), Self::Timetz(b)) => {
-                let settings = FormatSettings { time_zone: in_zone(self, "timetz")?, ..FormatSettings::default() };
+                let settings = FormatSettings {
+                    time_zone: in_zone(self, "timetz")?,
+                    ..FormatSettings::default()
+                };
                 TimeTz::of_time(a, &settings).to_bytes().cmp(&b.to_bytes())
             }
             (Self::Timestamp(_) | Self::Timestamptz(..), Self::Date(_))

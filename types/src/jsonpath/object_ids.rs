@@ -1,6 +1,8 @@
-//! The `id` by which `.keyvalue()` tells objects apart: the number of a document, and the object's place in PostgreSQL's stored form of it.
+//! The `id` by which `.keyvalue()` tells objects apart: the number of a document, and the object's
+//! place in PostgreSQL's stored form of it.
 //!
-//! The path's document has the number 0, its variables 1, and each pair that `.keyvalue()` makes the next.
+//! The path's document has the number 0, its variables 1, and each pair that `.keyvalue()` makes
+//! the next.
 
 use std::collections::HashMap;
 
@@ -33,14 +35,18 @@ impl<'a> ObjectIds<'a> {
     pub(super) fn of(&mut self, object: &Json) -> u64 {
         if self.known.is_empty() {
             for (number, document) in (0..).zip(self.given) {
-                place_objects(document, 0, &mut |found, at| _ = self.known.insert(found, number * DOCUMENT + at as u64));
+                place_objects(document, 0, &mut |found, at| {
+                    _ = self.known.insert(found, number * DOCUMENT + at as u64)
+                });
             }
         }
         let mut id = self.known.get(&std::ptr::from_ref(object)).copied();
         // The parts of a pair are copies, and known by what is in them.
         if let (None, Some((pair, number))) = (id, self.pairs.last()) {
             place_objects(pair, 0, &mut |found, at| {
-                id = id.or_else(|| (found.to_text() == object.to_text()).then_some(number * DOCUMENT + at as u64))
+                id = id.or_else(|| {
+                    (found.to_text() == object.to_text()).then_some(number * DOCUMENT + at as u64)
+                })
             });
         }
         id.unwrap_or_default()

@@ -1,6 +1,7 @@
 //! Reading a path: operators by priority, from `||` down to the accessors.
 //!
-//! Conditions and values are one grammar here; [`Parser::condition`] and [`Parser::value`] check what is wanted where.
+//! Conditions and values are one grammar here; [`Parser::condition`] and [`Parser::value`] check
+//! what is wanted where.
 
 use common::sqlstate::SqlState;
 
@@ -15,7 +16,8 @@ use crate::regexp::{Flags, Regexp};
 const DEPTH_MAX: usize = 100;
 
 pub(super) fn parse(text: &str) -> Result<Path, ValueError> {
-    let mut parser = Parser { tokens: tokens(text), at: 0, depth: 0, in_subscript: 0, in_filter: 0 };
+    let mut parser =
+        Parser { tokens: tokens(text), at: 0, depth: 0, in_subscript: 0, in_filter: 0 };
     if parser.peek() == &Token::End {
         return Err(ValueError::syntax("jsonpath", text));
     }
@@ -79,7 +81,10 @@ impl Parser {
     fn or(&mut self) -> Result<Chain, ValueError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(ValueError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+            return Err(ValueError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "stack depth limit exceeded",
+            ));
         }
         let mut left = self.and()?;
         while self.take("||") {
@@ -168,7 +173,12 @@ impl Parser {
                 },
             };
             let regex = compile(&pattern, &flags)?;
-            return Ok(predicate(Predicate::LikeRegex { operand: self.value(left)?, pattern, flags, regex }));
+            return Ok(predicate(Predicate::LikeRegex {
+                operand: self.value(left)?,
+                pattern,
+                flags,
+                regex,
+            }));
         }
         if is_condition(&left) && self.word("is") {
             if !self.word("unknown") {
@@ -214,7 +224,10 @@ impl Parser {
             signs.push(*sign == "-");
             self.at += 1;
             if signs.len() > DEPTH_MAX {
-                return Err(ValueError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+                return Err(ValueError::new(
+                    SqlState::STATEMENT_TOO_COMPLEX,
+                    "stack depth limit exceeded",
+                ));
             }
         }
         let mut chain = self.accessed()?;
@@ -230,7 +243,10 @@ impl Parser {
                     };
                     Chain { head: Head::Literal(Json::Number(digits)), steps }
                 }
-                operand => Chain { head: Head::Sign { negative, operand: self.value(operand)? }, steps: Vec::new() },
+                operand => Chain {
+                    head: Head::Sign { negative, operand: self.value(operand)? },
+                    steps: Vec::new(),
+                },
             };
         }
         Ok(chain)
@@ -249,7 +265,12 @@ impl Parser {
         let head = match self.next() {
             Token::Sign("$") => Head::Root,
             Token::Sign("@") if self.in_filter > 0 => Head::Current,
-            Token::Sign("@") => return Err(ValueError::new(SqlState::SYNTAX_ERROR, "@ is not allowed in root expressions")),
+            Token::Sign("@") => {
+                return Err(ValueError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "@ is not allowed in root expressions",
+                ));
+            }
             Token::Sign("(") => {
                 let inner = self.or()?;
                 self.expect(")")?;
@@ -257,13 +278,20 @@ impl Parser {
             }
             Token::Variable(name) => Head::Variable(name),
             Token::Text(text) => Head::Literal(Json::String(text)),
-            Token::Number(digits) => Head::Literal(Json::Number(parse_numeric(&digits)?.to_string())),
+            Token::Number(digits) => {
+                Head::Literal(Json::Number(parse_numeric(&digits)?.to_string()))
+            }
             Token::Word(word) => match word.to_ascii_lowercase().as_str() {
                 "null" => Head::Literal(Json::Null),
                 "true" => Head::Literal(Json::Bool(true)),
                 "false" => Head::Literal(Json::Bool(false)),
                 "last" if self.in_subscript > 0 => Head::Last,
-                "last" => return Err(ValueError::new(SqlState::SYNTAX_ERROR, "LAST is allowed only in array subscripts")),
+                "last" => {
+                    return Err(ValueError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "LAST is allowed only in array subscripts",
+                    ));
+                }
                 "exists" => {
                     self.expect("(")?;
                     let inner = self.or()?;
@@ -319,7 +347,8 @@ impl Parser {
     fn method(&mut self, name: &str) -> Result<Step, ValueError> {
         if name.eq_ignore_ascii_case("datetime") {
             self.expect("(")?;
-            let template = if let Token::Text(template) = self.peek() { Some(template.clone()) } else { None };
+            let template =
+                if let Token::Text(template) = self.peek() { Some(template.clone()) } else { None };
             self.at += usize::from(template.is_some());
             self.expect(")")?;
             return Ok(Step::Datetime(template));
@@ -406,7 +435,9 @@ fn canonical_flags(flags: &str) -> Result<String, ValueError> {
             return Err(ValueError::Other {
                 sqlstate: SqlState::SYNTAX_ERROR,
                 message: "invalid input syntax for type jsonpath".to_owned(),
-                detail: Some(format!("Unrecognized flag character \"{flag}\" in LIKE_REGEX predicate.")),
+                detail: Some(format!(
+                    "Unrecognized flag character \"{flag}\" in LIKE_REGEX predicate."
+                )),
                 hint: None,
             });
         }

@@ -1,4 +1,5 @@
-//! `ltxtquery`: a condition on the labels that a path has anywhere, such as `Europe & Russia*@ & !Transportation`.
+//! `ltxtquery`: a condition on the labels that a path has anywhere, such as
+//! `Europe & Russia*@ & !Transportation`.
 
 use std::fmt;
 
@@ -29,7 +30,11 @@ fn take(rest: &mut &str, symbol: char) -> bool {
 fn list<'a>(rest: &mut &'a str, symbol: char, depth: usize) -> Option<Node<'a>> {
     let mut nodes = Vec::new();
     while nodes.is_empty() || take(rest, symbol) {
-        nodes.push(if symbol == '|' { list(rest, '&', depth)? } else { operand(rest, depth.checked_sub(1)?)? });
+        nodes.push(if symbol == '|' {
+            list(rest, '&', depth)?
+        } else {
+            operand(rest, depth.checked_sub(1)?)?
+        });
     }
     if nodes.len() == 1 { nodes.pop() } else { Some(Node::List(symbol, nodes)) }
 }

@@ -18,20 +18,31 @@ pub fn labels(path: &str) -> Vec<&str> {
 
 /// Whether the first path is the second, or an ancestor of it.
 pub fn is_ancestor(ancestor: &str, path: &str) -> bool {
-    ancestor.is_empty() || path.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    ancestor.is_empty()
+        || path.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// 42601, for a text of which `rest` could not be read.
 pub(super) fn syntax_error(type_name: &str, text: &str, rest: &str) -> ValueError {
     let (place, detail) = match rest {
         "" => (String::new(), Some("Unexpected end of input.".to_owned())),
-        _ => (format!(" at character {}", text[..text.len() - rest.len()].chars().count() + 1), None),
+        _ => {
+            (format!(" at character {}", text[..text.len() - rest.len()].chars().count() + 1), None)
+        }
     };
-    ValueError::Other { sqlstate: SqlState::SYNTAX_ERROR, message: format!("{type_name} syntax error{place}"), detail, hint: None }
+    ValueError::Other {
+        sqlstate: SqlState::SYNTAX_ERROR,
+        message: format!("{type_name} syntax error{place}"),
+        detail,
+        hint: None,
+    }
 }
 
 fn split_label(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|c: char| !c.is_alphabetic() && !c.is_ascii_digit() && c != '_').unwrap_or(text.len()))
+    text.split_at(
+        text.find(|c: char| !c.is_alphabetic() && !c.is_ascii_digit() && c != '_')
+            .unwrap_or(text.len()),
+    )
 }
 
 /// Refuses a text that is no path.
@@ -50,7 +61,8 @@ pub fn check_path(text: &str) -> Result<(), ValueError> {
         }
     }
     if levels > LEVELS_MAX {
-        let message = format!("number of ltree labels ({levels}) exceeds the maximum allowed ({LEVELS_MAX})");
+        let message =
+            format!("number of ltree labels ({levels}) exceeds the maximum allowed ({LEVELS_MAX})");
         return Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     Ok(())
@@ -70,19 +82,29 @@ impl<'a> Word<'a> {
     /// The word that a text begins with, and the rest.
     pub(super) fn read(text: &'a str) -> Option<(Self, &'a str)> {
         let (text, after) = split_label(text);
-        let (marks, after) = after.split_at(after.find(|c| !"%@*".contains(c)).unwrap_or(after.len()));
-        let word = Self { text, by_parts: marks.contains('%'), ignores_case: marks.contains('@'), is_prefix: marks.contains('*') };
+        let (marks, after) =
+            after.split_at(after.find(|c| !"%@*".contains(c)).unwrap_or(after.len()));
+        let word = Self {
+            text,
+            by_parts: marks.contains('%'),
+            ignores_case: marks.contains('@'),
+            is_prefix: marks.contains('*'),
+        };
         (!text.is_empty()).then_some((word, after))
     }
 
     pub(super) fn names(self, label: &str) -> bool {
-        let fits = |wanted: &str, found: &str| if self.is_prefix { found.starts_with(wanted) } else { found == wanted };
+        let fits = |wanted: &str, found: &str| {
+            if self.is_prefix { found.starts_with(wanted) } else { found == wanted }
+        };
         let is_same = |wanted: &str, found: &str| match self.ignores_case {
             true => fits(&Letters::All.to_lower(wanted), &Letters::All.to_lower(found)),
             false => fits(wanted, found),
         };
         match self.by_parts {
-            true => self.text.split('_').all(|wanted| wanted.is_empty() || label.split('_').any(|found| is_same(wanted, found))),
+            true => self.text.split('_').all(|wanted| {
+                wanted.is_empty() || label.split('_').any(|found| is_same(wanted, found))
+            }),
             false => is_same(self.text, label),
         }
     }

@@ -39,7 +39,8 @@ impl<'a> Step<'a> {
         }
         let Some(bounds) = rest.strip_prefix('{') else { return Ok((step, rest)) };
         let number = |text: &'a str| {
-            let (digits, after) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+            let (digits, after) =
+                text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
             ((!digits.is_empty()).then(|| digits.parse().unwrap_or(usize::MAX)), after)
         };
         let (least, after) = number(bounds);
@@ -65,12 +66,18 @@ impl<'a> Pattern<'a> {
     pub fn parse(text: &'a str) -> Result<Self, ValueError> {
         let (mut steps, mut rest) = (Vec::new(), text);
         loop {
-            let (step, after) = Step::read(rest).map_err(|rest| syntax_error("lquery", text, rest))?;
+            let (step, after) =
+                Step::read(rest).map_err(|rest| syntax_error("lquery", text, rest))?;
             match step.count() {
                 (least, most) if least.max(most) > LEVELS_MAX => {
-                    return Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "lquery syntax error"));
+                    return Err(ValueError::new(
+                        SqlState::PROGRAM_LIMIT_EXCEEDED,
+                        "lquery syntax error",
+                    ));
                 }
-                (least, most) if least > most => return Err(ValueError::new(SqlState::SYNTAX_ERROR, "lquery syntax error")),
+                (least, most) if least > most => {
+                    return Err(ValueError::new(SqlState::SYNTAX_ERROR, "lquery syntax error"));
+                }
                 _ => steps.push(step),
             }
             if after.is_empty() {
@@ -88,7 +95,11 @@ impl<'a> Pattern<'a> {
         for step in &self.steps {
             let ((least, most), mut next) = (step.count(), vec![false; taken.len()]);
             for from in (0..taken.len()).filter(|from| taken[*from]) {
-                let fitting = labels[from..].iter().take(most).take_while(|label| step.accepts(label)).count();
+                let fitting = labels[from..]
+                    .iter()
+                    .take(most)
+                    .take_while(|label| step.accepts(label))
+                    .count();
                 interrupt::ticks(fitting + 1);
                 (least..=fitting).for_each(|count| next[from + count] = true);
             }
@@ -101,14 +112,26 @@ impl<'a> Pattern<'a> {
 impl fmt::Display for Pattern<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, step) in self.steps.iter().enumerate() {
-            let words =
-                if step.words.is_empty() { "*".to_owned() } else { step.words.iter().map(Word::to_string).collect::<Vec<_>>().join("|") };
-            write!(f, "{}{}{words}", if at == 0 { "" } else { "." }, if step.is_negated { "!" } else { "" })?;
-            let bound = |count: usize, default: usize| if count == default { String::new() } else { count.to_string() };
+            let words = if step.words.is_empty() {
+                "*".to_owned()
+            } else {
+                step.words.iter().map(Word::to_string).collect::<Vec<_>>().join("|")
+            };
+            write!(
+                f,
+                "{}{}{words}",
+                if at == 0 { "" } else { "." },
+                if step.is_negated { "!" } else { "" }
+            )?;
+            let bound = |count: usize, default: usize| {
+                if count == default { String::new() } else { count.to_string() }
+            };
             match step.count {
                 Some((0, LEVELS_MAX)) if step.words.is_empty() => {}
                 Some((least, most)) if least == most => write!(f, "{{{least}}}")?,
-                Some((least, most)) => write!(f, "{{{},{}}}", bound(least, 0), bound(most, LEVELS_MAX))?,
+                Some((least, most)) => {
+                    write!(f, "{{{},{}}}", bound(least, 0), bound(most, LEVELS_MAX))?
+                }
                 None => {}
             }
         }

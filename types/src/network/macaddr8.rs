@@ -1,4 +1,5 @@
-//! `macaddr8`: addresses of eight bytes, in which those of six are known by FF and FE in their middle.
+//! `macaddr8`: addresses of eight bytes, in which those of six are known by FF and FE in their
+//! middle.
 
 use common::sqlstate::SqlState;
 
@@ -39,7 +40,9 @@ fn of_bytes(bytes: &[u8]) -> Option<[u8; 8]> {
 
 /// Reads the wire form.
 pub fn read_binary(bytes: &[u8]) -> Result<[u8; 8], ValueError> {
-    of_bytes(bytes).ok_or_else(|| ValueError::new(SqlState::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"))
+    of_bytes(bytes).ok_or_else(|| {
+        ValueError::new(SqlState::INVALID_BINARY_REPRESENTATION, "incorrect binary data format")
+    })
 }
 
 /// A `macaddr` as one.
@@ -56,7 +59,9 @@ pub fn to_macaddr(address: &[u8]) -> Result<Vec<u8>, ValueError> {
             message: "macaddr8 data out of range to convert to macaddr".to_owned(),
             detail: None,
             hint: Some(
-                "Only addresses that have FF and FE as values in the 4th and 5th bytes from the left, for example xx:xx:xx:ff:fe:xx:xx:xx, are eligible to be converted from macaddr8 to macaddr."
+                "Only addresses that have FF and FE as values in the 4th and 5th bytes from the \
+                 left, for example xx:xx:xx:ff:fe:xx:xx:xx, are eligible to be converted from \
+                 macaddr8 to macaddr."
                     .to_owned(),
             ),
         }),

@@ -1,7 +1,7 @@
 //! Arithmetic of PostgreSQL's numeric, with the display scales that its results have.
 //!
-//! A quotient has at least 16 significant digits, a product all digits, a sum the larger scale. The functions that are not rational
-//! are in [`crate::numeric::transcendental`].
+//! A quotient has at least 16 significant digits, a product all digits, a sum the larger scale. The
+//! functions that are not rational are in [`crate::numeric::transcendental`].
 
 use bigdecimal::BigDecimal;
 use common::interrupt;
@@ -26,7 +26,8 @@ pub(crate) const WHOLE_DIGITS_MAX: i64 = 131_072;
 /// Decimal digits in a digit of PostgreSQL's base.
 const BASE_DIGITS: i64 = 4;
 
-/// A numeric as PostgreSQL keeps it: digits of base 10000, the first of which counts for 10000^weight; no zeros at either end.
+/// A numeric as PostgreSQL keeps it: digits of base 10000, the first of which counts for
+/// 10000^weight; no zeros at either end.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Base10000 {
     pub(crate) digits: Vec<u16>,
@@ -207,7 +208,9 @@ pub fn add(a: &Numeric, b: &Numeric) -> Result<Numeric, ValueError> {
             finite(a + b, scale)
         }
         (Numeric::NaN, _) | (_, Numeric::NaN) => Ok(Numeric::NaN),
-        (a, b) if is_infinite(a) && is_infinite(b) => Ok(if signum(a) == signum(b) { a.clone() } else { Numeric::NaN }),
+        (a, b) if is_infinite(a) && is_infinite(b) => {
+            Ok(if signum(a) == signum(b) { a.clone() } else { Numeric::NaN })
+        }
         (a, b) => Ok(if is_infinite(a) { a.clone() } else { b.clone() }),
     }
 }
@@ -245,7 +248,11 @@ fn first_digit(unscaled: &BigInt, scale: i64) -> (i64, i64) {
     let weight = place.div_euclid(BASE_DIGITS);
     // The number without all digits below that weight.
     let below = weight * BASE_DIGITS + scale;
-    let digit = if below >= 0 { magnitude / power_of_ten(below.unsigned_abs()) } else { magnitude * power_of_ten(below.unsigned_abs()) };
+    let digit = if below >= 0 {
+        magnitude / power_of_ten(below.unsigned_abs())
+    } else {
+        magnitude * power_of_ten(below.unsigned_abs())
+    };
     (weight, digit.to_i64().unwrap_or(0))
 }
 
@@ -429,7 +436,10 @@ pub fn factorial(n: i64) -> Result<Numeric, ValueError> {
     /// The factorial of the next number has more digits than a numeric can have.
     const LARGEST: i64 = 32_177;
     if n < 0 {
-        return Err(ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "factorial of a negative number is undefined"));
+        return Err(ValueError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "factorial of a negative number is undefined",
+        ));
     }
     if n > LARGEST {
         return Err(overflow());
@@ -478,7 +488,12 @@ pub(crate) fn estimate(a: &BigDecimal) -> f64 {
 }
 
 fn to_integer<T: TryFrom<BigInt>>(a: &Numeric, type_name: &str) -> Result<T, ValueError> {
-    let unsupported = |what: &str| Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot convert {what} to {type_name}")));
+    let unsupported = |what: &str| {
+        Err(ValueError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot convert {what} to {type_name}"),
+        ))
+    };
     let value = match a {
         Numeric::NaN => return unsupported("NaN"),
         Numeric::Infinity | Numeric::NegativeInfinity => return unsupported("infinity"),
@@ -508,8 +523,15 @@ pub fn to_int8(a: &Numeric) -> Result<i64, ValueError> {
 }
 
 /// `width_bucket(operand, low, high, count)`.
-pub fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32) -> Result<i32, ValueError> {
-    let bad = |message: &str| ValueError::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, message);
+pub fn width_bucket(
+    operand: &Numeric,
+    low: &Numeric,
+    high: &Numeric,
+    count: i32,
+) -> Result<i32, ValueError> {
+    let bad = |message: &str| {
+        ValueError::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, message)
+    };
     if count <= 0 {
         return Err(bad("count must be greater than zero"));
     }
@@ -523,7 +545,8 @@ pub fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32
         return Err(bad("lower bound cannot equal upper bound"));
     }
     let ascending = low < high;
-    let (before, at_end) = if ascending { (operand < low, operand >= high) } else { (operand > low, operand <= high) };
+    let (before, at_end) =
+        if ascending { (operand < low, operand >= high) } else { (operand > low, operand <= high) };
     if before {
         return Ok(0);
     }
@@ -535,7 +558,8 @@ pub fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32
     Ok(to_int4(&bucket)? + 1)
 }
 
-/// The size in PostgreSQL's storage format. Two bytes for sign and scale, four when they are large, and two for each four digits.
+/// The size in PostgreSQL's storage format. Two bytes for sign and scale, four when they are large,
+/// and two for each four digits.
 pub(crate) fn stored_size(number: &Numeric) -> usize {
     let Numeric::Finite(value) = number else { return 2 };
     let form = to_base_10000(value);

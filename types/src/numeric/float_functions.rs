@@ -1,4 +1,5 @@
-//! Functions over doubles, with PostgreSQL's errors at the edges: what is infinite or zero without reason is an error.
+//! Functions over doubles, with PostgreSQL's errors at the edges: what is infinite or zero without
+//! reason is an error.
 
 use common::sqlstate::SqlState;
 
@@ -31,7 +32,11 @@ fn finite_unless(result: f64, reason: bool) -> Result<f64, ValueError> {
 
 /// The square root.
 pub fn sqrt(x: f64) -> Result<f64, ValueError> {
-    if x < 0.0 { Err(bad_power("cannot take square root of a negative number")) } else { Ok(x.sqrt()) }
+    if x < 0.0 {
+        Err(bad_power("cannot take square root of a negative number"))
+    } else {
+        Ok(x.sqrt())
+    }
 }
 
 /// e to a power.
@@ -71,7 +76,9 @@ pub fn power(x: f64, y: f64) -> Result<f64, ValueError> {
         return Err(bad_power("zero raised to a negative power is undefined"));
     }
     if x < 0.0 && y.floor() != y {
-        return Err(bad_power("a negative number raised to a non-integer power yields a complex result"));
+        return Err(bad_power(
+            "a negative number raised to a non-integer power yields a complex result",
+        ));
     }
     if y.is_infinite() {
         let magnitude = x.abs();
@@ -182,7 +189,8 @@ pub fn radians(x: f64) -> Result<f64, ValueError> {
     if result == 0.0 && x != 0.0 { Err(underflow()) } else { Ok(result) }
 }
 
-// The functions of degrees are exact at the angles whose values are: each is scaled so that it is right at 30, 45 or 60 degrees.
+// The functions of degrees are exact at the angles whose values are: each is scaled so that it is
+// right at 30, 45 or 60 degrees.
 
 fn sine_to_30(x: f64) -> f64 {
     (x * RADIANS_PER_DEGREE).sin() / (30.0 * RADIANS_PER_DEGREE).sin() / 2.0
@@ -250,11 +258,19 @@ pub fn cotd(x: f64) -> f64 {
 }
 
 fn first_arcsine(x: f64) -> f64 {
-    if x <= 0.5 { x.asin() / 0.5_f64.asin() * 30.0 } else { 90.0 - x.acos() / 0.5_f64.acos() * 60.0 }
+    if x <= 0.5 {
+        x.asin() / 0.5_f64.asin() * 30.0
+    } else {
+        90.0 - x.acos() / 0.5_f64.acos() * 60.0
+    }
 }
 
 fn first_arccosine(x: f64) -> f64 {
-    if x <= 0.5 { 90.0 - x.asin() / 0.5_f64.asin() * 30.0 } else { x.acos() / 0.5_f64.acos() * 60.0 }
+    if x <= 0.5 {
+        90.0 - x.asin() / 0.5_f64.asin() * 30.0
+    } else {
+        x.acos() / 0.5_f64.acos() * 60.0
+    }
 }
 
 /// The angle of a sine, in degrees.
@@ -279,7 +295,9 @@ pub fn atan2d(y: f64, x: f64) -> f64 {
 
 /// `width_bucket(operand, low, high, count)`.
 pub fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> Result<i32, ValueError> {
-    let bad = |message: &str| ValueError::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, message);
+    let bad = |message: &str| {
+        ValueError::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, message)
+    };
     if count <= 0 {
         return Err(bad("count must be greater than zero"));
     }
@@ -292,7 +310,11 @@ pub fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> Result<i32
     if low == high {
         return Err(bad("lower bound cannot equal upper bound"));
     }
-    let (before, behind) = if low < high { (operand < low, operand >= high) } else { (operand > low, operand <= high) };
+    let (before, behind) = if low < high {
+        (operand < low, operand >= high)
+    } else {
+        (operand > low, operand <= high)
+    };
     if before {
         return Ok(0);
     }

@@ -14,13 +14,17 @@ pub fn parse_integer<T: TryFrom<i64>>(text: &str, type_name: &str) -> Result<T, 
     let digits = trim(text);
     let unsigned = digits.strip_prefix(['+', '-']).unwrap_or(digits);
     let junk = unsigned.trim_start_matches(|c: char| c.is_ascii_digit());
-    let value = digits[..digits.len() - junk.len()].parse::<i64>().ok().and_then(|v| T::try_from(v).ok());
+    let value =
+        digits[..digits.len() - junk.len()].parse::<i64>().ok().and_then(|v| T::try_from(v).ok());
     // Too many digits are told of before what follows them.
     if junk == unsigned || !junk.is_empty() && value.is_some() {
         return Err(ValueError::syntax(type_name, text));
     }
     value.ok_or_else(|| {
-        ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type {type_name}"))
+        ValueError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("value \"{text}\" is out of range for type {type_name}"),
+        )
     })
 }
 
@@ -30,11 +34,19 @@ pub(crate) fn parse_oid(text: &str) -> Result<u32, ValueError> {
     u32::try_from(value)
         .ok()
         .or_else(|| i32::try_from(value).ok().map(i32::cast_unsigned))
-        .ok_or_else(|| ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type oid")))
+        .ok_or_else(|| {
+            ValueError::new(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                format!("value \"{text}\" is out of range for type oid"),
+            )
+        })
 }
 
 fn float_out_of_range(text: &str, type_name: &str) -> ValueError {
-    ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("\"{text}\" is out of range for type {type_name}"))
+    ValueError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        format!("\"{text}\" is out of range for type {type_name}"),
+    )
 }
 
 /// Whether a text is a number in the decimal form, and not only a word that Rust takes for one.
@@ -68,7 +80,9 @@ pub fn parse_float8(text: &str) -> Result<f64, ValueError> {
 pub fn parse_float4(text: &str) -> Result<f32, ValueError> {
     let number = trim(text);
     if !is_decimal(number) {
-        return special_float(number).map(|v| v as f32).ok_or_else(|| ValueError::syntax("real", text));
+        return special_float(number)
+            .map(|v| v as f32)
+            .ok_or_else(|| ValueError::syntax("real", text));
     }
     let value: f32 = number.parse().map_err(|_| ValueError::syntax("real", text))?;
     if value.is_infinite() || value == 0.0 && is_nonzero(number) {
@@ -86,8 +100,14 @@ fn hexadecimal_float(text: &str) -> Option<f64> {
     if whole.len() + fraction.len() == 0 {
         return None;
     }
-    let value = whole.chars().chain(fraction.chars()).try_fold(0.0, |sum, c| Some(sum * 16.0 + f64::from(c.to_digit(16)?)))?;
-    let shift = exponent.parse::<i32>().ok()?.checked_sub(i32::try_from(fraction.len()).ok()?.checked_mul(4)?)?;
+    let value = whole
+        .chars()
+        .chain(fraction.chars())
+        .try_fold(0.0, |sum, c| Some(sum * 16.0 + f64::from(c.to_digit(16)?)))?;
+    let shift = exponent
+        .parse::<i32>()
+        .ok()?
+        .checked_sub(i32::try_from(fraction.len()).ok()?.checked_mul(4)?)?;
     let value = value * 2.0_f64.powi(shift);
     Some(if text.starts_with('-') { -value } else { value })
 }
@@ -104,7 +124,8 @@ fn special_float(text: &str) -> Option<f64> {
 /// A numeric without a modifier.
 pub fn parse_numeric(text: &str) -> Result<Numeric, ValueError> {
     let number = trim(text);
-    let overflows = || ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format");
+    let overflows =
+        || ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format");
     let value: Numeric = match number.parse() {
         Ok(value) => value,
         Err(_) if has_huge_exponent(number) => return Err(overflows()),
@@ -112,7 +133,9 @@ pub fn parse_numeric(text: &str) -> Result<Numeric, ValueError> {
     };
     if let Numeric::Finite(finite) = &value {
         let scale = finite.fractional_digit_count();
-        if scale > i64::from(MAX_DISPLAY_SCALE) || crate::numeric::decimal::whole_digits(finite) > NUMERIC_WHOLE_DIGITS_MAX as i64 {
+        if scale > i64::from(MAX_DISPLAY_SCALE)
+            || crate::numeric::decimal::whole_digits(finite) > NUMERIC_WHOLE_DIGITS_MAX as i64
+        {
             return Err(overflows());
         }
     }
@@ -123,5 +146,7 @@ pub fn parse_numeric(text: &str) -> Result<Numeric, ValueError> {
 fn has_huge_exponent(text: &str) -> bool {
     let Some((mantissa, exponent)) = text.split_once(['e', 'E']) else { return false };
     let digits = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-    mantissa.parse::<Numeric>().is_ok() && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
+    mantissa.parse::<Numeric>().is_ok()
+        && !digits.is_empty()
+        && digits.bytes().all(|b| b.is_ascii_digit())
 }

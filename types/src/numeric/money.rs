@@ -9,16 +9,27 @@ const SYMBOL: &str = "$";
 /// Digits behind the point.
 const FRACTION: usize = 2;
 
-/// Reads an amount: a prefix with the sign and the currency symbol, a number in which commas are ignored, and a suffix that may hold the sign too.
+/// Reads an amount: a prefix with the sign and the currency symbol, a number in which commas are
+/// ignored, and a suffix that may hold the sign too.
 pub fn parse(text: &str) -> Result<i64, ValueError> {
-    let overflow = || ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type money"));
+    let overflow = || {
+        ValueError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("value \"{text}\" is out of range for type money"),
+        )
+    };
     let signed = after_symbol(text);
-    let (cents, suffix) = leading_cents(after_symbol(signed.strip_prefix(['+', '-', '(']).unwrap_or(signed)));
+    let (cents, suffix) =
+        leading_cents(after_symbol(signed.strip_prefix(['+', '-', '(']).unwrap_or(signed)));
     let negative = 0_i64.checked_sub_unsigned(cents).ok_or_else(overflow)?;
     if !suffix.bytes().all(|byte| b"+-)$".contains(&byte) || is_space(byte)) {
         return Err(ValueError::syntax("money", text));
     }
-    if signed.starts_with(['-', '(']) || suffix.contains('-') { Ok(negative) } else { negative.checked_neg().ok_or_else(overflow) }
+    if signed.starts_with(['-', '(']) || suffix.contains('-') {
+        Ok(negative)
+    } else {
+        negative.checked_neg().ok_or_else(overflow)
+    }
 }
 
 /// The text after an optional currency symbol and the whitespace around it.
@@ -29,7 +40,8 @@ fn after_symbol(text: &str) -> &str {
 
 /// The number at the start of a text in cents, rounded half up and saturating, and the rest.
 fn leading_cents(text: &str) -> (u64, &str) {
-    let (whole, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(text.len()));
+    let (whole, rest) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(text.len()));
     let mut fraction = [b'0'; FRACTION];
     let mut rest = match rest.strip_prefix('.') {
         Some(rest) => rest.trim_start_matches(','),
@@ -41,9 +53,13 @@ fn leading_cents(text: &str) -> (u64, &str) {
         }
     }
     let digits = whole.bytes().filter(u8::is_ascii_digit).chain(fraction);
-    let cents = digits.fold(0_u64, |sum, digit| sum.saturating_mul(10).saturating_add(u64::from(digit - b'0')));
+    let cents = digits
+        .fold(0_u64, |sum, digit| sum.saturating_mul(10).saturating_add(u64::from(digit - b'0')));
     let rounds_up = rest.starts_with(['5', '6', '7', '8', '9']);
-    (cents.saturating_add(u64::from(rounds_up)), rest.trim_start_matches(|c: char| c.is_ascii_digit()))
+    (
+        cents.saturating_add(u64::from(rounds_up)),
+        rest.trim_start_matches(|c: char| c.is_ascii_digit()),
+    )
 }
 
 /// Appends the text of an amount.
@@ -86,9 +102,11 @@ const SMALL: [&str; 20] = [
     "eighteen",
     "nineteen",
 ];
-const TENS: [&str; 10] = ["", "", "twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety"];
+const TENS: [&str; 10] =
+    ["", "", "twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety"];
 /// The groups of three digits, the largest first.
-const GROUPS: [(&str, u32); 5] = [("quadrillion", 5), ("trillion", 4), ("billion", 3), ("million", 2), ("thousand", 1)];
+const GROUPS: [(&str, u32); 5] =
+    [("quadrillion", 5), ("trillion", 4), ("billion", 3), ("million", 2), ("thousand", 1)];
 
 fn below_hundred(number: u64) -> String {
     match (number / 10, number % 10) {
@@ -104,7 +122,9 @@ fn below_thousand(number: u64) -> String {
     match (hundreds, rest) {
         (0, rest) => below_hundred(rest),
         (hundreds, 0) => format!("{} hundred", SMALL[hundreds as usize]),
-        (hundreds, 1..20) => format!("{} hundred and {}", SMALL[hundreds as usize], below_hundred(rest)),
+        (hundreds, 1..20) => {
+            format!("{} hundred and {}", SMALL[hundreds as usize], below_hundred(rest))
+        }
         (hundreds, rest) => format!("{} hundred {}", SMALL[hundreds as usize], below_hundred(rest)),
     }
 }
@@ -124,7 +144,12 @@ pub fn words(amount: i64) -> String {
         text.push_str(&below_thousand(dollars % 1000));
     }
     let unit = |count: u64, one: &str| if count == 1 { one.to_owned() } else { format!("{one}s") };
-    text.push_str(&format!(" {} and {} {}", unit(dollars, "dollar"), below_hundred(cents), unit(cents, "cent")));
+    text.push_str(&format!(
+        " {} and {} {}",
+        unit(dollars, "dollar"),
+        below_hundred(cents),
+        unit(cents, "cent")
+    ));
     let (first, rest) = text.split_at(1);
     format!("{}{rest}", first.to_uppercase())
 }

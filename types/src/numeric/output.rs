@@ -57,14 +57,18 @@ pub fn write_numeric(value: &Numeric, out: &mut Vec<u8>) {
     put_digits(unscaled.magnitude().to_str_radix(10).as_bytes(), scale, out);
 }
 
-/// Appends a double: the shortest digits that read back as the same value when `extra_float_digits` is above 0, else 15 plus that many.
+/// Appends a double: the shortest digits that read back as the same value when `extra_float_digits`
+/// is above 0, else 15 plus that many.
 pub fn format_float8(value: f64, extra_float_digits: i32, out: &mut Vec<u8>) {
     if put_special_float(value, out) {
         return;
     }
     if extra_float_digits > 0 {
         // Whole numbers up to here print as integers do.
-        if value.trunc() == value && value.abs() < 1e15 && (value != 0.0 || value.is_sign_positive()) {
+        if value.trunc() == value
+            && value.abs() < 1e15
+            && (value != 0.0 || value.is_sign_positive())
+        {
             return put_integer(value as i64, out);
         }
         return put_shortest(value, f64::MANTISSA_DIGITS, FLOAT8_DIGITS, out);
@@ -85,10 +89,17 @@ pub fn format_float4(value: f32, extra_float_digits: i32, out: &mut Vec<u8>) {
     put_decimal(&format!("{value:.*e}", (digits - 1) as usize), digits, out);
 }
 
-/// Appends the shortest decimal that is nearer to a float than to any other. One that lies midway between two would be read back as the even one, but
-/// PostgreSQL does not write it: 1e23 is `9.999999999999999e+22`.
-fn put_shortest<F: ryu::Float + std::str::FromStr + Into<f64>>(value: F, mantissa_bits: u32, limit: i32, out: &mut Vec<u8>) {
-    /// Midpoints are short only where they are whole, and have the fives of their power of ten in the mantissa.
+/// Appends the shortest decimal that is nearer to a float than to any other. One that lies midway
+/// between two would be read back as the even one, but PostgreSQL does not write it: 1e23 is
+/// `9.999999999999999e+22`.
+fn put_shortest<F: ryu::Float + std::str::FromStr + Into<f64>>(
+    value: F,
+    mantissa_bits: u32,
+    limit: i32,
+    out: &mut Vec<u8>,
+) {
+    /// Midpoints are short only where they are whole, and have the fives of their power of ten in
+    /// the mantissa.
     const MIDWAY_MAX: f64 = 1e41;
     let (mut buffer, wide): (_, f64) = (ryu::Buffer::new(), value.into());
     let shortest = buffer.format_finite(value);
@@ -97,8 +108,11 @@ fn put_shortest<F: ryu::Float + std::str::FromStr + Into<f64>>(value: F, mantiss
     }
     let is_inside = |text: &str| {
         let step = bigdecimal::BigDecimal::new(1.into(), 1);
-        let reads_back = |near: bigdecimal::BigDecimal| near.to_string().parse::<F>().is_ok_and(|read| read.into() == wide);
-        text.parse::<bigdecimal::BigDecimal>().is_ok_and(|exact| reads_back(&exact - &step) && reads_back(exact + step))
+        let reads_back = |near: bigdecimal::BigDecimal| {
+            near.to_string().parse::<F>().is_ok_and(|read| read.into() == wide)
+        };
+        text.parse::<bigdecimal::BigDecimal>()
+            .is_ok_and(|exact| reads_back(&exact - &step) && reads_back(exact + step))
     };
     let longer = (0..=FLOAT8_DIGITS as usize + 1).map(|digits| format!("{wide:.digits$e}"));
     let inside = std::iter::once(shortest.to_owned()).chain(longer).find(|text| is_inside(text));
@@ -116,7 +130,8 @@ fn put_special_float(value: f64, out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// Lays out a decimal as C's `%g` does: plain when its exponent is from -4 to `limit` - 1, else with an exponent of two digits.
+/// Lays out a decimal as C's `%g` does: plain when its exponent is from -4 to `limit` - 1, else
+/// with an exponent of two digits.
 fn put_decimal(text: &str, limit: i32, out: &mut Vec<u8>) {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     if unsigned.len() != text.len() {

@@ -20,7 +20,8 @@ pub fn pretty(size: i64) -> String {
     pretty_numeric(&Numeric::from(size))
 }
 
-/// `pg_size_pretty(numeric)`: in the smallest unit of which it has fewer than 10240, rounded half away from zero. Bytes are not rounded.
+/// `pg_size_pretty(numeric)`: in the smallest unit of which it has fewer than 10240, rounded half
+/// away from zero. Bytes are not rounded.
 pub fn pretty_numeric(size: &Numeric) -> String {
     const LARGEST: usize = UNITS.len() - 1;
     let Numeric::Finite(value) = size else { return format!("{size} {}", UNITS[LARGEST]) };
@@ -29,7 +30,9 @@ pub fn pretty_numeric(size: &Numeric) -> String {
     }
     let (bytes, _) = value.with_scale(0).into_bigint_and_scale();
     let count = |unit: usize| divide_rounded(&bytes, &BigInt::from(1_u64 << (10 * unit)));
-    let unit = (1..LARGEST).find(|unit| count(*unit).abs() < BigInt::from(PER_UNIT_MAX)).unwrap_or(LARGEST);
+    let unit = (1..LARGEST)
+        .find(|unit| count(*unit).abs() < BigInt::from(PER_UNIT_MAX))
+        .unwrap_or(LARGEST);
     format!("{} {}", count(unit), UNITS[unit])
 }
 
@@ -41,15 +44,21 @@ pub fn bytes(text: &str) -> Result<i64, ValueError> {
         return Err(invalid(text));
     }
     let Numeric::Finite(value) = parse_numeric(number)? else { return Err(invalid(text)) };
-    let unit = trimmed[number.len()..].trim_start_matches(|c: char| c.is_ascii() && is_space(c as u8));
+    let unit =
+        trimmed[number.len()..].trim_start_matches(|c: char| c.is_ascii() && is_space(c as u8));
     let power = if unit.is_empty() {
         0
     } else {
-        UNITS.iter().position(|name| name.eq_ignore_ascii_case(unit)).ok_or_else(|| ValueError::Other {
-            sqlstate: SqlState::INVALID_PARAMETER_VALUE,
-            message: format!("invalid size: \"{text}\""),
-            detail: Some(format!("Invalid size unit: \"{unit}\".")),
-            hint: Some("Valid units are \"bytes\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".".to_owned()),
+        UNITS.iter().position(|name| name.eq_ignore_ascii_case(unit)).ok_or_else(|| {
+            ValueError::Other {
+                sqlstate: SqlState::INVALID_PARAMETER_VALUE,
+                message: format!("invalid size: \"{text}\""),
+                detail: Some(format!("Invalid size unit: \"{unit}\".")),
+                hint: Some(
+                    "Valid units are \"bytes\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\"."
+                        .to_owned(),
+                ),
+            }
         })?
     };
     let total = value * BigDecimal::from(1_u64 << (10 * power));
@@ -65,7 +74,9 @@ fn invalid(text: &str) -> ValueError {
 /// The number that a text begins with, with its sign and exponent.
 fn number_prefix(text: &str) -> &str {
     let bytes = text.as_bytes();
-    let digits = |from: usize| bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count();
+    let digits = |from: usize| {
+        bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count()
+    };
     let mut end = usize::from(matches!(bytes.first(), Some(b'+' | b'-')));
     end += digits(end);
     if bytes.get(end) == Some(&b'.') {

@@ -1,7 +1,7 @@
 //! Roots, powers, exponentials and logarithms of numeric, to as many digits as PostgreSQL gives.
 //!
-//! Irrational values are computed in binary fixed point, [`Fixed`], with [`GUARD_BITS`] more bits than the result shows, and rounded
-//! once at the end.
+//! Irrational values are computed in binary fixed point, [`Fixed`], with [`GUARD_BITS`] more bits
+//! than the result shows, and rounded once at the end.
 
 use bigdecimal::BigDecimal;
 use common::numeric::Numeric;
@@ -11,8 +11,9 @@ use num_traits::{One, Signed, ToPrimitive, Zero};
 
 use crate::error::ValueError;
 use crate::numeric::decimal::{
-    MAX_RESULT_SCALE, MIN_SIGNIFICANT_DIGITS, WHOLE_DIGITS_MAX, digit_count, divide_rounded, estimate, finite, overflow, parts,
-    power_of_ten, quotient, rescaled, signum, step_on, to_base_10000, whole_digits,
+    MAX_RESULT_SCALE, MIN_SIGNIFICANT_DIGITS, WHOLE_DIGITS_MAX, digit_count, divide_rounded,
+    estimate, finite, overflow, parts, power_of_ten, quotient, rescaled, signum, step_on,
+    to_base_10000, whole_digits,
 };
 
 /// Bits that are computed and not shown.
@@ -60,11 +61,16 @@ impl Fixed {
     }
 
     fn with_bits(&self, bits: u64) -> Self {
-        let mantissa = if bits >= self.bits { &self.mantissa << (bits - self.bits) } else { &self.mantissa >> (self.bits - bits) };
+        let mantissa = if bits >= self.bits {
+            &self.mantissa << (bits - self.bits)
+        } else {
+            &self.mantissa >> (self.bits - bits)
+        };
         Self { mantissa, bits }
     }
 
-    /// 2 × atanh: the sum of z^k / k over the odd k, twice. Converges for |z| < 1, fast for small ones.
+    /// 2 × atanh: the sum of z^k / k over the odd k, twice. Converges for |z| < 1, fast for small
+    /// ones.
     fn twice_atanh(&self) -> Self {
         let square = self.times(self);
         let mut power = self.clone();
@@ -82,7 +88,8 @@ impl Fixed {
         }
     }
 
-    /// 18 atanh(1/26) − 2 atanh(1/4801) + 8 atanh(1/8749), whose terms are divided by small numbers only.
+    /// 18 atanh(1/26) − 2 atanh(1/4801) + 8 atanh(1/8749), whose terms are divided by small numbers
+    /// only.
     fn ln_2(bits: u64) -> Self {
         let atanh_of_inverse = |n: u32| {
             let mut power = (BigInt::one() << bits) / n;
@@ -95,18 +102,21 @@ impl Fixed {
             }
             sum
         };
-        let mantissa = atanh_of_inverse(26) * 18 - atanh_of_inverse(4_801) * 2 + atanh_of_inverse(8_749) * 8;
+        let mantissa =
+            atanh_of_inverse(26) * 18 - atanh_of_inverse(4_801) * 2 + atanh_of_inverse(8_749) * 8;
         Self { mantissa, bits }
     }
 
-    /// The natural logarithm of `above / below`, both positive, which may be as small or large as it wants.
+    /// The natural logarithm of `above / below`, both positive, which may be as small or large as
+    /// it wants.
     fn ln_of_fraction(above: &BigInt, below: &BigInt, bits: u64) -> Self {
         let signed = |bits: u64| i64::try_from(bits).unwrap_or(i64::MAX);
         let one = BigInt::one() << bits;
         // The fraction is y × 2^shift with y near 1.
         let near_one = |shift: i64| {
             let up = signed(bits) - shift;
-            let above = if up >= 0 { above << up.unsigned_abs() } else { above >> up.unsigned_abs() };
+            let above =
+                if up >= 0 { above << up.unsigned_abs() } else { above >> up.unsigned_abs() };
             divide_rounded(&above, below)
         };
         let mut shift = signed(above.bits()) - signed(below.bits());
@@ -119,14 +129,19 @@ impl Fixed {
         }
         let z = Self { mantissa: ((&y - &one) << bits) / (&y + &one), bits };
         let rest = z.twice_atanh();
-        let mantissa = if shift == 0 { rest.mantissa } else { rest.mantissa + Self::ln_2(bits).mantissa * shift };
+        let mantissa = if shift == 0 {
+            rest.mantissa
+        } else {
+            rest.mantissa + Self::ln_2(bits).mantissa * shift
+        };
         Self { mantissa, bits }
     }
 
     /// e to this power; the result keeps the bits after the point.
     fn exp(&self) -> Self {
         // Squaring loses bits, and a large result needs more before the point.
-        let magnitude = (self.mantissa.abs() >> self.bits).to_u64().unwrap_or(u64::MAX).min(1 << 20);
+        let magnitude =
+            (self.mantissa.abs() >> self.bits).to_u64().unwrap_or(u64::MAX).min(1 << 20);
         let bits = self.bits + magnitude * 2 + 64;
         let exponent = self.with_bits(bits);
         let ln_2 = Self::ln_2(bits);
@@ -149,7 +164,11 @@ impl Fixed {
             step_on(&power.mantissa);
             power = power.times(&power);
         }
-        let mantissa = if twos >= 0 { power.mantissa << twos.unsigned_abs() } else { power.mantissa >> twos.unsigned_abs() };
+        let mantissa = if twos >= 0 {
+            power.mantissa << twos.unsigned_abs()
+        } else {
+            power.mantissa >> twos.unsigned_abs()
+        };
         Self { mantissa, bits }.with_bits(self.bits)
     }
 }
@@ -166,7 +185,9 @@ fn bad_logarithm(message: &str) -> ValueError {
 pub fn sqrt(a: &Numeric) -> Result<Numeric, ValueError> {
     let value = match a {
         Numeric::NaN | Numeric::Infinity => return Ok(a.clone()),
-        a if signum(a) < 0 => return Err(bad_power("cannot take square root of a negative number")),
+        a if signum(a) < 0 => {
+            return Err(bad_power("cannot take square root of a negative number"));
+        }
         Numeric::Finite(value) => value,
         Numeric::NegativeInfinity => return Ok(Numeric::NaN),
     };
@@ -189,7 +210,9 @@ pub fn exp(a: &Numeric) -> Result<Numeric, ValueError> {
     };
     let exponent = estimate(value);
     let weight = (exponent * LOG10_E).clamp(-EXPONENT_MAX, EXPONENT_MAX) as i64;
-    let scale = (MIN_SIGNIFICANT_DIGITS - weight).max(value.fractional_digit_count()).clamp(0, MAX_RESULT_SCALE);
+    let scale = (MIN_SIGNIFICANT_DIGITS - weight)
+        .max(value.fractional_digit_count())
+        .clamp(0, MAX_RESULT_SCALE);
     exp_at(value, exponent, scale)
 }
 
@@ -201,10 +224,13 @@ fn exp_at(value: &BigDecimal, exponent: f64, scale: i64) -> Result<Numeric, Valu
     finite(Fixed::of(value, bits_for(scale + whole)).exp().to_decimal(scale), scale)
 }
 
-/// The order of magnitude of a positive number's natural logarithm. It determines the scale of results, so it is part of their definition:
+/// The order of magnitude of a positive number's natural logarithm. It determines the scale of
+/// results, so it is part of their definition:
 ///
-/// - within 0.1 of 1, where ln x is about x - 1, the exponent of that difference in scientific notation;
-/// - elsewhere log10 |ln x|, rounded towards zero, with x truncated after its second group of four digits (groups are aligned at the point).
+/// - within 0.1 of 1, where ln x is about x - 1, the exponent of that difference in scientific
+///   notation;
+/// - elsewhere log10 |ln x|, rounded towards zero, with x truncated after its second group of four
+///   digits (groups are aligned at the point).
 fn ln_magnitude(value: &BigDecimal) -> i64 {
     let exponent = |of: &BigDecimal| if of.is_zero() { 0 } else { whole_digits(of) - 1 };
     let distance = (value - BigDecimal::one()).abs();
@@ -229,7 +255,9 @@ fn positive(a: &Numeric) -> Result<(), ValueError> {
 pub fn ln(a: &Numeric) -> Result<Numeric, ValueError> {
     positive(a)?;
     let Numeric::Finite(value) = a else { return Ok(a.clone()) };
-    let scale = (MIN_SIGNIFICANT_DIGITS - ln_magnitude(value)).max(value.fractional_digit_count()).clamp(0, MAX_RESULT_SCALE);
+    let scale = (MIN_SIGNIFICANT_DIGITS - ln_magnitude(value))
+        .max(value.fractional_digit_count())
+        .clamp(0, MAX_RESULT_SCALE);
     finite(fixed_ln(value, scale).to_decimal(scale), scale)
 }
 
@@ -285,7 +313,9 @@ pub fn pow(a: &Numeric, b: &Numeric) -> Result<Numeric, ValueError> {
     }
     let whole = whole_number(y);
     if base_sign < 0 && whole.is_none() {
-        return Err(bad_power("a negative number raised to a non-integer power yields a complex result"));
+        return Err(bad_power(
+            "a negative number raised to a non-integer power yields a complex result",
+        ));
     }
     if let Some(exponent) = whole.as_ref().and_then(ToPrimitive::to_i32) {
         let scale = x.fractional_digit_count().clamp(MIN_SIGNIFICANT_DIGITS, MAX_RESULT_SCALE);
@@ -321,7 +351,9 @@ fn special_pow(a: &Numeric, b: &Numeric) -> Result<Numeric, ValueError> {
     }
     let fraction_in_exponent = matches!(b, Numeric::Finite(y) if whole_number(y).is_none());
     if base_sign < 0 && fraction_in_exponent {
-        return Err(bad_power("a negative number raised to a non-integer power yields a complex result"));
+        return Err(bad_power(
+            "a negative number raised to a non-integer power yields a complex result",
+        ));
     }
     if *a == one || exponent_sign == 0 {
         return Ok(one);
@@ -334,7 +366,11 @@ fn special_pow(a: &Numeric, b: &Numeric) -> Result<Numeric, ValueError> {
         if magnitude == one {
             return Ok(one);
         }
-        return Ok(if (magnitude > one) == (exponent_sign > 0) { Numeric::Infinity } else { Numeric::zero() });
+        return Ok(if (magnitude > one) == (exponent_sign > 0) {
+            Numeric::Infinity
+        } else {
+            Numeric::zero()
+        });
     }
     // Only the base is infinite.
     if exponent_sign < 0 {
@@ -373,15 +409,20 @@ fn whole_pow(base: &BigDecimal, exponent: i32, scale: i64) -> Result<Numeric, Va
     if digits as f64 * f64::from(exponent.unsigned_abs()) <= EXACT_DIGITS_MAX {
         let power = unscaled.pow(exponent.unsigned_abs());
         let power_scale = base_scale * i64::from(exponent.unsigned_abs());
-        let value =
-            if exponent >= 0 { rescaled(power, power_scale, scale) } else { quotient((&BigInt::one(), 0), (&power, power_scale), scale) };
+        let value = if exponent >= 0 {
+            rescaled(power, power_scale, scale)
+        } else {
+            quotient((&BigInt::one(), 0), (&power, power_scale), scale)
+        };
         return finite(value, scale);
     }
     // Multiplied with as many bits as the result shows; each squaring doubles the error.
     let kept = bits_for(scale + weight.max(0.0) as i64);
-    let power = Floating { mantissa: unscaled.clone(), exponent: 0 }.power(exponent.unsigned_abs(), kept);
+    let power =
+        Floating { mantissa: unscaled.clone(), exponent: 0 }.power(exponent.unsigned_abs(), kept);
     let base_power = BigInt::from(10).pow(u32::try_from(base_scale).unwrap_or(u32::MAX));
-    let divisor = Floating { mantissa: base_power, exponent: 0 }.power(exponent.unsigned_abs(), kept);
+    let divisor =
+        Floating { mantissa: base_power, exponent: 0 }.power(exponent.unsigned_abs(), kept);
     let (above, below) = if exponent >= 0 { (power, divisor) } else { (divisor, power) };
     finite(above.over(&below, kept).to_decimal(scale), scale)
 }
@@ -396,17 +437,27 @@ struct Floating {
 impl Floating {
     fn cut(self, bits: u64) -> Self {
         let surplus = self.mantissa.bits().saturating_sub(bits);
-        Self { mantissa: self.mantissa >> surplus, exponent: self.exponent + i64::try_from(surplus).unwrap_or(i64::MAX) }
+        Self {
+            mantissa: self.mantissa >> surplus,
+            exponent: self.exponent + i64::try_from(surplus).unwrap_or(i64::MAX),
+        }
     }
 
     fn times(&self, other: &Self, bits: u64) -> Self {
-        Self { mantissa: &self.mantissa * &other.mantissa, exponent: self.exponent + other.exponent }.cut(bits)
+        Self {
+            mantissa: &self.mantissa * &other.mantissa,
+            exponent: self.exponent + other.exponent,
+        }
+        .cut(bits)
     }
 
     fn over(&self, other: &Self, bits: u64) -> Self {
         let shift = (bits + other.mantissa.bits()).saturating_sub(self.mantissa.bits());
         let mantissa = (&self.mantissa << shift) / &other.mantissa;
-        Self { mantissa, exponent: self.exponent - other.exponent - i64::try_from(shift).unwrap_or(i64::MAX) }
+        Self {
+            mantissa,
+            exponent: self.exponent - other.exponent - i64::try_from(shift).unwrap_or(i64::MAX),
+        }
     }
 
     fn power(self, mut exponent: u32, bits: u64) -> Self {
@@ -429,7 +480,11 @@ impl Floating {
     fn to_decimal(&self, scale: i64) -> BigInt {
         let scaled = &self.mantissa * ten_to(scale);
         let places = self.exponent.unsigned_abs();
-        if self.exponent >= 0 { scaled << places } else { divide_rounded(&scaled, &(BigInt::one() << places)) }
+        if self.exponent >= 0 {
+            scaled << places
+        } else {
+            divide_rounded(&scaled, &(BigInt::one() << places))
+        }
     }
 }
 
@@ -446,7 +501,11 @@ fn real_pow(base: &BigDecimal, exponent: &BigDecimal) -> Result<Numeric, ValueEr
     let (product, product_scale) = parts(&(logarithm * exponent));
     let approximate = estimate(&BigDecimal::new(rescaled(product, product_scale, places), places));
     if approximate.abs() > EXPONENT_MAX * 3.01 {
-        return if approximate > 0.0 { Err(overflow()) } else { finite(BigInt::zero(), MAX_RESULT_SCALE) };
+        return if approximate > 0.0 {
+            Err(overflow())
+        } else {
+            finite(BigInt::zero(), MAX_RESULT_SCALE)
+        };
     }
     let weight = (approximate * LOG10_E) as i64;
     let scale = (MIN_SIGNIFICANT_DIGITS - weight)

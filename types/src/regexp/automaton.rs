@@ -1,7 +1,7 @@
 //! All places that a part of a regular expression can reach from one place, forwards or backwards.
 //!
-//! The `regex` crates answer one match, and know no lookaround; [`crate::regexp::groups`] has to choose among all. A back reference stands here for whatever
-//! its group could match.
+//! The `regex` crates answer one match, and know no lookaround; [`crate::regexp::groups`] has to
+//! choose among all. A back reference stands here for whatever its group could match.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -58,22 +58,51 @@ enum State {
 
 impl Automaton {
     /// Of parts that follow each other.
-    pub(crate) fn new(parts: &[Node], direction: Direction, budget: &Budget) -> Result<Self, ValueError> {
+    pub(crate) fn new(
+        parts: &[Node],
+        direction: Direction,
+        budget: &Budget,
+    ) -> Result<Self, ValueError> {
         let mut automaton = Self { states: vec![State::Accept], entry: ACCEPT, direction };
         automaton.entry = automaton.add_all(parts, ACCEPT, budget)?;
         Ok(automaton)
     }
 
-    /// The bytes of `text`, from `from` to `limit`, where a match from `from` ends; the nearest first.
-    pub(crate) fn ends<'a>(&'a self, text: &'a str, from: usize, limit: usize, budget: &'a Budget) -> Ends<'a> {
+    /// The bytes of `text`, from `from` to `limit`, where a match from `from` ends; the nearest
+    /// first.
+    pub(crate) fn ends<'a>(
+        &'a self,
+        text: &'a str,
+        from: usize,
+        limit: usize,
+        budget: &'a Budget,
+    ) -> Ends<'a> {
         let seen = vec![usize::MAX; self.states.len()];
-        Ends { automaton: self, text, at: from, limit, budget, waiting: vec![self.entry], following: Vec::new(), seen }
+        Ends {
+            automaton: self,
+            text,
+            at: from,
+            limit,
+            budget,
+            waiting: vec![self.entry],
+            following: Vec::new(),
+            seen,
+        }
     }
 
-    fn add_all(&mut self, parts: &[Node], next: usize, budget: &Budget) -> Result<usize, ValueError> {
+    fn add_all(
+        &mut self,
+        parts: &[Node],
+        next: usize,
+        budget: &Budget,
+    ) -> Result<usize, ValueError> {
         match self.direction {
-            Direction::Forward => parts.iter().try_rfold(next, |next, part| self.add(part, next, budget)),
-            Direction::Backward => parts.iter().try_fold(next, |next, part| self.add(part, next, budget)),
+            Direction::Forward => {
+                parts.iter().try_rfold(next, |next, part| self.add(part, next, budget))
+            }
+            Direction::Backward => {
+                parts.iter().try_fold(next, |next, part| self.add(part, next, budget))
+            }
         }
     }
 
@@ -82,28 +111,42 @@ impl Automaton {
         budget.spend(1)?;
         let state = match node {
             Node::Atom(class) => State::Character(Arc::clone(class), next),
-            Node::Place(place) => State::Place(Look::from_repr(place.as_repr()).ok_or_else(too_complex)?, next),
+            Node::Place(place) => {
+                State::Place(Look::from_repr(place.as_repr()).ok_or_else(too_complex)?, next)
+            }
             Node::Look { ahead, negated, inner } => {
                 let direction = if *ahead { Direction::Forward } else { Direction::Backward };
-                State::Look { inner: Box::new(Self::new(std::slice::from_ref(inner), direction, budget)?), negated: *negated, next }
+                State::Look {
+                    inner: Box::new(Self::new(std::slice::from_ref(inner), direction, budget)?),
+                    negated: *negated,
+                    next,
+                }
             }
-            Node::Branches(branches) => {
-                State::Fork(branches.iter().map(|branch| self.add(branch, next, budget)).collect::<Result<_, _>>()?)
+            Node::Branches(branches) => State::Fork(
+                branches
+                    .iter()
+                    .map(|branch| self.add(branch, next, budget))
+                    .collect::<Result<_, _>>()?,
+            ),
+            Node::Group { inner, .. } | Node::BackReference { like: inner, .. } => {
+                return self.add(inner, next, budget);
             }
-            Node::Group { inner, .. } | Node::BackReference { like: inner, .. } => return self.add(inner, next, budget),
             Node::Sequence(parts) => return self.add_all(parts, next, budget),
             Node::Repeat { inner, count, .. } => {
                 let optional = match count.most {
                     Some(most) => (count.least..most).try_fold(next, |further, _| {
-                        self.add(inner, further, budget).map(|once| self.push(State::Fork(vec![once, next])))
+                        self.add(inner, further, budget)
+                            .map(|once| self.push(State::Fork(vec![once, next])))
                     })?,
                     None => {
                         let again = self.push(State::Accept);
-                        self.states[again] = State::Fork(vec![self.add(inner, again, budget)?, next]);
+                        self.states[again] =
+                            State::Fork(vec![self.add(inner, again, budget)?, next]);
                         again
                     }
                 };
-                return (0..count.least).try_fold(optional, |next, _| self.add(inner, next, budget));
+                return (0..count.least)
+                    .try_fold(optional, |next, _| self.add(inner, next, budget));
             }
         };
         Ok(self.push(state))
@@ -134,8 +177,12 @@ impl Ends<'_> {
     fn step(&mut self) -> Result<bool, ValueError> {
         let (text, at) = (self.text, self.at);
         let read = match self.automaton.direction {
-            Direction::Forward => text[at..self.limit].chars().next().inspect(|c| self.at += c.len_utf8()),
-            Direction::Backward => text[self.limit..at].chars().next_back().inspect(|c| self.at -= c.len_utf8()),
+            Direction::Forward => {
+                text[at..self.limit].chars().next().inspect(|c| self.at += c.len_utf8())
+            }
+            Direction::Backward => {
+                text[self.limit..at].chars().next_back().inspect(|c| self.at -= c.len_utf8())
+            }
         };
         while let Some(state) = self.waiting.pop() {
             if std::mem::replace(&mut self.seen[state], at) == at {
@@ -144,11 +191,16 @@ impl Ends<'_> {
             self.budget.spend(1)?;
             match &self.automaton.states[state] {
                 State::Accept => {}
-                State::Character(class, next) => self.following.extend(read.filter(|c| contains(class, *c)).map(|_| *next)),
-                State::Place(place, next) => self.waiting.extend(LookMatcher::new().matches(*place, text.as_bytes(), at).then_some(*next)),
+                State::Character(class, next) => {
+                    self.following.extend(read.filter(|c| contains(class, *c)).map(|_| *next))
+                }
+                State::Place(place, next) => self.waiting.extend(
+                    LookMatcher::new().matches(*place, text.as_bytes(), at).then_some(*next),
+                ),
                 State::Look { inner, negated, next } => {
                     let limit = if inner.direction == Direction::Forward { text.len() } else { 0 };
-                    let is_there = inner.ends(text, at, limit, self.budget).next().transpose()?.is_some();
+                    let is_there =
+                        inner.ends(text, at, limit, self.budget).next().transpose()?.is_some();
                     self.waiting.extend((is_there != *negated).then_some(*next));
                 }
                 State::Fork(all) => self.waiting.extend(all),
@@ -176,5 +228,7 @@ impl Iterator for Ends<'_> {
 
 fn contains(class: &ClassUnicode, c: char) -> bool {
     let ranges = class.ranges();
-    ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
+    ranges
+        .get(ranges.partition_point(|range| range.end() < c))
+        .is_some_and(|range| range.start() <= c)
 }

@@ -75,8 +75,14 @@ impl Parser<'_> {
 
     fn named_class(&self, name: &str) -> Result<Item, ValueError> {
         // Letters of either case are any letters.
-        let name = if self.options.ignores_case && matches!(name, "upper" | "lower") { "alpha" } else { name };
-        class(name, self.options.letters).map(Item::Class).ok_or_else(|| invalid("invalid character class"))
+        let name = if self.options.ignores_case && matches!(name, "upper" | "lower") {
+            "alpha"
+        } else {
+            name
+        };
+        class(name, self.options.letters)
+            .map(Item::Class)
+            .ok_or_else(|| invalid("invalid character class"))
     }
 }
 

@@ -15,12 +15,21 @@ fn after_character(text: &str, at: usize) -> usize {
 }
 
 /// Calls `each` for one match after the other, from a byte on, until it answers false.
-fn for_each(regexp: &Regexp, text: &str, start: usize, mut each: impl FnMut(Match) -> Result<bool, ValueError>) -> Result<(), ValueError> {
+fn for_each(
+    regexp: &Regexp,
+    text: &str,
+    start: usize,
+    mut each: impl FnMut(Match) -> Result<bool, ValueError>,
+) -> Result<(), ValueError> {
     let mut from = start;
     while from <= text.len() {
         let Some(found) = regexp.find_at(text, from)? else { break };
         // An empty match must not be found again.
-        from = if found.whole.is_empty() { after_character(text, found.whole.end) } else { found.whole.end };
+        from = if found.whole.is_empty() {
+            after_character(text, found.whole.end)
+        } else {
+            found.whole.end
+        };
         if !each(found)? {
             break;
         }
@@ -30,14 +39,19 @@ fn for_each(regexp: &Regexp, text: &str, start: usize, mut each: impl FnMut(Matc
 
 /// The byte of the character position where a search begins; `None` behind the text's end.
 fn start_byte(text: &str, start: i32) -> Result<Option<usize>, ValueError> {
-    let Some(index) = usize::try_from(start).ok().and_then(|s| s.checked_sub(1)) else { return Err(bad_parameter("start", start)) };
+    let Some(index) = usize::try_from(start).ok().and_then(|s| s.checked_sub(1)) else {
+        return Err(bad_parameter("start", start));
+    };
     let ends = text.char_indices().map(|(at, _)| at).chain([text.len()]);
     Ok(ends.into_iter().nth(index))
 }
 
 /// 22023: a parameter with a value that it cannot have.
 pub fn bad_parameter(name: &str, value: i32) -> ValueError {
-    ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{name}\": {value}"))
+    ValueError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        format!("invalid value for parameter \"{name}\": {value}"),
+    )
 }
 
 /// The groups of a match, or the whole match where there are no groups.
@@ -53,7 +67,10 @@ pub fn matches(regexp: &Regexp, text: &str, all: bool) -> Result<Vec<Match>, Val
     let mut out = Vec::new();
     for_each(regexp, text, 0, |found| {
         if out.len() >= MATCHES_MAX {
-            return Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many regular expression matches"));
+            return Err(ValueError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "too many regular expression matches",
+            ));
         }
         out.push(found);
         Ok(all)
@@ -94,7 +111,13 @@ fn nth(regexp: &Regexp, text: &str, start: i32, n: i32) -> Result<Option<Match>,
 }
 
 /// The n-th match or one of its groups; without groups, group 1 is the whole match.
-fn nth_part(regexp: &Regexp, text: &str, start: i32, n: i32, group: i32) -> Result<Option<std::ops::Range<usize>>, ValueError> {
+fn nth_part(
+    regexp: &Regexp,
+    text: &str,
+    start: i32,
+    n: i32,
+    group: i32,
+) -> Result<Option<std::ops::Range<usize>>, ValueError> {
     let found = nth(regexp, text, start, n)?;
     let index = usize::try_from(group).map_err(|_| bad_parameter("subexpr", group))?;
     let Some(found) = found else { return Ok(None) };
@@ -106,17 +129,33 @@ fn nth_part(regexp: &Regexp, text: &str, start: i32, n: i32, group: i32) -> Resu
 }
 
 /// `regexp_substr`.
-pub fn substr<'a>(regexp: &Regexp, text: &'a str, start: i32, n: i32, group: i32) -> Result<Option<&'a str>, ValueError> {
+pub fn substr<'a>(
+    regexp: &Regexp,
+    text: &'a str,
+    start: i32,
+    n: i32,
+    group: i32,
+) -> Result<Option<&'a str>, ValueError> {
     Ok(nth_part(regexp, text, start, n, group)?.map(|range| &text[range]))
 }
 
 /// `regexp_instr`: where the match begins, or where what follows it begins; 0 for none.
-pub fn instr(regexp: &Regexp, text: &str, start: i32, n: i32, behind: bool, group: i32) -> Result<i32, ValueError> {
+pub fn instr(
+    regexp: &Regexp,
+    text: &str,
+    start: i32,
+    n: i32,
+    behind: bool,
+    group: i32,
+) -> Result<i32, ValueError> {
     let range = nth_part(regexp, text, start, n, group)?;
-    Ok(range.map_or(0, |range| strings::length(&text[..if behind { range.end } else { range.start }]) + 1))
+    Ok(range.map_or(0, |range| {
+        strings::length(&text[..if behind { range.end } else { range.start }]) + 1
+    }))
 }
 
-/// The text between matches. Empty matches at the ends of the text and right behind a match separate nothing.
+/// The text between matches. Empty matches at the ends of the text and right behind a match
+/// separate nothing.
 pub fn split<'a>(regexp: &Regexp, text: &'a str) -> Result<Vec<&'a str>, ValueError> {
     let mut out = Vec::new();
     let (mut from, mut previous_end) = (0, 0);
@@ -139,7 +178,13 @@ pub fn first_part<'a>(regexp: &Regexp, text: &'a str) -> Result<Option<&'a str>,
 }
 
 /// `regexp_replace`: the n-th match from a position on replaced; all for `n` = 0.
-pub fn replace(regexp: &Regexp, text: &str, replacement: &str, start: i32, n: i32) -> Result<String, ValueError> {
+pub fn replace(
+    regexp: &Regexp,
+    text: &str,
+    replacement: &str,
+    start: i32,
+    n: i32,
+) -> Result<String, ValueError> {
     let from = start_byte(text, start)?;
     if n < 0 {
         return Err(bad_parameter("n", n));
@@ -162,7 +207,12 @@ pub fn replace(regexp: &Regexp, text: &str, replacement: &str, start: i32, n: i3
 }
 
 /// The replacement with `\1` … `\9`, `\&` and `\\` filled in.
-fn append_replacement<'t>(out: &mut TextBuffer<'t>, text: &'t str, replacement: &'t str, found: &Match) -> Result<(), ValueError> {
+fn append_replacement<'t>(
+    out: &mut TextBuffer<'t>,
+    text: &'t str,
+    replacement: &'t str,
+    found: &Match,
+) -> Result<(), ValueError> {
     let mut rest = replacement;
     while let Some(at) = rest.find('\\') {
         out.push(&rest[..at])?;

@@ -1,11 +1,14 @@
 //! Where a match ends, and which text each group has: PostgreSQL's rules (its manual, 9.7.3.5).
 //!
-//! The whole match is the longest from its beginning, or the shortest where the expression prefers that. Its text is then dealt out from the top: in a
-//! sequence the earlier part takes as much (or as little) as lets the rest match what remains; of branches the first that matches all of the text has it; a
-//! repetition gives each round as much as it can, and its groups keep the last round. Neighbours without groups that prefer the same are one part.
+//! The whole match is the longest from its beginning, or the shortest where the expression prefers
+//! that. Its text is then dealt out from the top: in a sequence the earlier part takes as much (or
+//! as little) as lets the rest match what remains; of branches the first that matches all of the
+//! text has it; a repetition gives each round as much as it can, and its groups keep the last
+//! round. Neighbours without groups that prefer the same are one part.
 //!
-//! `(a|ab)(c|bcd)?(d*)` in `abcd`: the match is all four letters. The first group could take `a` or `ab`, and the rest matches behind either: it takes `ab`.
-//! Of `cd` the second takes `c`, and the third `d`. An engine that tries branches in their order finds `a`, `bcd` and nothing.
+//! `(a|ab)(c|bcd)?(d*)` in `abcd`: the match is all four letters. The first group could take `a` or
+//! `ab`, and the rest matches behind either: it takes `ab`. Of `cd` the second takes `c`, and the
+//! third `d`. An engine that tries branches in their order finds `a`, `bcd` and nothing.
 //!
 //! A back reference is checked when its text is dealt to it; if that fails, the next cut is tried.
 
@@ -56,12 +59,22 @@ enum Inside {
 
 impl Dealer {
     pub(crate) fn new(parsed: &Parsed) -> Result<Self> {
-        Ok(Self { whole: Part::new(from_ref(&parsed.node), &Budget::new(STATES_MAX))?, groups: parsed.groups, options: parsed.options })
+        Ok(Self {
+            whole: Part::new(from_ref(&parsed.node), &Budget::new(STATES_MAX))?,
+            groups: parsed.groups,
+            options: parsed.options,
+        })
     }
 
     /// The match that begins at a byte, if one does.
-    pub(crate) fn match_at(&self, text: &str, start: usize, budget: &Budget) -> Result<Option<Match>> {
-        let mut deal = Deal { text, budget, options: self.options, groups: vec![None; self.groups] };
+    pub(crate) fn match_at(
+        &self,
+        text: &str,
+        start: usize,
+        budget: &Budget,
+    ) -> Result<Option<Match>> {
+        let mut deal =
+            Deal { text, budget, options: self.options, groups: vec![None; self.groups] };
         for end in deal.ends(&self.whole, start..text.len())? {
             let whole = start..end?;
             if deal.give(&self.whole.inside, whole.clone())? {
@@ -86,10 +99,16 @@ impl Inside {
         Ok(match node {
             _ if !has_groups(node) => Self::Nothing,
             Node::Atom(_) | Node::Place(_) | Node::Look { .. } => Self::Nothing,
-            Node::Group { inner, number: Some(number) } => Self::Group(number - 1, Box::new(Self::new(inner, budget)?)),
+            Node::Group { inner, number: Some(number) } => {
+                Self::Group(number - 1, Box::new(Self::new(inner, budget)?))
+            }
             Node::Group { inner, number: None } => Self::new(inner, budget)?,
             Node::BackReference { number, .. } => Self::BackReference(number - 1, Count::ONCE),
-            Node::Branches(all) => Self::Branches(all.iter().map(|branch| Part::new(from_ref(branch), budget)).collect::<Result<_>>()?),
+            Node::Branches(all) => Self::Branches(
+                all.iter()
+                    .map(|branch| Part::new(from_ref(branch), budget))
+                    .collect::<Result<_>>()?,
+            ),
             Node::Sequence(nodes) => {
                 let (mut parts, mut rest) = (Vec::new(), nodes.as_slice());
                 while rest.iter().any(has_groups) {
@@ -111,12 +130,23 @@ impl Inside {
                 }
                 // All rounds but the last are one part.
                 _ => {
-                    let count = Count { least: count.least - 1, most: count.most.map(|most| most - 1) };
-                    let earlier =
-                        Automaton::new(&[Node::Repeat { inner: inner.clone(), count, preference: None }], Direction::Forward, budget)?;
-                    let earlier = Part { automaton: earlier, preference: node.preference(), inside: Self::Nothing };
+                    let count =
+                        Count { least: count.least - 1, most: count.most.map(|most| most - 1) };
+                    let earlier = Automaton::new(
+                        &[Node::Repeat { inner: inner.clone(), count, preference: None }],
+                        Direction::Forward,
+                        budget,
+                    )?;
+                    let earlier = Part {
+                        automaton: earlier,
+                        preference: node.preference(),
+                        inside: Self::Nothing,
+                    };
                     let backwards = |nodes| Automaton::new(nodes, Direction::Backward, budget);
-                    Self::Sequence(vec![(earlier, backwards(from_ref(inner))?), (Part::new(from_ref(inner), budget)?, backwards(&[])?)])
+                    Self::Sequence(vec![
+                        (earlier, backwards(from_ref(inner))?),
+                        (Part::new(from_ref(inner), budget)?, backwards(&[])?),
+                    ])
                 }
             },
         })
@@ -138,10 +168,13 @@ impl Inside {
 }
 
 fn has_groups(node: &Node) -> bool {
-    node.has(&|node| matches!(node, Node::Group { number: Some(_), .. } | Node::BackReference { .. }))
+    node.has(&|node| {
+        matches!(node, Node::Group { number: Some(_), .. } | Node::BackReference { .. })
+    })
 }
 
-/// How many of the first nodes have no groups, and nothing in them that prefers another length than the others.
+/// How many of the first nodes have no groups, and nothing in them that prefers another length than
+/// the others.
 fn alike(nodes: &[Node]) -> usize {
     let (mut longest, mut shortest) = (false, false);
     let fits = |node: &&Node| {
@@ -170,7 +203,8 @@ impl<'a> Deal<'a> {
         })
     }
 
-    /// Deals out a stretch that the part's automaton has matched; false when back references do not fit.
+    /// Deals out a stretch that the part's automaton has matched; false when back references do not
+    /// fit.
     fn give(&mut self, inside: &'a Inside, stretch: Range<usize>) -> Result<bool> {
         inside.clear(&mut self.groups);
         let fits = match inside {
@@ -200,21 +234,35 @@ impl<'a> Deal<'a> {
         interrupt::ticks((group.len() + stretch.len()) / BYTES_PER_TICK);
         let (once, all) = (self.text[group].chars(), self.text[stretch].chars());
         let (length, whole) = (once.clone().count(), all.clone().count());
-        let is_same =
-            |(a, b): (char, char)| a == b || self.options.ignores_case && self.options.letters.lower(a) == self.options.letters.lower(b);
+        let is_same = |(a, b): (char, char)| {
+            a == b
+                || self.options.ignores_case
+                    && self.options.letters.lower(a) == self.options.letters.lower(b)
+        };
         match whole.checked_div(length) {
             None => whole == 0,
-            Some(times) => whole % length == 0 && count.allows(times) && all.zip(once.cycle()).all(is_same),
+            Some(times) => {
+                whole % length == 0 && count.allows(times) && all.zip(once.cycle()).all(is_same)
+            }
         }
     }
 
-    fn give_in_turn(&mut self, parts: &'a [(Part, Automaton)], stretch: Range<usize>) -> Result<bool> {
+    fn give_in_turn(
+        &mut self,
+        parts: &'a [(Part, Automaton)],
+        stretch: Range<usize>,
+    ) -> Result<bool> {
         let Some(((part, following), rest)) = parts.split_first() else { return Ok(true) };
-        let beginnings = following.ends(self.text, stretch.end, stretch.start, self.budget).collect::<Result<Vec<_>>>()?;
+        let beginnings = following
+            .ends(self.text, stretch.end, stretch.start, self.budget)
+            .collect::<Result<Vec<_>>>()?;
         for cut in self.ends(part, stretch.clone())? {
             let cut = cut?;
             let rest_matches = beginnings.binary_search_by(|beginning| cut.cmp(beginning)).is_ok();
-            if rest_matches && self.give(&part.inside, stretch.start..cut)? && self.give_in_turn(rest, cut..stretch.end)? {
+            if rest_matches
+                && self.give(&part.inside, stretch.start..cut)?
+                && self.give_in_turn(rest, cut..stretch.end)?
+            {
                 return Ok(true);
             }
         }
@@ -223,7 +271,10 @@ impl<'a> Deal<'a> {
 
     fn give_to_first(&mut self, branches: &'a [Part], stretch: &Range<usize>) -> Result<bool> {
         for branch in branches {
-            let last = branch.automaton.ends(self.text, stretch.start, stretch.end, self.budget).try_fold(None, |_, end| end.map(Some))?;
+            let last = branch
+                .automaton
+                .ends(self.text, stretch.start, stretch.end, self.budget)
+                .try_fold(None, |_, end| end.map(Some))?;
             if last == Some(stretch.end) && self.give(&branch.inside, stretch.clone())? {
                 return Ok(true);
             }
@@ -232,7 +283,12 @@ impl<'a> Deal<'a> {
     }
 
     /// At least one round. A round is empty only where there would be too few otherwise.
-    fn give_in_rounds(&mut self, part: &'a Part, count: Count, stretch: Range<usize>) -> Result<bool> {
+    fn give_in_rounds(
+        &mut self,
+        part: &'a Part,
+        count: Count,
+        stretch: Range<usize>,
+    ) -> Result<bool> {
         let least = count.least as usize;
         let mut tried = HashSet::new();
         let mut rounds = vec![(stretch.start, self.ends(part, stretch.clone())?)];
@@ -242,9 +298,14 @@ impl<'a> Deal<'a> {
                 continue;
             };
             let is_last = end == stretch.end;
-            let is_needed = || round < least && self.text[end..stretch.end].chars().nth(least - round).is_none();
-            let may_be =
-                if is_last { round >= least } else { count.most.is_none_or(|most| round < most as usize) && (end > start || is_needed()) };
+            let is_needed = || {
+                round < least && self.text[end..stretch.end].chars().nth(least - round).is_none()
+            };
+            let may_be = if is_last {
+                round >= least
+            } else {
+                count.most.is_none_or(|most| round < most as usize) && (end > start || is_needed())
+            };
             if !may_be || !self.give(&part.inside, start..end)? {
                 continue;
             }

@@ -1,6 +1,8 @@
-//! Long searches that a lazy DFA cannot make: those for groups, and for word boundaries in text that is not ASCII.
+//! Long searches that a lazy DFA cannot make: those for groups, and for word boundaries in text
+//! that is not ASCII.
 //!
-//! All paths through the NFA are followed at once, one byte at a time, in the order of their priority. Of two paths that meet, the earlier one goes on.
+//! All paths through the NFA are followed at once, one byte at a time, in the order of their
+//! priority. Of two paths that meet, the earlier one goes on.
 
 use std::rc::Rc;
 
@@ -27,22 +29,31 @@ pub(super) struct NfaSearcher {
 impl NfaSearcher {
     pub(super) fn new(expression: &Hir) -> Option<Self> {
         let nfa = Compiler::new().build_from_hir(expression).ok()?;
-        Some(Self { nfa, prefilter: Prefilter::from_hir_prefix(MatchKind::LeftmostFirst, expression) })
+        Some(Self {
+            nfa,
+            prefilter: Prefilter::from_hir_prefix(MatchKind::LeftmostFirst, expression),
+        })
     }
 
     /// The first match. The input's range begins and ends between characters.
     pub(super) fn search(&self, input: &Input<'_>) -> Option<Slots> {
         let is_anchored = input.get_anchored().is_anchored() || self.nfa.is_always_start_anchored();
         let unset: Slots = vec![None; self.nfa.group_info().slot_len()].into();
-        let mut paths =
-            Paths { nfa: &self.nfa, waiting: Vec::new(), following: Vec::new(), seen: vec![usize::MAX; self.nfa.states().len()] };
+        let mut paths = Paths {
+            nfa: &self.nfa,
+            waiting: Vec::new(),
+            following: Vec::new(),
+            seen: vec![usize::MAX; self.nfa.states().len()],
+        };
         let (mut at, mut found) = (input.start(), None);
         while at <= input.end() {
             let may_begin = found.is_none() && (at == input.start() || !is_anchored);
             if paths.following.is_empty() {
                 match &self.prefilter {
                     _ if !may_begin => break,
-                    Some(prefilter) if !is_anchored => at = prefilter.find(input.haystack(), (at..input.end()).into())?.start,
+                    Some(prefilter) if !is_anchored => {
+                        at = prefilter.find(input.haystack(), (at..input.end()).into())?.start
+                    }
                     _ => {}
                 }
             }
@@ -70,7 +81,8 @@ struct Paths<'a> {
 }
 
 impl Paths<'_> {
-    /// Reads the byte at `at`, and returns the match that ends before it. Paths of lower priority than that match end.
+    /// Reads the byte at `at`, and returns the match that ends before it. Paths of lower priority
+    /// than that match end.
     fn step(&mut self, input: &Input<'_>, at: usize) -> Option<Slots> {
         let (nfa, byte) = (self.nfa, input.haystack()[..input.end()].get(at).copied());
         self.waiting.extend(self.following.drain(..).rev());
@@ -80,14 +92,28 @@ impl Paths<'_> {
             }
             interrupt::tick();
             match nfa.state(state) {
-                State::ByteRange { trans } => self.following.extend(byte.filter(|b| trans.matches_byte(*b)).map(|_| (trans.next, slots))),
-                State::Sparse(all) => self.following.extend(byte.and_then(|b| all.matches_byte(b)).map(|next| (next, slots))),
-                State::Dense(all) => self.following.extend(byte.and_then(|b| all.matches_byte(b)).map(|next| (next, slots))),
+                State::ByteRange { trans } => self
+                    .following
+                    .extend(byte.filter(|b| trans.matches_byte(*b)).map(|_| (trans.next, slots))),
+                State::Sparse(all) => self
+                    .following
+                    .extend(byte.and_then(|b| all.matches_byte(b)).map(|next| (next, slots))),
+                State::Dense(all) => self
+                    .following
+                    .extend(byte.and_then(|b| all.matches_byte(b)).map(|next| (next, slots))),
                 State::Look { look, next } => {
-                    self.waiting.extend(nfa.look_matcher().matches(*look, input.haystack(), at).then_some((*next, slots)));
+                    self.waiting.extend(
+                        nfa.look_matcher()
+                            .matches(*look, input.haystack(), at)
+                            .then_some((*next, slots)),
+                    );
                 }
-                State::Union { alternates } => self.waiting.extend(alternates.iter().rev().map(|next| (*next, Rc::clone(&slots)))),
-                State::BinaryUnion { alt1, alt2 } => self.waiting.extend([(*alt2, Rc::clone(&slots)), (*alt1, slots)]),
+                State::Union { alternates } => self
+                    .waiting
+                    .extend(alternates.iter().rev().map(|next| (*next, Rc::clone(&slots)))),
+                State::BinaryUnion { alt1, alt2 } => {
+                    self.waiting.extend([(*alt2, Rc::clone(&slots)), (*alt1, slots)])
+                }
                 State::Capture { next, slot, .. } => {
                     interrupt::ticks(slots.len() / SLOTS_PER_TICK);
                     Rc::make_mut(&mut slots)[slot.as_usize()] = Some(at);
@@ -110,22 +136,36 @@ mod tests {
 
     use super::*;
 
-    const PARTS: [&str; 12] = ["", "a", "(a*)", "(é+?)", "(a|aé)", "(é?a)*", "(.{1,2})", "([^a])?", r"\b", r"\B", "^", "$"];
+    const PARTS: [&str; 12] = [
+        "", "a", "(a*)", "(é+?)", "(a|aé)", "(é?a)*", "(.{1,2})", "([^a])?", r"\b", r"\B", "^", "$",
+    ];
     const TEXTS: [&str; 6] = ["", "a", "aéa", "éé aaé", " éaéa a", "aa€é"];
 
     #[test]
     fn finds_what_the_regex_crates_find() {
-        for pattern in PARTS.iter().flat_map(|a| PARTS.iter().flat_map(move |b| PARTS.map(|c| format!("{a}{b}{c}")))) {
+        for pattern in PARTS
+            .iter()
+            .flat_map(|a| PARTS.iter().flat_map(move |b| PARTS.map(|c| format!("{a}{b}{c}"))))
+        {
             let expression = regex_syntax::parse(&pattern).unwrap();
-            let (ours, theirs) = (NfaSearcher::new(&expression).unwrap(), meta::Builder::new().build_from_hir(&expression).unwrap());
+            let (ours, theirs) = (
+                NfaSearcher::new(&expression).unwrap(),
+                meta::Builder::new().build_from_hir(&expression).unwrap(),
+            );
             let mut expected = theirs.create_captures();
-            for (text, start) in
-                TEXTS.into_iter().flat_map(|text| text.char_indices().map(|(at, _)| at).chain([text.len()]).map(move |at| (text, at)))
-            {
+            for (text, start) in TEXTS.into_iter().flat_map(|text| {
+                text.char_indices().map(|(at, _)| at).chain([text.len()]).map(move |at| (text, at))
+            }) {
                 for anchored in [Anchored::No, Anchored::Yes] {
                     let input = Input::new(text).range(start..).anchored(anchored);
                     theirs.search_captures(&input, &mut expected);
-                    let slots = expected.is_match().then(|| expected.slots().iter().map(|slot| slot.map(|at| at.get())).collect::<Slots>());
+                    let slots = expected.is_match().then(|| {
+                        expected
+                            .slots()
+                            .iter()
+                            .map(|slot| slot.map(|at| at.get()))
+                            .collect::<Slots>()
+                    });
                     assert_eq!(ours.search(&input), slots, "{pattern} in {input:?}");
                 }
             }

@@ -1,7 +1,7 @@
 //! PostgreSQL's advanced regular expressions: from text to [`Node`]s.
 //!
-//! An expression may begin with a director (`***:`, `***=`) and with options in `(?…)`; then come branches of quantified atoms and
-//! constraints. Brackets are in [`crate::regexp::brackets`].
+//! An expression may begin with a director (`***:`, `***=`) and with options in `(?…)`; then come
+//! branches of quantified atoms and constraints. Brackets are in [`crate::regexp::brackets`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::text::letters::Letters;
 const REPEATS_MAX: u32 = 255;
 /// Groups nest no deeper.
 const DEPTH_MAX: usize = 200;
-/// The groups that back references name are no longer together, in bytes: each reference has a copy.
+/// The groups that back references name are no longer together, in bytes: each reference has a
+/// copy.
 const REFERRED_MAX: usize = 1 << 18;
 
 /// How an expression is read and matched.
@@ -43,7 +44,9 @@ impl Options {
     pub(crate) fn range(self, low: char, high: char) -> ClassUnicode {
         let mut class = characters(low, high);
         if self.ignores_case {
-            let others = (low..=high).flat_map(|c| [self.letters.lower(c), self.letters.upper(c)]).filter(|c| !(low..=high).contains(c));
+            let others = (low..=high)
+                .flat_map(|c| [self.letters.lower(c), self.letters.upper(c)])
+                .filter(|c| !(low..=high).contains(c));
             class.union(&ClassUnicode::new(others.map(|c| ClassUnicodeRange::new(c, c))));
         }
         class
@@ -102,7 +105,10 @@ pub(crate) struct Parsed {
 
 /// 2201B with PostgreSQL's words for what is wrong.
 pub(crate) fn invalid(reason: &str) -> ValueError {
-    ValueError::new(SqlState::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {reason}"))
+    ValueError::new(
+        SqlState::INVALID_REGULAR_EXPRESSION,
+        format!("invalid regular expression: {reason}"),
+    )
 }
 
 pub(crate) fn too_complex() -> ValueError {
@@ -142,7 +148,9 @@ pub(crate) fn parse(text: &str, mut options: Options) -> Result<Parsed, ValueErr
     }
     if !options.literal
         && options.posix.is_none()
-        && let Some(after) = rest.strip_prefix("(?").filter(|after| after.starts_with(|c: char| c.is_ascii_alphabetic()))
+        && let Some(after) = rest
+            .strip_prefix("(?")
+            .filter(|after| after.starts_with(|c: char| c.is_ascii_alphabetic()))
     {
         let bad = || invalid("invalid embedded option");
         let end = after.find(')').ok_or_else(bad)?;
@@ -157,16 +165,29 @@ pub(crate) fn parse(text: &str, mut options: Options) -> Result<Parsed, ValueErr
     }
     let advanced = options.posix.map(|flavor| as_advanced(rest, flavor));
     let rest = advanced.as_deref().unwrap_or(rest);
-    let mut parser = Parser { rest, options, opened: 0, closed: HashMap::new(), referred: 0, depth: 0, in_look: false };
+    let mut parser = Parser {
+        rest,
+        options,
+        opened: 0,
+        closed: HashMap::new(),
+        referred: 0,
+        depth: 0,
+        in_look: false,
+    };
     let node = parser.branches()?;
-    if parser.rest.is_empty() { Ok(Parsed { node, options, groups: parser.opened }) } else { Err(unbalanced()) }
+    if parser.rest.is_empty() {
+        Ok(Parsed { node, options, groups: parser.opened })
+    } else {
+        Err(unbalanced())
+    }
 }
 
 pub(crate) struct Parser<'a> {
     pub(crate) rest: &'a str,
     pub(crate) options: Options,
     opened: usize,
-    /// The groups that are complete: back references may name them. What each is like, and how long it is written.
+    /// The groups that are complete: back references may name them. What each is like, and how long
+    /// it is written.
     closed: HashMap<usize, (Node, usize)>,
     referred: usize,
     depth: usize,
@@ -193,7 +214,8 @@ impl Parser<'_> {
     fn skip_comments(&mut self) -> Result<(), ValueError> {
         loop {
             if self.options.expanded {
-                self.rest = self.rest.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
+                self.rest =
+                    self.rest.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
                 if self.rest.starts_with('#') {
                     self.rest = self.rest.find('\n').map_or("", |at| &self.rest[at..]);
                     continue;
@@ -227,7 +249,8 @@ impl Parser<'_> {
             let part = self.part()?;
             parts.push(self.quantified(part)?);
         }
-        // As PostgreSQL has it: what `{1,1}` prefers does not count for a group that ends its branch and prefers nothing itself.
+        // As PostgreSQL has it: what `{1,1}` prefers does not count for a group that ends its
+        // branch and prefers nothing itself.
         if let Some(Node::Repeat { inner, count: Count::ONCE, preference }) = parts.last_mut()
             && inner.preference().is_none()
             && inner.has(&|node| matches!(node, Node::Group { number: Some(_), .. }))
@@ -270,8 +293,13 @@ impl Parser<'_> {
         if self.quantifier_follows() {
             return Err(bad_quantifier());
         }
-        let preference = (!fixed).then_some(if greedy { Preference::Longest } else { Preference::Shortest });
-        Ok(if most == Some(0) { Node::EMPTY } else { Node::Repeat { inner: Box::new(part), count: Count { least, most }, preference } })
+        let preference =
+            (!fixed).then_some(if greedy { Preference::Longest } else { Preference::Shortest });
+        Ok(if most == Some(0) {
+            Node::EMPTY
+        } else {
+            Node::Repeat { inner: Box::new(part), count: Count { least, most }, preference }
+        })
     }
 
     /// `m}`, `m,}` or `m,n}`; the last tells the first form.
@@ -281,7 +309,11 @@ impl Parser<'_> {
         let fixed = !self.take(",");
         let most = if fixed { Some(least) } else { self.count()? };
         if !self.take("}") {
-            return Err(if self.rest.is_empty() { invalid("braces {} not balanced") } else { bad() });
+            return Err(if self.rest.is_empty() {
+                invalid("braces {} not balanced")
+            } else {
+                bad()
+            });
         }
         if most.is_some_and(|most| most < least) { Err(bad()) } else { Ok((least, most, fixed)) }
     }
@@ -303,7 +335,8 @@ impl Parser<'_> {
         if self.quantifier_follows() {
             return Err(bad_quantifier());
         }
-        let place = |lines, text| Node::Place(if self.options.newline_anchors { lines } else { text });
+        let place =
+            |lines, text| Node::Place(if self.options.newline_anchors { lines } else { text });
         let (start, end) = (place(Look::StartLF, Look::Start), place(Look::EndLF, Look::End));
         Ok(match self.next() {
             None => Node::EMPTY,
@@ -322,7 +355,8 @@ impl Parser<'_> {
             return Err(too_complex());
         }
         self.depth += 1;
-        let look = [("?=", true, false), ("?!", true, true), ("?<=", false, false), ("?<!", false, true)];
+        let look =
+            [("?=", true, false), ("?!", true, true), ("?<=", false, false), ("?<!", false, true)];
         let look = look.into_iter().find(|(prefix, ..)| self.take(prefix));
         let node = if let Some((_, ahead, negated)) = look {
             let outside = std::mem::replace(&mut self.in_look, true);
@@ -401,7 +435,8 @@ impl Parser<'_> {
     }
 
     fn code(&mut self, radix: u32, least: usize, most: usize) -> Result<char, ValueError> {
-        let length = self.rest.bytes().take(most).take_while(|b| char::from(*b).is_digit(radix)).count();
+        let length =
+            self.rest.bytes().take(most).take_while(|b| char::from(*b).is_digit(radix)).count();
         if length < least {
             return Err(bad_escape());
         }

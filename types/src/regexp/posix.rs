@@ -32,7 +32,9 @@ pub(crate) fn as_advanced(text: &str, flavor: Flavor) -> String {
             ('|' | '+' | '?' | '(' | ')' | '{' | '}', _) if is_basic => out.extend(['\\', first]),
             ('*', _) if is_basic && begins => out.push_str(r"\*"),
             ('^', _) if is_basic && !begins => out.push_str(r"\^"),
-            ('$', _) if is_basic && !rest.is_empty() && !rest.starts_with(r"\)") => out.push_str(r"\$"),
+            ('$', _) if is_basic && !rest.is_empty() && !rest.starts_with(r"\)") => {
+                out.push_str(r"\$")
+            }
             _ => out.push_str(part),
         }
         begins = part == r"\(" || begins && part == "^";
@@ -45,8 +47,9 @@ fn bracket_length(text: &str) -> usize {
     let mut at = if text.starts_with("[^") { 2 } else { 1 };
     at += usize::from(text[at..].starts_with(']'));
     while let Some(next) = text[at..].chars().next() {
-        let inner =
-            [("[:", ":]"), ("[.", ".]"), ("[=", "=]")].into_iter().find_map(|(open, close)| text[at..].strip_prefix(open)?.find(close));
+        let inner = [("[:", ":]"), ("[.", ".]"), ("[=", "=]")]
+            .into_iter()
+            .find_map(|(open, close)| text[at..].strip_prefix(open)?.find(close));
         at += inner.map_or(next.len_utf8(), |name| name + "[::]".len());
         if next == ']' {
             break;

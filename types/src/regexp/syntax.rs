@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use regex_syntax::hir::{Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look, Repetition};
+use regex_syntax::hir::{
+    Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look, Repetition,
+};
 
 use crate::text::letters::Letters;
 
@@ -63,7 +65,8 @@ pub(crate) enum Preference {
 impl Node {
     pub(crate) const EMPTY: Self = Self::Sequence(Vec::new());
 
-    /// PostgreSQL's rule: the first quantified part that prefers anything decides for a branch; branches prefer the longest.
+    /// PostgreSQL's rule: the first quantified part that prefers anything decides for a branch;
+    /// branches prefer the longest.
     pub(crate) fn preference(&self) -> Option<Preference> {
         match self {
             Self::Repeat { preference: Some(preference), .. } => Some(*preference),
@@ -90,12 +93,15 @@ impl Node {
         matches!(self, Self::BackReference { .. })
     }
 
-    /// The ranges of characters in it, with repetitions written out. Compiling takes time in proportion.
+    /// The ranges of characters in it, with repetitions written out. Compiling takes time in
+    /// proportion.
     pub(crate) fn expanded_size(&self) -> usize {
         match self {
             Self::Atom(class) => class.ranges().len(),
             Self::BackReference { like, .. } => like.expanded_size(),
-            Self::Repeat { inner, count, .. } => inner.expanded_size().saturating_mul(count.most.unwrap_or(count.least).max(1) as usize),
+            Self::Repeat { inner, count, .. } => inner
+                .expanded_size()
+                .saturating_mul(count.most.unwrap_or(count.least).max(1) as usize),
             _ => self.parts().iter().map(Self::expanded_size).fold(1, usize::saturating_add),
         }
     }
@@ -107,29 +113,41 @@ impl Node {
             Self::Place(_) | Self::Look { .. } => Self::EMPTY,
             Self::Group { inner, .. } => inner.anywhere(),
             // Copies of copies would grow beyond all bounds.
-            Self::BackReference { .. } => {
-                Self::Repeat { inner: Box::new(Self::Atom(Arc::new(characters('\0', char::MAX)))), count: Count::ANY, preference: None }
+            Self::BackReference { .. } => Self::Repeat {
+                inner: Box::new(Self::Atom(Arc::new(characters('\0', char::MAX)))),
+                count: Count::ANY,
+                preference: None,
+            },
+            Self::Repeat { inner, count, .. } => {
+                Self::Repeat { inner: Box::new(inner.anywhere()), count: *count, preference: None }
             }
-            Self::Repeat { inner, count, .. } => Self::Repeat { inner: Box::new(inner.anywhere()), count: *count, preference: None },
             Self::Sequence(parts) => Self::Sequence(parts.iter().map(Self::anywhere).collect()),
             Self::Branches(parts) => Self::Branches(parts.iter().map(Self::anywhere).collect()),
         }
     }
 
-    /// For the `regex` crates: without lookaround, and with what back references are like. Quantifiers are all `greedy`, or none is.
+    /// For the `regex` crates: without lookaround, and with what back references are like.
+    /// Quantifiers are all `greedy`, or none is.
     pub(crate) fn to_hir(&self, greedy: bool) -> Hir {
         let all = |parts: &[Self]| parts.iter().map(|part| part.to_hir(greedy)).collect();
         match self {
             Self::Atom(class) => Hir::class(Class::Unicode(ClassUnicode::clone(class))),
             Self::Place(place) => Hir::look(*place),
             Self::Look { .. } => Hir::empty(),
-            Self::Group { inner, number: Some(number) } => {
-                Hir::capture(Capture { index: *number as u32, name: None, sub: Box::new(inner.to_hir(greedy)) })
+            Self::Group { inner, number: Some(number) } => Hir::capture(Capture {
+                index: *number as u32,
+                name: None,
+                sub: Box::new(inner.to_hir(greedy)),
+            }),
+            Self::Group { inner, number: None } | Self::BackReference { like: inner, .. } => {
+                inner.to_hir(greedy)
             }
-            Self::Group { inner, number: None } | Self::BackReference { like: inner, .. } => inner.to_hir(greedy),
-            Self::Repeat { inner, count, .. } => {
-                Hir::repetition(Repetition { min: count.least, max: count.most, greedy, sub: Box::new(inner.to_hir(greedy)) })
-            }
+            Self::Repeat { inner, count, .. } => Hir::repetition(Repetition {
+                min: count.least,
+                max: count.most,
+                greedy,
+                sub: Box::new(inner.to_hir(greedy)),
+            }),
             Self::Sequence(parts) => Hir::concat(all(parts)),
             Self::Branches(parts) => Hir::alternation(all(parts)),
         }
@@ -143,7 +161,9 @@ pub(crate) fn characters(low: char, high: char) -> ClassUnicode {
 
 /// The characters of a named class.
 pub(crate) fn class(name: &str, letters: Letters) -> Option<ClassUnicode> {
-    let HirKind::Class(Class::Unicode(mut class)) = regex_syntax::parse(&format!("[{}]", class_text(name)?)).ok()?.into_kind() else {
+    let HirKind::Class(Class::Unicode(mut class)) =
+        regex_syntax::parse(&format!("[{}]", class_text(name)?)).ok()?.into_kind()
+    else {
         return None;
     };
     if letters == Letters::Ascii && name != "cntrl" {
@@ -159,7 +179,9 @@ fn class_text(name: &str) -> Option<&'static str> {
         "word" => r"\p{Alphabetic}\p{Nd}_",
         "digit" => "0-9",
         "xdigit" => "0-9A-Fa-f",
-        "space" => r"\x{9}-\x{d}\x{20}\x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}",
+        "space" => {
+            r"\x{9}-\x{d}\x{20}\x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}"
+        }
         "blank" => r"\x{9}\x{20}",
         "upper" => r"\p{Uppercase}",
         "lower" => r"\p{Lowercase}",

@@ -1,4 +1,5 @@
-//! `pg_lsn`: places in the server's log, as two halves in hexadecimal: `16/B374D848`. They travel as eight bytes, highest first.
+//! `pg_lsn`: places in the server's log, as two halves in hexadecimal: `16/B374D848`. They travel
+//! as eight bytes, highest first.
 
 use std::io::Write;
 
@@ -40,13 +41,17 @@ pub fn distance(from: u64, to: u64) -> Numeric {
 /// A position so many bytes further on, or back.
 pub fn moved(position: u64, by: &Numeric, back: bool) -> Result<u64, ValueError> {
     if matches!(by, Numeric::NaN) {
-        let message = if back { "cannot subtract NaN from pg_lsn" } else { "cannot add NaN to pg_lsn" };
+        let message =
+            if back { "cannot subtract NaN from pg_lsn" } else { "cannot add NaN to pg_lsn" };
         return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let position = Numeric::finite(BigDecimal::from(position));
     let moved = if back { decimal::sub(&position, by)? } else { decimal::add(&position, by)? };
     let Numeric::Finite(moved) = decimal::round(&moved, 0)? else {
-        return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot convert infinity to pg_lsn"));
+        return Err(ValueError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot convert infinity to pg_lsn",
+        ));
     };
     moved.to_u64().ok_or_else(|| ValueError::out_of_range("pg_lsn"))
 }

@@ -14,7 +14,8 @@ use common::sqlstate::SqlState;
 use crate::error::ValueError;
 use crate::text::whitespace::is_space;
 
-/// The number that a text begins with, as C reads it: after blanks and a sign, in the base that its beginning tells; and what is behind.
+/// The number that a text begins with, as C reads it: after blanks and a sign, in the base that its
+/// beginning tells; and what is behind.
 fn leading_number(text: &str, may_have_base: bool) -> Option<(u64, &str)> {
     let trimmed = text.trim_start_matches(|c: char| c.is_ascii() && is_space(c as u8));
     let unsigned = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
@@ -58,7 +59,8 @@ pub(crate) fn parse_place(text: &str) -> Result<Vec<u8>, ValueError> {
         let (block, rest) = number(text.split_once('(')?.1);
         let (place, rest) = number(rest.strip_prefix(',')?);
         let short = block as u32;
-        let is_block = block == u64::from(short) || block == i64::from(short.cast_signed()).cast_unsigned();
+        let is_block =
+            block == u64::from(short) || block == i64::from(short.cast_signed()).cast_unsigned();
         let place = u16::try_from(place).ok().filter(|_| is_block && rest.starts_with(')'))?;
         Some([&short.to_be_bytes()[..], &place.to_be_bytes()[..]].concat())
     };
@@ -68,11 +70,13 @@ pub(crate) fn parse_place(text: &str) -> Result<Vec<u8>, ValueError> {
 pub(crate) fn write_place(bytes: &[u8], out: &mut Vec<u8>) {
     if let [a, b, c, d, e, f, ..] = *bytes {
         // Writing to a vector cannot fail.
-        let _ = write!(out, "({},{})", u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([e, f]));
+        let _ =
+            write!(out, "({},{})", u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([e, f]));
     }
 }
 
-/// All transactions below `xmin` are over, none from `xmax` on; of those between, `running` are not.
+/// All transactions below `xmin` are over, none from `xmax` on; of those between, `running` are
+/// not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub xmin: u64,
@@ -118,7 +122,10 @@ impl Snapshot {
     /// The stored form.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = i32::try_from(self.running.len()).unwrap_or(i32::MAX).to_be_bytes().to_vec();
-        [self.xmin, self.xmax].iter().chain(&self.running).for_each(|number| out.extend_from_slice(&number.to_be_bytes()));
+        [self.xmin, self.xmax]
+            .iter()
+            .chain(&self.running)
+            .for_each(|number| out.extend_from_slice(&number.to_be_bytes()));
         out
     }
 
@@ -128,11 +135,17 @@ impl Snapshot {
         let (numbers, rest) = rest.as_chunks::<8>();
         let mut numbers = numbers.iter().map(|number| u64::from_be_bytes(*number));
         let (xmin, xmax, running) = (numbers.next()?, numbers.next()?, numbers.collect::<Vec<_>>());
-        (rest.is_empty() && usize::try_from(i32::from_be_bytes(*count)) == Ok(running.len())).then_some(Self { xmin, xmax, running })
+        (rest.is_empty() && usize::try_from(i32::from_be_bytes(*count)) == Ok(running.len()))
+            .then_some(Self { xmin, xmax, running })
     }
 
     pub(crate) fn read_binary(bytes: &[u8]) -> Result<Self, ValueError> {
-        let wrong = || ValueError::new(SqlState::INVALID_BINARY_REPRESENTATION, "invalid external pg_snapshot data");
+        let wrong = || {
+            ValueError::new(
+                SqlState::INVALID_BINARY_REPRESENTATION,
+                "invalid external pg_snapshot data",
+            )
+        };
         Self::from_bytes(bytes).and_then(Self::checked).ok_or_else(wrong)
     }
 

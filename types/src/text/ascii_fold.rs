@@ -5,7 +5,8 @@ use common::sqlstate::SqlState;
 use crate::error::ValueError;
 use crate::text::character_sets;
 
-/// The first byte of a table, and what each byte from there on becomes; those before it become blanks.
+/// The first byte of a table, and what each byte from there on becomes; those before it become
+/// blanks.
 type Table = (u8, &'static [u8]);
 
 const LATIN1: Table = (160, b"  cL Y  \"Ca  -R     'u .,      ?AAAAAAACEEEEIIII NOOOOOxOUUUUYTBaaaaaaaceeeeiiii nooooo/ouuuuyty");
@@ -30,7 +31,10 @@ pub fn to_ascii(text: &str, encoding: &str) -> Result<String, ValueError> {
     };
     let fold = |byte: u8| match byte {
         0..=127 => char::from(byte),
-        _ => byte.checked_sub(first).and_then(|at| table.get(usize::from(at))).map_or(' ', |folded| char::from(*folded)),
+        _ => byte
+            .checked_sub(first)
+            .and_then(|at| table.get(usize::from(at)))
+            .map_or(' ', |folded| char::from(*folded)),
     };
     Ok(text.bytes().map(fold).collect())
 }
@@ -39,14 +43,20 @@ pub fn to_ascii(text: &str, encoding: &str) -> Result<String, ValueError> {
 pub fn to_ascii_by_name(text: &str, name: &str) -> Result<String, ValueError> {
     match character_sets::number(name) {
         number if number >= 0 => to_ascii(text, character_sets::name(number)),
-        _ => Err(ValueError::new(SqlState::UNDEFINED_OBJECT, format!("{name} is not a valid encoding name"))),
+        _ => Err(ValueError::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("{name} is not a valid encoding name"),
+        )),
     }
 }
 
 /// The same with the encoding by number.
 pub fn to_ascii_by_number(text: &str, number: i32) -> Result<String, ValueError> {
     match character_sets::name(number) {
-        "" => Err(ValueError::new(SqlState::UNDEFINED_OBJECT, format!("{number} is not a valid encoding code"))),
+        "" => Err(ValueError::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("{number} is not a valid encoding code"),
+        )),
         name => to_ascii(text, name),
     }
 }

@@ -7,7 +7,10 @@ use common::types::Scalar;
 use crate::error::ValueError;
 
 fn wrong_digit(kind: &str, digit: char) -> ValueError {
-    ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("\"{digit}\" is not a valid {kind} digit"))
+    ValueError::new(
+        SqlState::INVALID_TEXT_REPRESENTATION,
+        format!("\"{digit}\" is not a valid {kind} digit"),
+    )
 }
 
 /// Reads a bit string: bits, `b…`, or hexadecimal digits behind `x`.
@@ -35,13 +38,20 @@ fn hexadecimal(digits: &str) -> Result<String, ValueError> {
     Ok(out)
 }
 
-/// Fits bits to a declared length: `bit(n)` has exactly that many, `bit varying(n)` at most. An explicit cast cuts and fills.
-pub fn fit(bits: String, scalar: Scalar, length: i32, explicit: bool) -> Result<String, ValueError> {
+/// Fits bits to a declared length: `bit(n)` has exactly that many, `bit varying(n)` at most. An
+/// explicit cast cuts and fills.
+pub fn fit(
+    bits: String,
+    scalar: Scalar,
+    length: i32,
+    explicit: bool,
+) -> Result<String, ValueError> {
     let wanted = usize::try_from(length).unwrap_or(0);
     let mut bits = bits;
     if scalar == Scalar::Bit {
         if bits.len() != wanted && !explicit {
-            let message = format!("bit string length {} does not match type bit({wanted})", bits.len());
+            let message =
+                format!("bit string length {} does not match type bit({wanted})", bits.len());
             return Err(ValueError::new(SqlState::STRING_DATA_LENGTH_MISMATCH, message));
         }
         bits.truncate(wanted);
@@ -60,24 +70,37 @@ pub fn fit(bits: String, scalar: Scalar, length: i32, explicit: bool) -> Result<
 pub fn write_binary(bits: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(&(bits.len() as i32).to_be_bytes());
     for byte in bits.as_bytes().chunks(8) {
-        let value = byte.iter().enumerate().fold(0_u8, |sum, (at, bit)| sum | (bit & 1) << (7 - at));
+        let value =
+            byte.iter().enumerate().fold(0_u8, |sum, (at, bit)| sum | (bit & 1) << (7 - at));
         out.push(value);
     }
 }
 
 /// Reads the wire form.
 pub fn read_binary(bytes: &[u8]) -> Result<String, ValueError> {
-    let wrong = || ValueError::new(SqlState::INVALID_BINARY_REPRESENTATION, "invalid length in external bit string");
+    let wrong = || {
+        ValueError::new(
+            SqlState::INVALID_BINARY_REPRESENTATION,
+            "invalid length in external bit string",
+        )
+    };
     let (length, rest) = bytes.split_first_chunk::<4>().ok_or_else(wrong)?;
     let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| wrong())?;
     if rest.len() != length.div_ceil(8) {
         return Err(wrong());
     }
-    Ok((0..length).map(|at| if rest[at / 8] >> (7 - at % 8) & 1 == 1 { '1' } else { '0' }).collect())
+    Ok((0..length)
+        .map(|at| if rest[at / 8] >> (7 - at % 8) & 1 == 1 { '1' } else { '0' })
+        .collect())
 }
 
 /// `a op b`, bit by bit; 22026 for different lengths.
-pub fn combine(a: &str, b: &str, verb: &str, op: fn(bool, bool) -> bool) -> Result<Datum, ValueError> {
+pub fn combine(
+    a: &str,
+    b: &str,
+    verb: &str,
+    op: fn(bool, bool) -> bool,
+) -> Result<Datum, ValueError> {
     if a.len() != b.len() {
         let message = format!("cannot {verb} bit strings of different sizes");
         return Err(ValueError::new(SqlState::STRING_DATA_LENGTH_MISMATCH, message));
@@ -95,13 +118,20 @@ pub fn invert(bits: &str) -> String {
 pub fn shift_left(bits: &str, count: i32) -> String {
     let distance = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX).min(bits.len());
     let zeros = "0".repeat(distance);
-    if count >= 0 { format!("{}{zeros}", &bits[distance..]) } else { format!("{zeros}{}", &bits[..bits.len() - distance]) }
+    if count >= 0 {
+        format!("{}{zeros}", &bits[distance..])
+    } else {
+        format!("{zeros}{}", &bits[..bits.len() - distance])
+    }
 }
 
 /// The bits as a signed number of that many bits; 22003 where there are more.
 pub fn to_integer(bits: &str, width: usize, name: &str) -> Result<i64, ValueError> {
     if bits.len() > width {
-        return Err(ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{name} out of range")));
+        return Err(ValueError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("{name} out of range"),
+        ));
     }
     let number = bits.bytes().fold(0_u64, |sum, b| sum << 1 | u64::from(b == b'1'));
     Ok(if width == 32 { i64::from((number as u32).cast_signed()) } else { number.cast_signed() })

@@ -1,4 +1,5 @@
-//! Functions over byte strings: positions count bytes, from 1; `get_bit` and `set_bit` count bits from 0, the lowest of a byte first.
+//! Functions over byte strings: positions count bytes, from 1; `get_bit` and `set_bit` count bits
+//! from 0, the lowest of a byte first.
 
 use common::sqlstate::SqlState;
 
@@ -13,7 +14,12 @@ pub fn substring(bytes: &[u8], start: i32, length: Option<i32>) -> Result<&[u8],
 }
 
 /// Replaces bytes by others.
-pub fn overlay(bytes: &[u8], by: &[u8], start: i32, length_replaced: Option<i32>) -> Result<Vec<u8>, ValueError> {
+pub fn overlay(
+    bytes: &[u8],
+    by: &[u8],
+    start: i32,
+    length_replaced: Option<i32>,
+) -> Result<Vec<u8>, ValueError> {
     let replaced = length_replaced.unwrap_or_else(|| length(by));
     if start <= 0 {
         return Err(negative_length());
@@ -49,7 +55,10 @@ pub fn trim<'a>(bytes: &'a [u8], listed: &[u8], start: bool, end: bool) -> &'a [
 }
 
 fn out_of_valid_range(index: i64, count: i64) -> ValueError {
-    ValueError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, format!("index {index} out of valid range, 0..{}", count - 1))
+    ValueError::new(
+        SqlState::ARRAY_SUBSCRIPT_ERROR,
+        format!("index {index} out of valid range, 0..{}", count - 1),
+    )
 }
 
 fn byte_index(bytes: &[u8], index: i32) -> Result<usize, ValueError> {
@@ -59,7 +68,10 @@ fn byte_index(bytes: &[u8], index: i32) -> Result<usize, ValueError> {
 
 fn bit_index(bytes: &[u8], index: i64) -> Result<(usize, u8), ValueError> {
     let count = bytes.len() as i64 * 8;
-    let at = usize::try_from(index).ok().filter(|_| index < count).ok_or_else(|| out_of_valid_range(index, count))?;
+    let at = usize::try_from(index)
+        .ok()
+        .filter(|_| index < count)
+        .ok_or_else(|| out_of_valid_range(index, count))?;
     Ok((at / 8, 1 << (at % 8)))
 }
 
@@ -89,7 +101,12 @@ pub fn set_bit(bytes: &[u8], index: i64, value: i32) -> Result<Vec<u8>, ValueErr
     match value {
         0 => changed[at] &= !mask,
         1 => changed[at] |= mask,
-        _ => return Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, "new bit must be 0 or 1")),
+        _ => {
+            return Err(ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "new bit must be 0 or 1",
+            ));
+        }
     }
     Ok(changed)
 }

@@ -1,4 +1,5 @@
-//! The names and numbers of character sets, as `pg_encoding_to_char` and `pg_char_to_encoding` answer them.
+//! The names and numbers of character sets, as `pg_encoding_to_char` and `pg_char_to_encoding`
+//! answer them.
 
 /// The names by number.
 const NAMES: [&str; 42] = [
@@ -99,13 +100,21 @@ pub fn name(number: i32) -> &'static str {
 
 /// The number of an encoding by any of its names; -1 when there is none.
 pub fn number(name: &str) -> i32 {
-    let plain = |name: &str| name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
+    let plain = |name: &str| {
+        name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase()
+    };
     let wanted = plain(name);
-    let wanted = ALIASES.iter().find(|(alias, _)| *alias == wanted).map_or(wanted, |(_, name)| plain(name));
-    NAMES.iter().position(|name| plain(name) == wanted).and_then(|at| i32::try_from(at).ok()).unwrap_or(-1)
+    let wanted =
+        ALIASES.iter().find(|(alias, _)| *alias == wanted).map_or(wanted, |(_, name)| plain(name));
+    NAMES
+        .iter()
+        .position(|name| plain(name) == wanted)
+        .and_then(|at| i32::try_from(at).ok())
+        .unwrap_or(-1)
 }
 
-/// `pg_encoding_max_length`: the most bytes that a character takes; `None` when there is no such encoding.
+/// `pg_encoding_max_length`: the most bytes that a character takes; `None` when there is no such
+/// encoding.
 pub fn max_length(number: i32) -> Option<i32> {
     Some(match number {
         0 | 8..=34 => 1,

@@ -1,7 +1,8 @@
 //! Texts in the order of a locale, and in its language's capitals.
 //!
-//! Comparisons, sorting and grouping work over keys: bytes whose order is the texts'. A *class* is one for all texts that the rules hold for
-//! equal; a *key* tells these apart by their code points, as a deterministic collation does, and has the text in it.
+//! Comparisons, sorting and grouping work over keys: bytes whose order is the texts'. A *class* is
+//! one for all texts that the rules hold for equal; a *key* tells these apart by their code points,
+//! as a deterministic collation does, and has the text in it.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -32,8 +33,9 @@ pub struct Rules {
 static KNOWN: LazyLock<ArcSwap<HashMap<String, Arc<Rules>>>> = LazyLock::new(ArcSwap::default);
 
 impl Rules {
-    /// The rules of a language tag, as `de-AT`, `und-u-ks-level2` or ICU's older `de@collation=phonebook`; 22023 for what is none, 0A000 for
-    /// keys that the collator does not follow.
+    /// The rules of a language tag, as `de-AT`, `und-u-ks-level2` or ICU's older
+    /// `de@collation=phonebook`; 22023 for what is none, 0A000 for keys that the collator does not
+    /// follow.
     pub fn of(tag: &str) -> Result<Arc<Self>, ValueError> {
         if let Some(known) = KNOWN.load().get(tag) {
             return Ok(Arc::clone(known));
@@ -42,13 +44,19 @@ impl Rules {
             let message = format!("could not open collator for locale \"{tag}\": {reason}");
             ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message)
         };
-        let locale: Locale = modern_tag(tag).parse().map_err(|_| unknown("U_ILLEGAL_ARGUMENT_ERROR"))?;
-        if let Some(key) =
-            [key!("kb"), key!("kr"), key!("kv")].into_iter().find(|key| locale.extensions.unicode.keywords.get(key).is_some())
+        let locale: Locale =
+            modern_tag(tag).parse().map_err(|_| unknown("U_ILLEGAL_ARGUMENT_ERROR"))?;
+        if let Some(key) = [key!("kb"), key!("kr"), key!("kv")]
+            .into_iter()
+            .find(|key| locale.extensions.unicode.keywords.get(key).is_some())
         {
-            return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("the key {key} of a locale is not supported")));
+            return Err(ValueError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("the key {key} of a locale is not supported"),
+            ));
         }
-        let collator = Collator::try_new((&locale).into(), options(&locale)).map_err(|error| unknown(&error.to_string()))?;
+        let collator = Collator::try_new((&locale).into(), options(&locale))
+            .map_err(|error| unknown(&error.to_string()))?;
         let rules = Arc::new(Self { collator, locale });
         KNOWN.rcu(|known| {
             let mut known = HashMap::clone(known);
@@ -88,7 +96,9 @@ impl Rules {
     /// Each word with a capital first.
     pub fn title(&self, text: &str) -> String {
         let mapper = TitlecaseMapper::new();
-        let title = |word| mapper.titlecase_segment_to_string(word, &self.locale.id, TitlecaseOptions::default());
+        let title = |word| {
+            mapper.titlecase_segment_to_string(word, &self.locale.id, TitlecaseOptions::default())
+        };
         text.split_word_bounds().map(title).collect::<Vec<Cow<'_, str>>>().concat()
     }
 }
@@ -99,7 +109,8 @@ pub fn text_of_key(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(&key[end + 1..]).ok()
 }
 
-/// The tag with ICU's older keywords, as in `de@collation=phonebook;colStrength=secondary`, written as today.
+/// The tag with ICU's older keywords, as in `de@collation=phonebook;colStrength=secondary`, written
+/// as today.
 fn modern_tag(tag: &str) -> String {
     let (language, keywords) = tag.split_once('@').unwrap_or((tag, ""));
     let mut out = match language.replace('_', "-") {
@@ -149,7 +160,8 @@ fn yes_or_no(value: &str) -> &str {
     if value == "yes" { "true" } else { "false" }
 }
 
-/// What a tag says of the comparison, besides its language, the numbers and which case comes first, which the collator reads itself.
+/// What a tag says of the comparison, besides its language, the numbers and which case comes first,
+/// which the collator reads itself.
 fn options(locale: &Locale) -> CollatorOptions {
     let keyword = |key| locale.extensions.unicode.keywords.get(&key).map(ToString::to_string);
     let mut options = CollatorOptions::default();
@@ -164,7 +176,8 @@ fn options(locale: &Locale) -> CollatorOptions {
         "shifted" => AlternateHandling::Shifted,
         _ => AlternateHandling::NonIgnorable,
     });
-    options.case_level = keyword(key!("kc")).map(|is_on| if is_on == "false" { CaseLevel::Off } else { CaseLevel::On });
+    options.case_level = keyword(key!("kc"))
+        .map(|is_on| if is_on == "false" { CaseLevel::Off } else { CaseLevel::On });
     options
 }
 
@@ -185,7 +198,10 @@ mod tests {
 
     #[test]
     fn each_language_has_its_order() {
-        assert_eq!(sorted("en", vec!["b", "B", "á", "a", "ab", "z", "Z", "ö"]), ["a", "á", "ab", "b", "B", "ö", "z", "Z"]);
+        assert_eq!(
+            sorted("en", vec!["b", "B", "á", "a", "ab", "z", "Z", "ö"]),
+            ["a", "á", "ab", "b", "B", "ö", "z", "Z"]
+        );
         assert_eq!(sorted("sv", vec!["ö", "z", "o"]), ["o", "z", "ö"]);
         assert_eq!(sorted("en-u-kn-true", vec!["a10", "a9"]), ["a9", "a10"]);
         assert_eq!(sorted("en@colNumeric=yes", vec!["a10", "a9"]), ["a9", "a10"]);
@@ -209,7 +225,13 @@ mod tests {
     #[test]
     fn capitals_are_the_language_s() {
         let rules = Rules::of("tr").expect("a locale");
-        assert_eq!((rules.upper("işil"), rules.lower("IŞIL")), ("İŞİL".to_owned(), "ışıl".to_owned()));
-        assert_eq!(Rules::of("en").expect("a locale").title("hello wORLD, don't"), "Hello World, Don't");
+        assert_eq!(
+            (rules.upper("işil"), rules.lower("IŞIL")),
+            ("İŞİL".to_owned(), "ışıl".to_owned())
+        );
+        assert_eq!(
+            Rules::of("en").expect("a locale").title("hello wORLD, don't"),
+            "Hello World, Don't"
+        );
     }
 }

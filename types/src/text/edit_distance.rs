@@ -14,7 +14,8 @@ pub struct Costs {
 pub fn edit_distance(from: &str, to: &str, costs: Costs) -> i64 {
     let to: Vec<char> = to.chars().collect();
     // The distances from what has been read of `from` to each beginning of `to`.
-    let mut row: Vec<i64> = (0..).take(to.len() + 1).map(|length| length * costs.insertion).collect();
+    let mut row: Vec<i64> =
+        (0..).take(to.len() + 1).map(|length| length * costs.insertion).collect();
     for character in from.chars() {
         interrupt::ticks(to.len());
         let mut diagonal = row[0];

@@ -45,7 +45,11 @@ pub fn decode(text: &str, name: &str) -> Result<Vec<u8>, ValueError> {
 
 /// Two digits for each byte.
 pub fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|b| [b >> 4, b & 15]).map(|digit| char::from(HEX[usize::from(digit)])).collect()
+    bytes
+        .iter()
+        .flat_map(|b| [b >> 4, b & 15])
+        .map(|digit| char::from(HEX[usize::from(digit)]))
+        .collect()
 }
 
 /// Reads two digits for each byte; blanks may stand between bytes.
@@ -56,20 +60,26 @@ fn from_hex(text: &str) -> Result<Vec<u8>, ValueError> {
         if high.is_none() && matches!(c, ' ' | '\n' | '\t' | '\r') {
             continue;
         }
-        let digit = c.to_digit(16).ok_or_else(|| bad(format!("invalid hexadecimal digit: \"{c}\"")))?;
+        let digit =
+            c.to_digit(16).ok_or_else(|| bad(format!("invalid hexadecimal digit: \"{c}\"")))?;
         match high.take() {
             Some(high) => out.extend(u8::try_from(high << 4 | digit)),
             None => high = Some(digit),
         }
     }
-    if high.is_some() { Err(bad("invalid hexadecimal data: odd number of digits".into())) } else { Ok(out) }
+    if high.is_some() {
+        Err(bad("invalid hexadecimal data: odd number of digits".into()))
+    } else {
+        Ok(out)
+    }
 }
 
 fn to_base64(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 4 / 3 + bytes.len() / 57 + 4);
     let mut line = 0;
     for group in bytes.chunks(3) {
-        let bits = group.iter().fold(0_u32, |bits, b| bits << 8 | u32::from(*b)) << (8 * (3 - group.len()));
+        let bits = group.iter().fold(0_u32, |bits, b| bits << 8 | u32::from(*b))
+            << (8 * (3 - group.len()));
         // A line break stands only where something follows it.
         if line == BASE64_LINE {
             out.push('\n');
@@ -102,7 +112,9 @@ fn from_base64(text: &str) -> Result<Vec<u8>, ValueError> {
             0
         } else {
             let value = u8::try_from(c).ok().and_then(|b| BASE64.iter().position(|d| *d == b));
-            value.ok_or_else(|| bad(format!("invalid symbol \"{c}\" found while decoding base64 sequence")))?
+            value.ok_or_else(|| {
+                bad(format!("invalid symbol \"{c}\" found while decoding base64 sequence"))
+            })?
         };
         bits = bits << 6 | value as u32;
         digits += 1;
@@ -125,7 +137,9 @@ fn from_base64(text: &str) -> Result<Vec<u8>, ValueError> {
         sqlstate: SqlState::INVALID_PARAMETER_VALUE,
         message: "invalid base64 end sequence".into(),
         detail: None,
-        hint: Some("Input data is missing padding, is truncated, or is otherwise corrupted.".into()),
+        hint: Some(
+            "Input data is missing padding, is truncated, or is otherwise corrupted.".into(),
+        ),
     })
 }
 
@@ -155,7 +169,12 @@ fn from_escapes(text: &str) -> Result<Vec<u8>, ValueError> {
                 out.push((a - b'0') << 6 | (b - b'0') << 3 | (c - b'0'));
                 after
             }
-            [b'\\', ..] => return Err(ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type bytea")),
+            [b'\\', ..] => {
+                return Err(ValueError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    "invalid input syntax for type bytea",
+                ));
+            }
             [other, after @ ..] => {
                 out.push(*other);
                 after
@@ -165,7 +184,8 @@ fn from_escapes(text: &str) -> Result<Vec<u8>, ValueError> {
 }
 
 fn charset(name: &str, role: &str) -> Result<Charset, ValueError> {
-    Charset::named(name).unwrap_or_else(|| Err(bad(format!("invalid {role}encoding name \"{name}\""))))
+    Charset::named(name)
+        .unwrap_or_else(|| Err(bad(format!("invalid {role}encoding name \"{name}\""))))
 }
 
 /// Bytes in an encoding as text.
@@ -200,7 +220,11 @@ pub fn convert(bytes: &[u8], from: &str, to: &str) -> Result<Vec<u8>, ValueError
     let (source, target) = (charset(from, "source ")?, charset(to, "destination ")?);
     // SQL_ASCII says nothing of its bytes: they need only be valid where they go.
     let from = if source.name() == "SQL_ASCII" { to } else { from };
-    if target.name() == "SQL_ASCII" { Ok(bytes.to_vec()) } else { convert_to(&convert_from(bytes, from)?, to) }
+    if target.name() == "SQL_ASCII" {
+        Ok(bytes.to_vec())
+    } else {
+        convert_to(&convert_from(bytes, from)?, to)
+    }
 }
 
 /// A text from bytes; 22021 when they are none of UTF8.

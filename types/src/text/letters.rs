@@ -16,19 +16,30 @@ pub enum Letters {
 impl Letters {
     /// The text in capitals.
     pub fn to_upper(self, text: &str) -> String {
-        if text.is_ascii() { text.to_ascii_uppercase() } else { characters(text).map(|c| self.upper(c)).collect() }
+        if text.is_ascii() {
+            text.to_ascii_uppercase()
+        } else {
+            characters(text).map(|c| self.upper(c)).collect()
+        }
     }
 
     /// The text in small letters.
     pub fn to_lower(self, text: &str) -> String {
-        if text.is_ascii() { text.to_ascii_lowercase() } else { characters(text).map(|c| self.lower(c)).collect() }
+        if text.is_ascii() {
+            text.to_ascii_lowercase()
+        } else {
+            characters(text).map(|c| self.lower(c)).collect()
+        }
     }
 
     /// Each word with a capital first; words are made of letters and digits.
     pub fn initcap(self, text: &str) -> String {
         let mut inside = false;
         let changed = |c: char| {
-            if std::mem::replace(&mut inside, self.knows(c) && (c.is_alphabetic() || c.is_ascii_digit())) {
+            if std::mem::replace(
+                &mut inside,
+                self.knows(c) && (c.is_alphabetic() || c.is_ascii_digit()),
+            ) {
                 self.lower(c)
             } else {
                 self.upper(c)

@@ -33,7 +33,8 @@ pub fn like(text: &str, pattern: &str) -> Result<bool, ValueError> {
     if !pattern.contains('_') || text.is_ascii() && pattern.is_ascii() {
         return like_bytes(text.as_bytes(), pattern.as_bytes());
     }
-    let (text, pattern): (Vec<char>, Vec<char>) = (characters(text).collect(), characters(pattern).collect());
+    let (text, pattern): (Vec<char>, Vec<char>) =
+        (characters(text).collect(), characters(pattern).collect());
     matches(&text, &pattern)
 }
 
@@ -47,7 +48,8 @@ pub fn like_bytes(text: &[u8], pattern: &[u8]) -> Result<bool, ValueError> {
     matches(text, pattern)
 }
 
-/// Goes through both; on a difference the last `%` takes one symbol more. Only the last one ever needs to.
+/// Goes through both; on a difference the last `%` takes one symbol more. Only the last one ever
+/// needs to.
 fn matches<T: Symbol>(text: &[T], pattern: &[T]) -> Result<bool, ValueError> {
     let (mut t, mut p) = (0, 0);
     let mut last_any: Option<(usize, usize)> = None;
@@ -159,18 +161,25 @@ enum Unit {
     Escaped(char),
 }
 
-/// The regular expression of a SIMILAR TO pattern, in the spelling that `similar_to_escape` returns.
+/// The regular expression of a SIMILAR TO pattern, in the spelling that `similar_to_escape`
+/// returns.
 pub fn similar_to_regexp(pattern: &str, escape: &str) -> Result<String, ValueError> {
     let (escape, mut chars) = (escape_character(escape)?, pattern.chars());
-    let next = || chars.next().and_then(|c| if Some(c) == escape { chars.next().map(Unit::Escaped) } else { Some(Unit::Plain(c)) });
+    let next = || {
+        chars.next().and_then(|c| {
+            if Some(c) == escape { chars.next().map(Unit::Escaped) } else { Some(Unit::Plain(c)) }
+        })
+    };
     let mut units = std::iter::from_fn(next).peekable();
-    // Escaped double quotes divide the pattern into three: the first part is not greedy, and the second is captured.
+    // Escaped double quotes divide the pattern into three: the first part is not greedy, and the
+    // second is captured.
     let mut dividers = ["){1,1}?(", "){1,1}(?:"].into_iter();
     let mut out = String::from("^(?:");
     while let Some(unit) = units.next() {
         match unit {
             Unit::Escaped('"') => out.push_str(dividers.next().ok_or_else(|| {
-                let message = "SQL regular expression may not contain more than two escape-double-quote separators";
+                let message = "SQL regular expression may not contain more than two \
+                               escape-double-quote separators";
                 ValueError::new(SqlState::parse("2200C"), message)
             })?),
             Unit::Escaped(c) | Unit::Plain(c @ ('\\' | '.' | '^' | '$')) => out.extend(['\\', c]),
@@ -184,7 +193,8 @@ pub fn similar_to_regexp(pattern: &str, escape: &str) -> Result<String, ValueErr
     Ok(out + ")$")
 }
 
-/// Copies a bracket expression whose `[` has been read. Nothing in it is a wildcard, and a `]` at its start is a member.
+/// Copies a bracket expression whose `[` has been read. Nothing in it is a wildcard, and a `]` at
+/// its start is a member.
 fn copy_bracket_expression(units: &mut Peekable<impl Iterator<Item = Unit>>, out: &mut String) {
     out.push('[');
     out.extend(['^', ']'].into_iter().filter(|c| units.next_if_eq(&Unit::Plain(*c)).is_some()));

@@ -7,9 +7,11 @@ use common::sqlstate::SqlState;
 use crate::error::ValueError;
 use crate::text::keywords::keywords;
 
-/// Words that are no identifiers without quotes: all of PostgreSQL's keywords but the unreserved ones, in order.
-static QUOTED_WORDS: LazyLock<Vec<&str>> =
-    LazyLock::new(|| keywords().filter(|(_, class, _)| *class != "U").map(|(word, ..)| word).collect());
+/// Words that are no identifiers without quotes: all of PostgreSQL's keywords but the unreserved
+/// ones, in order.
+static QUOTED_WORDS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    keywords().filter(|(_, class, _)| *class != "U").map(|(word, ..)| word).collect()
+});
 
 /// An identifier as SQL reads it, in quotes where it needs them.
 pub fn quote_ident(name: &str) -> String {
@@ -22,7 +24,11 @@ pub fn quote_ident(name: &str) -> String {
 /// A literal as SQL reads it; with backslashes it has an E before it.
 pub fn quote_literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
-    if quoted.contains('\\') { format!("E'{}'", quoted.replace('\\', "\\\\")) } else { format!("'{quoted}'") }
+    if quoted.contains('\\') {
+        format!("E'{}'", quoted.replace('\\', "\\\\"))
+    } else {
+        format!("'{quoted}'")
+    }
 }
 
 fn starts_identifier(c: char) -> bool {
@@ -37,7 +43,8 @@ fn blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\r' | '\x0c')
 }
 
-/// The parts of a dotted name; bare ones folded to small letters. What follows the name is refused if `strict`.
+/// The parts of a dotted name; bare ones folded to small letters. What follows the name is refused
+/// if `strict`.
 pub fn parse_ident(text: &str, strict: bool) -> Result<Vec<String>, ValueError> {
     let refused = |detail: Option<&str>| ValueError::Other {
         sqlstate: SqlState::INVALID_PARAMETER_VALUE,
@@ -50,7 +57,8 @@ pub fn parse_ident(text: &str, strict: bool) -> Result<Vec<String>, ValueError> 
     let mut after_dot = false;
     loop {
         if let Some(quoted) = rest.strip_prefix('"') {
-            let (name, after) = quoted_part(quoted).ok_or_else(|| refused(Some("String has unclosed double quotes.")))?;
+            let (name, after) = quoted_part(quoted)
+                .ok_or_else(|| refused(Some("String has unclosed double quotes.")))?;
             if name.is_empty() {
                 return Err(refused(Some("Quoted identifier must not be empty.")));
             }

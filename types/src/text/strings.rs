@@ -19,8 +19,8 @@ fn too_long() -> ValueError {
     ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large")
 }
 
-/// A text that is put together; it becomes no longer than PostgreSQL's do. Few long parts are not copied before all of them are there, so that one that
-/// becomes too long takes no memory.
+/// A text that is put together; it becomes no longer than PostgreSQL's do. Few long parts are not
+/// copied before all of them are there, so that one that becomes too long takes no memory.
 #[derive(Default)]
 pub(crate) struct TextBuffer<'t> {
     text: String,
@@ -34,7 +34,11 @@ impl<'t> TextBuffer<'t> {
 
     pub(crate) fn push(&mut self, part: &'t str) -> Result<(), ValueError> {
         if part.len() >= BYTES_MAX.saturating_sub(self.length) {
-            let detail = format!("Cannot enlarge string buffer containing {} bytes by {} more bytes.", self.length, part.len());
+            let detail = format!(
+                "Cannot enlarge string buffer containing {} bytes by {} more bytes.",
+                self.length,
+                part.len()
+            );
             return Err(ValueError::Other {
                 sqlstate: SqlState::PROGRAM_LIMIT_EXCEEDED,
                 message: "out of memory".to_owned(),
@@ -89,7 +93,8 @@ pub fn length(text: &str) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
-/// The byte at which the character with that index (from 0) begins; the end of the text for later ones.
+/// The byte at which the character with that index (from 0) begins; the end of the text for later
+/// ones.
 fn byte_of(text: &str, index: usize) -> usize {
     if text.is_ascii() {
         return index.min(text.len());
@@ -97,8 +102,12 @@ fn byte_of(text: &str, index: usize) -> usize {
     text.char_indices().nth(index).map_or(text.len(), |(at, _)| at)
 }
 
-/// The half-open range of a substring, from 0, cut to what is at or behind the first character; `None` for the end is the text's end.
-pub(crate) fn substring_range(start: i32, length: Option<i32>) -> Result<(usize, Option<usize>), ValueError> {
+/// The half-open range of a substring, from 0, cut to what is at or behind the first character;
+/// `None` for the end is the text's end.
+pub(crate) fn substring_range(
+    start: i32,
+    length: Option<i32>,
+) -> Result<(usize, Option<usize>), ValueError> {
     let from = usize::try_from(start.max(1)).unwrap_or(1) - 1;
     let Some(length) = length else { return Ok((from, None)) };
     let Some(end) = start.checked_add(length) else {
@@ -136,11 +145,20 @@ pub fn right(text: &str, count: i32) -> &str {
 /// How many characters `left` and `right` keep.
 fn kept(text: &str, count: i32) -> usize {
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-    if count >= 0 { wanted } else { usize::try_from(length(text)).unwrap_or(0).saturating_sub(wanted) }
+    if count >= 0 {
+        wanted
+    } else {
+        usize::try_from(length(text)).unwrap_or(0).saturating_sub(wanted)
+    }
 }
 
 /// Replaces characters of a text by another; `length` is the other's where it is not given.
-pub fn overlay(text: &str, by: &str, start: i32, length_replaced: Option<i32>) -> Result<String, ValueError> {
+pub fn overlay(
+    text: &str,
+    by: &str,
+    start: i32,
+    length_replaced: Option<i32>,
+) -> Result<String, ValueError> {
     let replaced = length_replaced.unwrap_or_else(|| length(by));
     if start <= 0 {
         return Err(negative_length());
@@ -164,7 +182,10 @@ fn padding(text: &str, wanted: i32, fill: &str) -> Result<(usize, String), Value
     if (keep + missing).saturating_mul(CHARACTER_BYTES_MAX) > BYTES_MAX - CHARACTER_BYTES_MAX {
         return Err(too_long());
     }
-    Ok((byte_of(text, keep), fill.chars().cycle().take(missing).inspect(|_| interrupt::tick()).collect()))
+    Ok((
+        byte_of(text, keep),
+        fill.chars().cycle().take(missing).inspect(|_| interrupt::tick()).collect(),
+    ))
 }
 
 /// Fills on the left, or cuts on the right, to a length.
@@ -215,7 +236,10 @@ pub fn translate(text: &str, from: &str, to: &str) -> String {
         Some(at) => to.get(at).copied(),
         None => Some(c),
     };
-    text.chars().inspect(|_| interrupt::ticks(1 + from.len() / BYTES_PER_TICK)).filter_map(changed).collect()
+    text.chars()
+        .inspect(|_| interrupt::ticks(1 + from.len() / BYTES_PER_TICK))
+        .filter_map(changed)
+        .collect()
 }
 
 /// The text again and again.
@@ -237,7 +261,10 @@ pub fn repeat(text: &str, count: i32) -> Result<String, ValueError> {
 pub fn split_part<'a>(text: &'a str, separator: &str, field: i32) -> Result<&'a str, ValueError> {
     let index = usize::try_from(field.unsigned_abs()).unwrap_or(usize::MAX);
     let Some(index) = index.checked_sub(1) else {
-        return Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, "field position must not be zero"));
+        return Err(ValueError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "field position must not be zero",
+        ));
     };
     if separator.is_empty() {
         return Ok(if index == 0 { text } else { "" });
@@ -254,7 +281,8 @@ pub fn split_part<'a>(text: &'a str, separator: &str, field: i32) -> Result<&'a 
 /// The character with a code.
 pub fn chr(code: i32) -> Result<String, ValueError> {
     let limit = |message: String| ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message);
-    let negative = || ValueError::new(SqlState::INVALID_PARAMETER_VALUE, "character number must be positive");
+    let negative =
+        || ValueError::new(SqlState::INVALID_PARAMETER_VALUE, "character number must be positive");
     let code = u32::try_from(code).map_err(|_| negative())?;
     if code == 0 {
         return Err(limit("null character not permitted".into()));
@@ -262,7 +290,8 @@ pub fn chr(code: i32) -> Result<String, ValueError> {
     if code > u32::from(char::MAX) {
         return Err(limit(format!("requested character too large for encoding: {code}")));
     }
-    let c = char::from_u32(code).ok_or_else(|| limit(format!("requested character not valid for encoding: {code}")))?;
+    let c = char::from_u32(code)
+        .ok_or_else(|| limit(format!("requested character not valid for encoding: {code}")))?;
     Ok(c.to_string())
 }
 
@@ -271,7 +300,8 @@ pub fn ascii(text: &str) -> i32 {
     text.chars().next().and_then(|c| i32::try_from(u32::from(c)).ok()).unwrap_or(0)
 }
 
-/// The fields between separators. Without a separator, each character; an empty one separates nothing; an empty text has no fields.
+/// The fields between separators. Without a separator, each character; an empty one separates
+/// nothing; an empty text has no fields.
 pub fn fields<'a>(text: &'a str, separator: Option<&str>) -> Vec<&'a str> {
     match separator {
         _ if text.is_empty() => Vec::new(),
@@ -302,7 +332,10 @@ fn escaped_code(rest: &str) -> Result<(u32, &str), ValueError> {
         Some(b'+') => (6, &rest[1..]),
         _ => (4, rest),
     };
-    let code = rest.get(..digits).filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit())).ok_or_else(bad_escape)?;
+    let code = rest
+        .get(..digits)
+        .filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit()))
+        .ok_or_else(bad_escape)?;
     Ok((u32::from_str_radix(code, 16).map_err(|_| bad_escape())?, &rest[digits..]))
 }
 
@@ -332,7 +365,12 @@ pub fn unistr(text: &str) -> Result<String, ValueError> {
             (Some(_), _) | (None, 0xdc00..=0xdfff) => return Err(bad_pair()),
             (None, code) => code,
         };
-        let invalid = || ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid Unicode code point: {code:04X}"));
+        let invalid = || {
+            ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("invalid Unicode code point: {code:04X}"),
+            )
+        };
         out.push(char::from_u32(code).filter(|c| *c != '\0').ok_or_else(invalid)?);
         rest = after;
     }

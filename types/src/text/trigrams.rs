@@ -1,4 +1,5 @@
-//! The trigrams of pg_trgm: each three consecutive characters of a word in lower case, with two blanks before it and one after it.
+//! The trigrams of pg_trgm: each three consecutive characters of a word in lower case, with two
+//! blanks before it and one after it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,7 +14,8 @@ fn is_word_character(c: char) -> bool {
     c.is_alphabetic() || c.is_ascii_digit()
 }
 
-/// The trigrams of the words among some characters, in order. `None` is a wildcard, at which a word is cut without padding.
+/// The trigrams of the words among some characters, in order. `None` is a wildcard, at which a word
+/// is cut without padding.
 fn of_characters(characters: impl Iterator<Item = Option<char>>) -> Vec<Trigram> {
     let (mut trigrams, mut last) = (Vec::new(), [Some(' '); 2]);
     for next in characters.chain([Some(' ')]) {
@@ -65,13 +67,19 @@ struct Extent {
     common: usize,
 }
 
-/// The greatest similarity between `words` and a stretch of `text`; with `is_strict`, a stretch of whole words.
+/// The greatest similarity between `words` and a stretch of `text`; with `is_strict`, a stretch of
+/// whole words.
 ///
-/// As in PostgreSQL, the beginning of the stretch only moves forward, so a better stretch that overlaps an earlier best one can be missed.
+/// As in PostgreSQL, the beginning of the stretch only moves forward, so a better stretch that
+/// overlaps an earlier best one can be missed.
 pub fn word_similarity(words: &str, text: &str, is_strict: bool) -> f32 {
     let (wanted, found) = (trigrams(words), in_order(text));
     let score = |extent: &Extent| share(extent.common, wanted.len(), extent.distinct);
-    let start = if is_strict { 0 } else { found.iter().position(|trigram| wanted.contains(trigram)).unwrap_or(found.len()) };
+    let start = if is_strict {
+        0
+    } else {
+        found.iter().position(|trigram| wanted.contains(trigram)).unwrap_or(found.len())
+    };
     let (mut extent, mut best) = (Extent { first: start, ..Extent::default() }, 0.0_f32);
     let mut latest: HashMap<Trigram, usize> = HashMap::new();
     for (last, trigram) in found.iter().enumerate().skip(start) {

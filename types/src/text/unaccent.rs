@@ -10,7 +10,12 @@ static RULES: LazyLock<HashMap<char, &'static str>> = LazyLock::new(|| {
         let (code, replacement) = rule.split_once('=')?;
         Some((char::from_u32(u32::from_str_radix(code, 16).ok()?)?, replacement))
     };
-    include_str!("unaccent.txt").lines().skip(1).flat_map(str::split_ascii_whitespace).filter_map(rule).collect()
+    include_str!("unaccent.txt")
+        .lines()
+        .skip(1)
+        .flat_map(str::split_ascii_whitespace)
+        .filter_map(rule)
+        .collect()
 });
 
 /// The text without accents; `None` if it has none.

@@ -8,7 +8,10 @@ use crate::error::ValueError;
 pub fn read_text(bytes: &[u8]) -> Result<&str, ValueError> {
     let bad = |found: &[u8]| {
         let shown: Vec<_> = found.iter().map(|b| format!("0x{b:02x}")).collect();
-        ValueError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")))
+        ValueError::new(
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+            format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")),
+        )
     };
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let from = error.valid_up_to();

@@ -27,11 +27,18 @@ static BUILT_IN: LazyLock<Vec<SearchObject>> = LazyLock::new(|| {
     let dictionary = |template, options: &[(&str, &str)]| {
         SearchKind::Dictionary(Dictionary {
             template,
-            options: options.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
+            options: options
+                .iter()
+                .map(|(name, value)| ((*name).into(), (*value).into()))
+                .collect(),
         })
     };
     let mut all = vec![
-        object(SIMPLE_CONFIGURATION, "simple".into(), standard_mappings(SIMPLE_DICTIONARY, SIMPLE_DICTIONARY)),
+        object(
+            SIMPLE_CONFIGURATION,
+            "simple".into(),
+            standard_mappings(SIMPLE_DICTIONARY, SIMPLE_DICTIONARY),
+        ),
         object(SIMPLE_DICTIONARY, "simple".into(), dictionary(Template::Simple, &[])),
     ];
     for (language, oid) in languages().zip((FIRST_STEMMER..).step_by(2)) {
@@ -39,22 +46,39 @@ static BUILT_IN: LazyLock<Vec<SearchObject>> = LazyLock::new(|| {
         let options = if has_stop_words(language) { &options[..] } else { &options[..1] };
         // Words in Latin letters are taken for English in these languages.
         let of_ascii = if matches!(language, "hindi" | "russian") { ENGLISH.0 - 1 } else { oid };
-        all.push(object(Oid(oid), format!("{language}_stem"), dictionary(Template::Snowball, options)));
+        all.push(object(
+            Oid(oid),
+            format!("{language}_stem"),
+            dictionary(Template::Snowball, options),
+        ));
         all.push(object(Oid(oid + 1), language.into(), standard_mappings(Oid(of_ascii), Oid(oid))));
     }
-    all.push(object(UNACCENT, "unaccent".into(), dictionary(Template::Unaccent, &[("rules", "unaccent")])));
+    all.push(object(
+        UNACCENT,
+        "unaccent".into(),
+        dictionary(Template::Unaccent, &[("rules", "unaccent")]),
+    ));
     all
 });
 
 fn standard_mappings(of_ascii: Oid, of_letters: Oid) -> SearchKind {
-    let is_any = |token_type: u8, kinds: &[Kind]| kinds.iter().any(|kind| *kind as u8 == token_type);
+    let is_any =
+        |token_type: u8, kinds: &[Kind]| kinds.iter().any(|kind| *kind as u8 == token_type);
     let dictionary = |token_type| match token_type {
-        _ if is_any(token_type, &[Kind::AsciiWord, Kind::AsciiPart, Kind::AsciiHyphenated]) => of_ascii,
+        _ if is_any(token_type, &[Kind::AsciiWord, Kind::AsciiPart, Kind::AsciiHyphenated]) => {
+            of_ascii
+        }
         _ if is_any(token_type, &[Kind::Word, Kind::Part, Kind::Hyphenated]) => of_letters,
         _ => SIMPLE_DICTIONARY,
     };
-    let mapped = (1..).take(TYPES.len()).filter(|token_type| !is_any(*token_type, &[Kind::Blank, Kind::Tag, Kind::Protocol, Kind::Entity]));
-    SearchKind::Configuration(mapped.map(|token_type| Mapping { token_type, dictionaries: vec![dictionary(token_type)] }).collect())
+    let mapped = (1..).take(TYPES.len()).filter(|token_type| {
+        !is_any(*token_type, &[Kind::Blank, Kind::Tag, Kind::Protocol, Kind::Entity])
+    });
+    SearchKind::Configuration(
+        mapped
+            .map(|token_type| Mapping { token_type, dictionaries: vec![dictionary(token_type)] })
+            .collect(),
+    )
 }
 
 /// The configurations and dictionaries that are compiled in, [`UNACCENT`] among them.
@@ -68,7 +92,10 @@ pub fn find(oid: Oid, user_defined: &[SearchObject]) -> Option<&SearchObject> {
 }
 
 fn missing(what: &str, oid: Oid) -> ValueError {
-    ValueError::new(SqlState::UNDEFINED_OBJECT, format!("text search {what} with OID {oid} does not exist"))
+    ValueError::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("text search {what} with OID {oid} does not exist"),
+    )
 }
 
 /// The dictionary with an oid.
@@ -100,18 +127,28 @@ pub struct Analyzer {
 impl Analyzer {
     /// That of the configuration with an oid.
     pub fn of(oid: Oid, user_defined: &[SearchObject]) -> Result<Arc<Self>, ValueError> {
-        static READY: LazyLock<Vec<(Oid, Arc<Analyzer>)>> =
-            LazyLock::new(|| built_in().iter().filter_map(|object| Some((object.oid, Analyzer::new(object.oid, &[]).ok()?))).collect());
-        READY.iter().find(|ready| ready.0 == oid).map_or_else(|| Self::new(oid, user_defined), |ready| Ok(Arc::clone(&ready.1)))
+        static READY: LazyLock<Vec<(Oid, Arc<Analyzer>)>> = LazyLock::new(|| {
+            built_in()
+                .iter()
+                .filter_map(|object| Some((object.oid, Analyzer::new(object.oid, &[]).ok()?)))
+                .collect()
+        });
+        READY
+            .iter()
+            .find(|ready| ready.0 == oid)
+            .map_or_else(|| Self::new(oid, user_defined), |ready| Ok(Arc::clone(&ready.1)))
     }
 
     fn new(oid: Oid, user_defined: &[SearchObject]) -> Result<Arc<Self>, ValueError> {
-        let configuration =
-            find(oid, user_defined).filter(|object| !object.is_dictionary()).ok_or_else(|| missing("configuration", oid))?;
+        let configuration = find(oid, user_defined)
+            .filter(|object| !object.is_dictionary())
+            .ok_or_else(|| missing("configuration", oid))?;
         let mut by_type = vec![Vec::new(); TYPES.len() + 1];
         for mapping in configuration.mappings() {
-            let dictionaries = mapping.dictionaries.iter().map(|oid| Ok((*oid, normalizer(*oid, user_defined)?)));
-            by_type[usize::from(mapping.token_type)] = dictionaries.collect::<Result<_, ValueError>>()?;
+            let dictionaries =
+                mapping.dictionaries.iter().map(|oid| Ok((*oid, normalizer(*oid, user_defined)?)));
+            by_type[usize::from(mapping.token_type)] =
+                dictionaries.collect::<Result<_, ValueError>>()?;
         }
         Ok(Arc::new(Self { by_type }))
     }
@@ -151,12 +188,18 @@ impl Analyzer {
             let (before, mut places) = (lexemes.len(), 0);
             for Analyzed { lexeme, place, .. } in self.analyze(text) {
                 places = place;
-                lexemes.extend(lexeme.map(|text| Lexeme { text: text.into(), positions: vec![Position::new(start + place, 0)] }));
+                lexemes.extend(lexeme.map(|text| Lexeme {
+                    text: text.into(),
+                    positions: vec![Position::new(start + place, 0)],
+                }));
             }
             start += places + usize::from(lexemes.len() > before);
         }
         let mut document = Document { lexemes }.normalized();
-        document.lexemes.iter_mut().for_each(|lexeme| lexeme.positions.truncate(ANALYZED_POSITIONS_MAX));
+        document
+            .lexemes
+            .iter_mut()
+            .for_each(|lexeme| lexeme.positions.truncate(ANALYZED_POSITIONS_MAX));
         document
     }
 }

@@ -15,7 +15,8 @@ use crate::text::unaccent::unaccent;
 /// Longer words are not stemmed.
 const STEMMED_BYTES_MAX: usize = 1000;
 
-/// Which library stems a language. Lexemes are stored, so a language must keep its revision of the algorithm.
+/// Which library stems a language. Lexemes are stored, so a language must keep its revision of the
+/// algorithm.
 #[derive(Clone, Copy)]
 enum Stemmer {
     Earlier(Earlier),
@@ -56,7 +57,9 @@ const LANGUAGES: [(&str, Stemmer); 28] = [
 
 static STOP_WORDS: LazyLock<HashMap<&'static str, HashSet<&'static str>>> = LazyLock::new(|| {
     let mut lists: HashMap<_, HashSet<_>> = HashMap::new();
-    for (language, words) in include_str!("stop_words.txt").lines().skip(1).filter_map(|line| line.split_once(' ')) {
+    for (language, words) in
+        include_str!("stop_words.txt").lines().skip(1).filter_map(|line| line.split_once(' '))
+    {
         lists.entry(language).or_default().extend(words.split(' '));
     }
     lists
@@ -96,13 +99,19 @@ impl Normalizer {
     /// Checks the options.
     pub fn new(dictionary: &Dictionary) -> Result<Self, ValueError> {
         let invalid = |message: String| ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-        let mut this = Self { template: dictionary.template, stemmer: None, stop_words: None, accepts: true };
+        let mut this =
+            Self { template: dictionary.template, stemmer: None, stop_words: None, accepts: true };
         for (name, value) in &dictionary.options {
-            let no_file =
-                |what: &str| ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("the {what} file \"{value}\" is not supported"));
+            let no_file = |what: &str| {
+                ValueError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!("the {what} file \"{value}\" is not supported"),
+                )
+            };
             match (this.template, name.as_str()) {
                 (Template::Simple | Template::Snowball, "stopwords") => {
-                    this.stop_words = Some(STOP_WORDS.get(value.as_str()).ok_or_else(|| no_file("stop-word"))?);
+                    this.stop_words =
+                        Some(STOP_WORDS.get(value.as_str()).ok_or_else(|| no_file("stop-word"))?);
                 }
                 (Template::Simple, "accept") => {
                     this.accepts = match value.to_ascii_lowercase().as_str() {
@@ -114,13 +123,23 @@ impl Normalizer {
                 (Template::Snowball, "language") => this.stemmer = Some(stemmer(value)?),
                 (Template::Unaccent, "rules") if value == "unaccent" => {}
                 (Template::Unaccent, "rules") => return Err(no_file("rules")),
-                (Template::Simple, _) => return Err(invalid(format!("unrecognized simple dictionary parameter: \"{name}\""))),
-                (Template::Snowball, _) => return Err(invalid(format!("unrecognized Snowball parameter: \"{name}\""))),
-                (Template::Unaccent, _) => return Err(invalid(format!("unrecognized Unaccent parameter: \"{name}\""))),
+                (Template::Simple, _) => {
+                    return Err(invalid(format!(
+                        "unrecognized simple dictionary parameter: \"{name}\""
+                    )));
+                }
+                (Template::Snowball, _) => {
+                    return Err(invalid(format!("unrecognized Snowball parameter: \"{name}\"")));
+                }
+                (Template::Unaccent, _) => {
+                    return Err(invalid(format!("unrecognized Unaccent parameter: \"{name}\"")));
+                }
             }
         }
         match this.template {
-            Template::Snowball if this.stemmer.is_none() => Err(invalid("missing Language parameter".to_owned())),
+            Template::Snowball if this.stemmer.is_none() => {
+                Err(invalid("missing Language parameter".to_owned()))
+            }
             _ => Ok(this),
         }
     }
@@ -135,8 +154,12 @@ impl Normalizer {
             return Answer::StopWord;
         }
         let stem = match self.stemmer.filter(|_| word.len() <= STEMMED_BYTES_MAX) {
-            Some(Stemmer::Earlier(language)) => rust_stemmers::Stemmer::create(language).stem(&word).into_owned(),
-            Some(Stemmer::Later(language)) => snowball_stemmers_rs::Stemmer::create(language).stem(&word).into_owned(),
+            Some(Stemmer::Earlier(language)) => {
+                rust_stemmers::Stemmer::create(language).stem(&word).into_owned()
+            }
+            Some(Stemmer::Later(language)) => {
+                snowball_stemmers_rs::Stemmer::create(language).stem(&word).into_owned()
+            }
             None if self.accepts => return Answer::Lexeme(word),
             None => return Answer::Unknown,
         };
@@ -145,10 +168,14 @@ impl Normalizer {
 }
 
 fn stemmer(language: &str) -> Result<Stemmer, ValueError> {
-    let known =
-        LANGUAGES.into_iter().chain([("porter", Stemmer::Later(Later::Porter))]).find(|known| known.0.eq_ignore_ascii_case(language));
+    let known = LANGUAGES
+        .into_iter()
+        .chain([("porter", Stemmer::Later(Later::Porter))])
+        .find(|known| known.0.eq_ignore_ascii_case(language));
     known.map(|known| known.1).ok_or_else(|| {
-        let message = format!("no Snowball stemmer available for language \"{language}\" and encoding \"UTF8\"");
+        let message = format!(
+            "no Snowball stemmer available for language \"{language}\" and encoding \"UTF8\""
+        );
         ValueError::new(SqlState::UNDEFINED_OBJECT, message)
     })
 }

@@ -1,6 +1,7 @@
 //! `tsvector`: distinct lexemes in byte order, each with its positions.
 //!
-//! Stored as it is sent: the number of lexemes (4 bytes), and for each its text, a zero byte, the number of positions and the positions (2 bytes each).
+//! Stored as it is sent: the number of lexemes (4 bytes), and for each its text, a zero byte, the
+//! number of positions and the positions (2 bytes each).
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -24,7 +25,11 @@ pub const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
 
 /// The weight of a letter, in either case.
 pub fn weight_of(letter: char) -> Option<u8> {
-    WEIGHTS.into_iter().zip(0..).find(|(known, _)| known.eq_ignore_ascii_case(&letter)).map(|(_, weight)| weight)
+    WEIGHTS
+        .into_iter()
+        .zip(0..)
+        .find(|(known, _)| known.eq_ignore_ascii_case(&letter))
+        .map(|(_, weight)| weight)
 }
 
 /// Where a lexeme stands, counted in words from 1.
@@ -66,7 +71,11 @@ impl<'a> Document<'a> {
         interrupt::ticks(count);
         let lexeme = |_| {
             let (text, count) = (input.terminated_text()?.into(), input.u16()?);
-            let position = |_| input.u16().map(|bits| Position { place: bits & PLACE_MAX, weight: (bits >> 14) as u8 });
+            let position = |_| {
+                input
+                    .u16()
+                    .map(|bits| Position { place: bits & PLACE_MAX, weight: (bits >> 14) as u8 })
+            };
             Ok(Lexeme { text, positions: (0..count).map(position).collect::<Result<_, _>>()? })
         };
         Ok(Self { lexemes: (0..count).map(lexeme).collect::<Result<_, ValueError>>()? })
@@ -75,9 +84,13 @@ impl<'a> Document<'a> {
     /// The stored form of a normalized document.
     pub fn to_bytes(&self) -> Result<Vec<u8>, ValueError> {
         let too_long = |what: &str, size: usize, most: usize| {
-            Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("{what} ({size} bytes, max {most} bytes)")))
+            Err(ValueError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                format!("{what} ({size} bytes, max {most} bytes)"),
+            ))
         };
-        let size = self.lexemes.iter().map(|lexeme| lexeme.text.len() + 2 * lexeme.positions.len()).sum();
+        let size =
+            self.lexemes.iter().map(|lexeme| lexeme.text.len() + 2 * lexeme.positions.len()).sum();
         if size > BYTES_MAX {
             return too_long("string is too long for tsvector", size, BYTES_MAX);
         }
@@ -88,7 +101,9 @@ impl<'a> Document<'a> {
                 return too_long("word is too long", text.len(), LEXEME_BYTES_MAX);
             }
             out.extend(text.bytes().chain([0]).chain((positions.len() as u16).to_be_bytes()));
-            out.extend(positions.iter().flat_map(|position| (u16::from(position.weight) << 14 | position.place).to_be_bytes()));
+            out.extend(positions.iter().flat_map(|position| {
+                (u16::from(position.weight) << 14 | position.place).to_be_bytes()
+            }));
         }
         Ok(out)
     }
@@ -117,13 +132,22 @@ impl<'a> Document<'a> {
         let (mut rest, mut lexemes) = (text.trim_start(), Vec::new());
         while !rest.is_empty() {
             interrupt::tick();
-            let (word, after) = lexeme_text::read(rest, ":").ok_or_else(|| lexeme_text::syntax_error("tsvector", text))?;
+            let (word, after) = lexeme_text::read(rest, ":")
+                .ok_or_else(|| lexeme_text::syntax_error("tsvector", text))?;
             let (list, after) = match after.strip_prefix(':') {
-                Some(list) => list.split_once(char::is_whitespace).map_or((Some(list), ""), |(list, after)| (Some(list), after)),
+                Some(list) => list
+                    .split_once(char::is_whitespace)
+                    .map_or((Some(list), ""), |(list, after)| (Some(list), after)),
                 None => (None, after),
             };
-            let positions = list.into_iter().flat_map(|list| list.split(',')).map(|position| parse_position(position, text));
-            lexemes.push(Lexeme { text: word.into(), positions: positions.collect::<Result<_, _>>()? });
+            let positions = list
+                .into_iter()
+                .flat_map(|list| list.split(','))
+                .map(|position| parse_position(position, text));
+            lexemes.push(Lexeme {
+                text: word.into(),
+                positions: positions.collect::<Result<_, _>>()?,
+            });
             rest = after.trim_start();
         }
         Ok(Self { lexemes }.normalized())
@@ -132,13 +156,21 @@ impl<'a> Document<'a> {
     /// The lexeme with a text, or all that begin with it.
     pub fn find(&self, text: &str, is_prefix: bool) -> &[Lexeme<'a>] {
         let from = &self.lexemes[self.lexemes.partition_point(|lexeme| *lexeme.text < *text)..];
-        &from[..from.partition_point(|lexeme| if is_prefix { lexeme.text.starts_with(text) } else { lexeme.text == text })]
+        &from[..from.partition_point(|lexeme| {
+            if is_prefix { lexeme.text.starts_with(text) } else { lexeme.text == text }
+        })]
     }
 
     /// `||`: the other's positions follow these.
     #[must_use]
     pub fn followed_by(mut self, mut other: Self) -> Self {
-        let last = self.lexemes.iter().filter_map(|lexeme| lexeme.positions.last()).map(|position| position.place).max().unwrap_or(0);
+        let last = self
+            .lexemes
+            .iter()
+            .filter_map(|lexeme| lexeme.positions.last())
+            .map(|position| position.place)
+            .max()
+            .unwrap_or(0);
         for position in other.lexemes.iter_mut().flat_map(|lexeme| &mut lexeme.positions) {
             *position = Position::new(usize::from(position.place + last), position.weight);
         }
@@ -148,7 +180,8 @@ impl<'a> Document<'a> {
 }
 
 fn parse_position(text: &str, whole: &str) -> Result<Position, ValueError> {
-    let (digits, letter) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let (digits, letter) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let weight = match letter.as_bytes() {
         _ if digits.is_empty() => None,
         [] => Some(0),
@@ -158,7 +191,10 @@ fn parse_position(text: &str, whole: &str) -> Result<Position, ValueError> {
     };
     match (weight, digits.parse().unwrap_or(usize::MAX)) {
         (None, _) => Err(lexeme_text::syntax_error("tsvector", whole)),
-        (_, 0) => Err(ValueError::new(SqlState::SYNTAX_ERROR, format!("wrong position info in tsvector: \"{whole}\""))),
+        (_, 0) => Err(ValueError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("wrong position info in tsvector: \"{whole}\""),
+        )),
         (Some(weight), place) => Ok(Position::new(place, weight)),
     }
 }

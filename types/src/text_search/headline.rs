@@ -1,7 +1,8 @@
 //! `ts_headline`: an excerpt of a text in which the words of a query are marked.
 //!
-//! A *cover* is a stretch of tokens in which the query holds. Excerpts are covers that are cut or padded to the wanted number of words, and that neither begin
-//! nor end with a short word or a number if that can be helped.
+//! A *cover* is a stretch of tokens in which the query holds. Excerpts are covers that are cut or
+//! padded to the wanted number of words, and that neither begin nor end with a short word or a
+//! number if that can be helped.
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
@@ -32,18 +33,27 @@ pub struct Options {
 impl Options {
     /// Reads `MaxWords=10, StartSel="<i>"`.
     pub fn parse(text: &str) -> Result<Self, ValueError> {
-        let invalid = |message: &str| Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        let (mut most, mut least, mut short, mut fragments, mut highlights_all) = (35_i32, 15_i32, 3_i32, 0_i32, false);
+        let invalid =
+            |message: &str| Err(ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        let (mut most, mut least, mut short, mut fragments, mut highlights_all) =
+            (35_i32, 15_i32, 3_i32, 0_i32, false);
         let [mut start, mut stop, mut delimiter] = ["<b>", "</b>", " ... "].map(str::to_owned);
-        let pairs =
-            pairs(text).ok_or_else(|| ValueError::new(SqlState::SYNTAX_ERROR, format!("invalid parameter list format: \"{text}\"")))?;
+        let pairs = pairs(text).ok_or_else(|| {
+            ValueError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("invalid parameter list format: \"{text}\""),
+            )
+        })?;
         for (name, value) in pairs {
             match name.to_ascii_lowercase().as_str() {
                 "maxwords" => most = parse_integer(&value, "integer")?,
                 "minwords" => least = parse_integer(&value, "integer")?,
                 "shortword" => short = parse_integer(&value, "integer")?,
                 "maxfragments" => fragments = parse_integer(&value, "integer")?,
-                "highlightall" => highlights_all = ["1", "on", "true", "t", "y", "yes"].contains(&value.to_ascii_lowercase().as_str()),
+                "highlightall" => {
+                    highlights_all = ["1", "on", "true", "t", "y", "yes"]
+                        .contains(&value.to_ascii_lowercase().as_str())
+                }
                 "startsel" => start = value,
                 "stopsel" => stop = value,
                 "fragmentdelimiter" => delimiter = value,
@@ -59,8 +69,18 @@ impl Options {
         if let Some((_, message)) = faults.into_iter().find(|fault| fault.0 && !highlights_all) {
             return invalid(message);
         }
-        let [words_max, words_min, short_word, fragments_max] = [most, least, short, fragments].map(|n| usize::try_from(n).unwrap_or(0));
-        Ok(Self { words_max, words_min, short_word, fragments_max, highlights_all, start, stop, delimiter })
+        let [words_max, words_min, short_word, fragments_max] =
+            [most, least, short, fragments].map(|n| usize::try_from(n).unwrap_or(0));
+        Ok(Self {
+            words_max,
+            words_min,
+            short_word,
+            fragments_max,
+            highlights_all,
+            start,
+            stop,
+            delimiter,
+        })
     }
 }
 
@@ -82,13 +102,21 @@ fn word(text: &str, end: char) -> Option<(String, &str)> {
     let mut characters = text[usize::from(is_escaped)..].chars();
     let first = characters.next()?;
     if first != '"' && first != '\'' {
-        let length = text.char_indices().skip(1).find(|(_, c)| *c == end || c.is_ascii_whitespace()).map_or(text.len(), |(at, _)| at);
+        let length = text
+            .char_indices()
+            .skip(1)
+            .find(|(_, c)| *c == end || c.is_ascii_whitespace())
+            .map_or(text.len(), |(at, _)| at);
         return Some((text[..length].to_owned(), &text[length..]));
     }
     let mut word = String::new();
     loop {
         match characters.next()? {
-            c if (c == first || c == '\\' && first == '\'') && characters.as_str().starts_with(c) => word.push(characters.next()?),
+            c if (c == first || c == '\\' && first == '\'')
+                && characters.as_str().starts_with(c) =>
+            {
+                word.push(characters.next()?)
+            }
             c if c == first => return Some((word, characters.as_str())),
             c => word.push(c),
         }
@@ -126,7 +154,9 @@ struct Text<'a> {
 /// The headline of a text.
 pub fn headline(analyzer: &Analyzer, text: &str, query: &Query, options: &Options) -> String {
     let tokens = analyzer.analyze(text).map(|token| {
-        let naming = query.operands().filter(|(_, operand)| token.lexeme.as_ref().is_some_and(|lexeme| operand.names(lexeme)));
+        let naming = query.operands().filter(|(_, operand)| {
+            token.lexeme.as_ref().is_some_and(|lexeme| operand.names(lexeme))
+        });
         Token {
             kind: token.kind,
             text: token.text,
@@ -165,7 +195,10 @@ impl Text<'_> {
     /// The token with which so many words from `first` on are complete, or else the last of all.
     fn reach(&self, first: usize, words: usize) -> usize {
         let wanted = self.words_before[first].saturating_add(words);
-        self.words_before.partition_point(|count| *count < wanted).clamp(first + 1, self.tokens.len()) - 1
+        self.words_before
+            .partition_point(|count| *count < wanted)
+            .clamp(first + 1, self.tokens.len())
+            - 1
     }
 
     /// The same backwards from `last`.
@@ -179,21 +212,34 @@ impl Text<'_> {
     fn is_good_end(&self, at: usize) -> bool {
         use Kind::{Decimal, Entity, Protocol, Scientific, Signed, Unsigned, Version};
         let token = &self.tokens[at];
-        let is_prose = token.is_word() && !matches!(token.kind, Decimal | Entity | Protocol | Scientific | Signed | Unsigned | Version);
+        let is_prose = token.is_word()
+            && !matches!(
+                token.kind,
+                Decimal | Entity | Protocol | Scientific | Signed | Unsigned | Version
+            );
         token.is_hit() || is_prose && token.text.len() > self.options.short_word
     }
 
-    /// For each hit, the shortest cover that begins with it, unless that is far longer than an excerpt.
+    /// For each hit, the shortest cover that begins with it, unless that is far longer than an
+    /// excerpt.
     fn covers(&self, query: &Query) -> Vec<Span> {
-        let tokens_max = (self.options.words_max * 10).max(100).saturating_mul(self.options.fragments_max.max(1));
-        let hits: Vec<usize> = (0..self.tokens.len()).filter(|at| self.tokens[*at].is_hit()).collect();
+        let tokens_max = (self.options.words_max * 10)
+            .max(100)
+            .saturating_mul(self.options.fragments_max.max(1));
+        let hits: Vec<usize> =
+            (0..self.tokens.len()).filter(|at| self.tokens[*at].is_hit()).collect();
         let holds = |hits: &[usize]| {
             interrupt::ticks(hits.len());
             let tokens = hits.iter().map(|at| &self.tokens[*at]);
-            holds_among(query, tokens.flat_map(|token| token.operands.iter().map(|operand| (*operand, token.place))))
+            holds_among(
+                query,
+                tokens
+                    .flat_map(|token| token.operands.iter().map(|operand| (*operand, token.place))),
+            )
         };
         let cover = |first: usize| {
-            let mut near = (first..hits.len()).take_while(|last| hits[*last] - hits[first] < tokens_max);
+            let mut near =
+                (first..hits.len()).take_while(|last| hits[*last] - hits[first] < tokens_max);
             near.find(|last| holds(&hits[first..=*last])).map(|last| hits[first]..=hits[last])
         };
         (0..hits.len()).filter_map(cover).collect()
@@ -202,8 +248,13 @@ impl Text<'_> {
     /// The excerpt that shows a whole cover, has the most hits and ends well; of equals the first.
     fn best_excerpt(&self, query: &Query) -> Option<Span> {
         let excerpts = self.covers(query).into_iter().map(|cover| (self.excerpt(&cover), cover));
-        let best = excerpts
-            .min_by_key(|(excerpt, cover)| Reverse((excerpt.end() >= cover.end(), self.hits(excerpt), self.is_good_end(*excerpt.end()))));
+        let best = excerpts.min_by_key(|(excerpt, cover)| {
+            Reverse((
+                excerpt.end() >= cover.end(),
+                self.hits(excerpt),
+                self.is_good_end(*excerpt.end()),
+            ))
+        });
         best.map(|(excerpt, _)| excerpt)
     }
 
@@ -214,24 +265,41 @@ impl Text<'_> {
             let is_short = |at: &usize| self.words(first, *at) <= words_min;
             let is_fit = |at: &usize| is_short(at) || self.is_good_end(*at);
             // The token after the limit is looked at first.
-            let last = if is_fit(&(limit + 1).min(*cover.end())) { limit } else { (first..=limit).rev().find(is_fit).unwrap_or(first) };
+            let last = if is_fit(&(limit + 1).min(*cover.end())) {
+                limit
+            } else {
+                (first..=limit).rev().find(is_fit).unwrap_or(first)
+            };
             return first..=last;
         }
-        let last = (*cover.end()..=limit).find(|at| self.is_good_end(*at) && self.words(first, *at) >= words_min).unwrap_or(limit);
+        let last = (*cover.end()..=limit)
+            .find(|at| self.is_good_end(*at) && self.words(first, *at) >= words_min)
+            .unwrap_or(limit);
         if self.words(first, last) >= words_min {
             return first..=last;
         }
         let limit = self.reach_back(last, words_max);
-        (limit..first).rev().find(|at| self.is_good_end(*at) && self.words(*at, last) >= words_min).unwrap_or(limit)..=last
+        (limit..first)
+            .rev()
+            .find(|at| self.is_good_end(*at) && self.words(*at, last) >= words_min)
+            .unwrap_or(limit)..=last
     }
 
-    /// Cuts a cover into pieces of at most the wanted length, each from a hit to a hit; with each, its number of hits and words.
+    /// Cuts a cover into pieces of at most the wanted length, each from a hit to a hit; with each,
+    /// its number of hits and words.
     fn pieces(&self, cover: &Span, out: &mut Vec<(Span, usize, usize)>) {
         let mut from = *cover.start();
         while let Some(first) = (from..=*cover.end()).find(|at| self.tokens[*at].is_hit()) {
             let limit = self.reach(first, self.options.words_max).min(*cover.end());
-            let last = (first..=(limit + 1).min(*cover.end())).rev().find(|at| self.tokens[*at].is_hit()).unwrap_or(first);
-            out.push((first..=last, self.hits(&(first..=last.min(limit))), self.words(first, last.min(limit))));
+            let last = (first..=(limit + 1).min(*cover.end()))
+                .rev()
+                .find(|at| self.tokens[*at].is_hit())
+                .unwrap_or(first);
+            out.push((
+                first..=last,
+                self.hits(&(first..=last.min(limit))),
+                self.words(first, last.min(limit)),
+            ));
             from = last + 1;
         }
     }
@@ -243,7 +311,8 @@ impl Text<'_> {
         pieces.sort_by_key(|(_, hits, words)| (Reverse(*hits), *words));
         let mut chosen: Vec<Span> = Vec::new();
         for (piece, ..) in pieces {
-            let overlaps = |other: &Span| piece.start() <= other.end() && other.start() <= piece.end();
+            let overlaps =
+                |other: &Span| piece.start() <= other.end() && other.start() <= piece.end();
             if chosen.len() < self.options.fragments_max && !chosen.iter().any(overlaps) {
                 chosen.push(self.padded(&piece, &chosen));
             }
@@ -254,10 +323,25 @@ impl Text<'_> {
     fn padded(&self, piece: &Span, taken: &[Span]) -> Span {
         let (first, last) = (*piece.start(), *piece.end());
         let words = self.words(first, last);
-        let Some(spare) = self.options.words_max.checked_sub(words).filter(|spare| *spare > 0) else { return piece.clone() };
-        let floor = taken.iter().filter(|span| *span.end() < first).map(|span| span.end() + 1).max().unwrap_or(0);
-        let ceiling = taken.iter().filter(|span| *span.start() > last).map(|span| span.start() - 1).min().unwrap_or(usize::MAX);
-        let start = (self.reach_back(last, words + spare / 2).max(floor)..first).find(|at| self.is_good_end(*at)).unwrap_or(first);
+        let Some(spare) = self.options.words_max.checked_sub(words).filter(|spare| *spare > 0)
+        else {
+            return piece.clone();
+        };
+        let floor = taken
+            .iter()
+            .filter(|span| *span.end() < first)
+            .map(|span| span.end() + 1)
+            .max()
+            .unwrap_or(0);
+        let ceiling = taken
+            .iter()
+            .filter(|span| *span.start() > last)
+            .map(|span| span.start() - 1)
+            .min()
+            .unwrap_or(usize::MAX);
+        let start = (self.reach_back(last, words + spare / 2).max(floor)..first)
+            .find(|at| self.is_good_end(*at))
+            .unwrap_or(first);
         let limit = self.reach(start, self.options.words_max).min(ceiling);
         start..=(last..=limit).rev().find(|at| self.is_good_end(*at)).unwrap_or(last)
     }

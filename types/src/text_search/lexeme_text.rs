@@ -1,4 +1,5 @@
-//! Lexemes in the text of a tsvector or a tsquery: in single quotes or bare, with backslashes before special characters.
+//! Lexemes in the text of a tsvector or a tsquery: in single quotes or bare, with backslashes
+//! before special characters.
 
 use std::fmt::{self, Write};
 
@@ -11,7 +12,8 @@ pub(super) fn syntax_error(type_name: &str, text: &str) -> ValueError {
     ValueError::new(SqlState::SYNTAX_ERROR, format!("syntax error in {type_name}: \"{text}\""))
 }
 
-/// The lexeme that a text begins with, and the rest. A bare one ends before white space and, but for its first character, before any of `ends`.
+/// The lexeme that a text begins with, and the rest. A bare one ends before white space and, but
+/// for its first character, before any of `ends`.
 pub(super) fn read<'a>(text: &'a str, ends: &str) -> Option<(String, &'a str)> {
     let quoted = text.strip_prefix('\'');
     let (mut characters, mut lexeme) = (quoted.unwrap_or(text).chars(), String::new());
@@ -21,9 +23,13 @@ pub(super) fn read<'a>(text: &'a str, ends: &str) -> Option<(String, &'a str)> {
             (None, true) => return None,
             (None, false) => break before,
             (Some('\\'), _) => lexeme.push(characters.next()?),
-            (Some('\''), true) if characters.as_str().starts_with('\'') => lexeme.push(characters.next()?),
+            (Some('\''), true) if characters.as_str().starts_with('\'') => {
+                lexeme.push(characters.next()?)
+            }
             (Some('\''), true) => break characters.as_str(),
-            (Some(c), false) if c.is_whitespace() || ends.contains(c) && !lexeme.is_empty() => break before,
+            (Some(c), false) if c.is_whitespace() || ends.contains(c) && !lexeme.is_empty() => {
+                break before;
+            }
             (Some(c), _) => lexeme.push(c),
         }
     };

@@ -1,6 +1,7 @@
 //! `@@`: whether a query holds.
 //!
-//! Outside a phrase an operand is true or false. Within one, each part of the query has the set of places where a match of it ends.
+//! Outside a phrase an operand is true or false. Within one, each part of the query has the set of
+//! places where a match of it ends.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +32,10 @@ impl Ends {
 
     /// The same matches, ending later by `more` places.
     fn shifted(self, more: u32) -> Self {
-        Self { places: self.places.into_iter().map(|place| place.saturating_add(more)).collect(), ..self }
+        Self {
+            places: self.places.into_iter().map(|place| place.saturating_add(more)).collect(),
+            ..self
+        }
     }
 
     fn intersection(&self, other: &Self, width: u32) -> Self {
@@ -57,7 +61,8 @@ fn combined(connective: Connective, left: Option<Ends>, right: Option<Ends>) -> 
         return Some(left.shifted(more).intersection(&right, width));
     }
     // Both begin in the same place, and are as wide as the wider one.
-    let [of_left, of_right] = [&left, &right].map(|ends| if ends.is_nowhere() { 0 } else { ends.width });
+    let [of_left, of_right] =
+        [&left, &right].map(|ends| if ends.is_nowhere() { 0 } else { ends.width });
     let width = of_left.max(of_right);
     let (left, right) = (left.shifted(width - of_left), right.shifted(width - of_right));
     Some(match connective {
@@ -74,14 +79,19 @@ fn within_phrases(query: &Query) -> Vec<bool> {
         match item {
             Item::Operand(_) => {}
             Item::Not => expected.push(*is_within),
-            Item::Binary(connective) => expected.extend([*is_within || matches!(connective, Connective::FollowedBy(_)); 2]),
+            Item::Binary(connective) => {
+                expected.extend([*is_within || matches!(connective, Connective::FollowedBy(_)); 2])
+            }
         }
     }
     within
 }
 
 /// Whether a query holds, given where its operands occur; these come with their indexes.
-pub(super) fn holds(query: &Query, mut occurrences: impl FnMut(usize, &Operand) -> Occurrences) -> bool {
+pub(super) fn holds(
+    query: &Query,
+    mut occurrences: impl FnMut(usize, &Operand) -> Occurrences,
+) -> bool {
     let within = within_phrases(query);
     let result = query.fold(|at, node| {
         let ends = match node {
@@ -93,7 +103,14 @@ pub(super) fn holds(query: &Query, mut occurrences: impl FnMut(usize, &Operand) 
             Node::Binary(connective, left, right) => combined(connective, left, right),
         };
         // True is everywhere, and false is nowhere.
-        if within[at] { ends } else { Some(Ends { is_complement: ends.is_some_and(|ends| !ends.is_nowhere()), ..Ends::default() }) }
+        if within[at] {
+            ends
+        } else {
+            Some(Ends {
+                is_complement: ends.is_some_and(|ends| !ends.is_nowhere()),
+                ..Ends::default()
+            })
+        }
     });
     result.flatten().is_some_and(|ends| !ends.is_nowhere())
 }
@@ -102,12 +119,30 @@ pub(super) fn holds(query: &Query, mut occurrences: impl FnMut(usize, &Operand) 
 pub fn matches(document: &Document<'_>, query: &Query) -> bool {
     holds(query, |_, operand| {
         let lexemes = document.find(&operand.text, operand.is_prefix);
-        let positions = lexemes.iter().flat_map(|lexeme| &lexeme.positions).filter(|position| operand.accepts(position.weight));
-        lexemes.iter().all(|lexeme| !lexeme.positions.is_empty()).then(|| positions.map(|position| position.place.into()).collect())
+        let positions = lexemes
+            .iter()
+            .flat_map(|lexeme| &lexeme.positions)
+            .filter(|position| operand.accepts(position.weight));
+        lexemes
+            .iter()
+            .all(|lexeme| !lexeme.positions.is_empty())
+            .then(|| positions.map(|position| position.place.into()).collect())
     })
 }
 
-/// Whether a query holds in a stretch of a document, given as the places of operands, by the operands' indexes.
-pub(super) fn holds_among(query: &Query, found: impl Iterator<Item = (usize, u16)> + Clone) -> bool {
-    holds(query, |at, _| Some(found.clone().filter(|(operand, _)| *operand == at).map(|(_, place)| place.into()).collect()))
+/// Whether a query holds in a stretch of a document, given as the places of operands, by the
+/// operands' indexes.
+pub(super) fn holds_among(
+    query: &Query,
+    found: impl Iterator<Item = (usize, u16)> + Clone,
+) -> bool {
+    holds(query, |at, _| {
+        Some(
+            found
+                .clone()
+                .filter(|(operand, _)| *operand == at)
+                .map(|(_, place)| place.into())
+                .collect(),
+        )
+    })
 }

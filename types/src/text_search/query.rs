@@ -1,7 +1,7 @@
 //! `tsquery`: lexemes under AND, OR, NOT and FOLLOWED BY.
 //!
-//! A query is a list in postfix order, so that nothing recurses however deep it is. It is stored as it is sent: the number of items (4 bytes), and the items
-//! from the last to the first.
+//! A query is a list in postfix order, so that nothing recurses however deep it is. It is stored as
+//! it is sent: the number of items (4 bytes), and the items from the last to the first.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -50,10 +50,15 @@ pub(super) const TIGHTEST: u8 = 3;
 impl Connective {
     /// `<distance>`.
     pub fn at_distance(distance: i64) -> Result<Self, ValueError> {
-        u16::try_from(distance).ok().filter(|distance| *distance <= PLACE_MAX + 1).map(Self::FollowedBy).ok_or_else(|| {
-            let message = "distance in phrase operator must be an integer value between zero and 16384 inclusive";
-            ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-        })
+        u16::try_from(distance)
+            .ok()
+            .filter(|distance| *distance <= PLACE_MAX + 1)
+            .map(Self::FollowedBy)
+            .ok_or_else(|| {
+                let message = "distance in phrase operator must be an integer value between zero \
+                               and 16384 inclusive";
+                ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+            })
     }
 
     pub(super) fn precedence(self) -> u8 {
@@ -87,7 +92,8 @@ pub struct Query {
 }
 
 impl Query {
-    /// Computes a result for each item, given its index, from those of its operands; `None` for the empty query.
+    /// Computes a result for each item, given its index, from those of its operands; `None` for the
+    /// empty query.
     pub fn fold<'a, T>(&'a self, mut step: impl FnMut(usize, Node<'a, T>) -> T) -> Option<T> {
         let mut stack = Vec::new();
         for (at, item) in self.items.iter().enumerate() {
@@ -107,12 +113,15 @@ impl Query {
 
     /// Its operands, with their indexes.
     pub fn operands(&self) -> impl Iterator<Item = (usize, &Operand)> {
-        self.items.iter().enumerate().filter_map(|(at, item)| if let Item::Operand(operand) = item { Some((at, operand)) } else { None })
+        self.items.iter().enumerate().filter_map(|(at, item)| {
+            if let Item::Operand(operand) = item { Some((at, operand)) } else { None }
+        })
     }
 
     /// `@>`: whether it has all lexemes of the other.
     pub fn contains(&self, other: &Self) -> bool {
-        let lexemes: BTreeSet<&str> = self.operands().map(|(_, operand)| operand.text.as_str()).collect();
+        let lexemes: BTreeSet<&str> =
+            self.operands().map(|(_, operand)| operand.text.as_str()).collect();
         other.operands().all(|(_, operand)| lexemes.contains(operand.text.as_str()))
     }
 
@@ -132,12 +141,17 @@ impl Query {
         self
     }
 
-    /// `querytree`: the part without negations that each matching document satisfies; empty if there is none.
+    /// `querytree`: the part without negations that each matching document satisfies; empty if
+    /// there is none.
     #[must_use]
     pub fn positive_part(&self) -> Self {
         let part = self.fold(|_, node: Node<'_, Self>| match node {
             Node::Operand(operand) => Self { items: vec![Item::Operand(operand.clone())] },
-            Node::Binary(Connective::Or, left, right) if left.items.is_empty() || right.items.is_empty() => Self::default(),
+            Node::Binary(Connective::Or, left, right)
+                if left.items.is_empty() || right.items.is_empty() =>
+            {
+                Self::default()
+            }
             Node::Binary(connective, left, right) => left.joined(connective, right),
             Node::Not(_) => Self::default(),
         });
@@ -155,7 +169,11 @@ impl Query {
             Ok(match input.take()? {
                 [1, weights @ 0..16] => {
                     let is_prefix = input.take()? != [0];
-                    Item::Operand(Operand { text: input.terminated_text()?.to_owned(), weights, is_prefix })
+                    Item::Operand(Operand {
+                        text: input.terminated_text()?.to_owned(),
+                        weights,
+                        is_prefix,
+                    })
                 }
                 [2, 1] => Item::Not,
                 [2, 2] => Item::Binary(Connective::And),
@@ -178,12 +196,19 @@ impl Query {
         for item in self.items.iter().rev() {
             match item {
                 Item::Operand(Operand { text, weights, is_prefix }) => {
-                    out.extend([1, *weights, u8::from(*is_prefix)].into_iter().chain(text.bytes()).chain([0]));
+                    out.extend(
+                        [1, *weights, u8::from(*is_prefix)]
+                            .into_iter()
+                            .chain(text.bytes())
+                            .chain([0]),
+                    );
                 }
                 Item::Not => out.extend([2, 1]),
                 Item::Binary(Connective::And) => out.extend([2, 2]),
                 Item::Binary(Connective::Or) => out.extend([2, 3]),
-                Item::Binary(Connective::FollowedBy(distance)) => out.extend([2, 4].into_iter().chain(distance.to_be_bytes())),
+                Item::Binary(Connective::FollowedBy(distance)) => {
+                    out.extend([2, 4].into_iter().chain(distance.to_be_bytes()))
+                }
             }
         }
         out
@@ -193,15 +218,26 @@ impl Query {
 impl fmt::Display for Operand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         lexeme_text::write(&self.text, f)?;
-        let letters = WEIGHTS.into_iter().enumerate().rev().filter(|(weight, _)| self.weights & (1 << weight) != 0);
-        let marks: String = self.is_prefix.then_some('*').into_iter().chain(letters.map(|(_, letter)| letter)).collect();
+        let letters = WEIGHTS
+            .into_iter()
+            .enumerate()
+            .rev()
+            .filter(|(weight, _)| self.weights & (1 << weight) != 0);
+        let marks: String = self
+            .is_prefix
+            .then_some('*')
+            .into_iter()
+            .chain(letters.map(|(_, letter)| letter))
+            .collect();
         if marks.is_empty() { Ok(()) } else { write!(f, ":{marks}") }
     }
 }
 
 impl fmt::Display for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let within = |(text, precedence): (String, u8), least: u8| if precedence < least { format!("( {text} )") } else { text };
+        let within = |(text, precedence): (String, u8), least: u8| {
+            if precedence < least { format!("( {text} )") } else { text }
+        };
         let text = self.fold(|_, node| match node {
             Node::Operand(operand) => (operand.to_string(), TIGHTEST),
             Node::Not(operand) => (format!("!{}", within(operand, TIGHTEST)), TIGHTEST),

@@ -1,6 +1,8 @@
-//! The query languages: that of `tsquery` and `to_tsquery`, plain text, phrases, and that of web searches.
+//! The query languages: that of `tsquery` and `to_tsquery`, plain text, phrases, and that of web
+//! searches.
 //!
-//! Stop words drop out of a query, but keep their places in a phrase: `a <-> the <-> b` is `a <2> b`.
+//! Stop words drop out of a query, but keep their places in a phrase: `a <-> the <-> b` is
+//! `a <2> b`.
 
 use common::interrupt;
 use common::sqlstate::SqlState;
@@ -16,7 +18,8 @@ const OPERATORS: &str = "!&|()<";
 /// What ends a bare lexeme.
 const ENDS: &str = "!&|()<:";
 
-/// A part of a query, with the places that stop words took at its ends. If it is empty, both numbers are its width.
+/// A part of a query, with the places that stop words took at its ends. If it is empty, both
+/// numbers are its width.
 #[derive(Default)]
 pub struct Part {
     query: Query,
@@ -26,17 +29,28 @@ pub struct Part {
 
 impl Part {
     fn joined(self, connective: Connective, right: Self) -> Self {
-        let own = if let Connective::FollowedBy(distance) = connective { Some(distance) } else { None };
-        let between = own.map(|own| self.after.saturating_add(own).saturating_add(right.before).min(1 << 14));
-        let (before, after) = match (self.query.items.is_empty(), right.query.items.is_empty(), between) {
-            (true, true, Some(width)) => (width, width),
-            (true, true, None) => (self.before.max(right.before), self.before.max(right.before)),
-            (true, false, _) => (between.unwrap_or(right.before), right.after),
-            (false, true, _) => (self.before, between.unwrap_or(self.after)),
-            (false, false, Some(_)) => (self.before, right.after),
-            (false, false, None) => (0, 0),
-        };
-        Self { query: self.query.joined(between.map_or(connective, Connective::FollowedBy), right.query), before, after }
+        let own =
+            if let Connective::FollowedBy(distance) = connective { Some(distance) } else { None };
+        let between =
+            own.map(|own| self.after.saturating_add(own).saturating_add(right.before).min(1 << 14));
+        let (before, after) =
+            match (self.query.items.is_empty(), right.query.items.is_empty(), between) {
+                (true, true, Some(width)) => (width, width),
+                (true, true, None) => {
+                    (self.before.max(right.before), self.before.max(right.before))
+                }
+                (true, false, _) => (between.unwrap_or(right.before), right.after),
+                (false, true, _) => (self.before, between.unwrap_or(self.after)),
+                (false, false, Some(_)) => (self.before, right.after),
+                (false, false, None) => (0, 0),
+            };
+        Self {
+            query: self
+                .query
+                .joined(between.map_or(connective, Connective::FollowedBy), right.query),
+            before,
+            after,
+        }
     }
 
     fn negated(self) -> Self {
@@ -63,7 +77,8 @@ pub fn analyzed(analyzer: &Analyzer, operand: &Operand, is_phrase: bool) -> Part
 
 /// `plainto_tsquery` and `phraseto_tsquery`.
 pub fn of_words(analyzer: &Analyzer, text: &str, is_phrase: bool) -> Query {
-    analyzed(analyzer, &Operand { text: text.to_owned(), weights: 0, is_prefix: false }, is_phrase).query
+    analyzed(analyzer, &Operand { text: text.to_owned(), weights: 0, is_prefix: false }, is_phrase)
+        .query
 }
 
 enum Pending {
@@ -91,7 +106,9 @@ impl Builder {
             interrupt::tick();
             let right = self.parts.pop().unwrap_or_default();
             let whole = match pending {
-                Pending::Binary(connective) => self.parts.pop().unwrap_or_default().joined(connective, right),
+                Pending::Binary(connective) => {
+                    self.parts.pop().unwrap_or_default().joined(connective, right)
+                }
                 _ => right.negated(),
             };
             self.parts.push(whole);
@@ -119,16 +136,26 @@ pub fn parse(text: &str, part: &mut dyn FnMut(Operand) -> Part) -> Result<Query,
     }
     loop {
         while let Some(after) = rest.strip_prefix(['!', '(']) {
-            builder.pending.push(if rest.starts_with('!') { Pending::Not } else { Pending::Parenthesis });
+            builder.pending.push(if rest.starts_with('!') {
+                Pending::Not
+            } else {
+                Pending::Parenthesis
+            });
             rest = after.trim_start();
         }
         if rest.is_empty() {
-            return Err(ValueError::new(SqlState::SYNTAX_ERROR, format!("no operand in tsquery: \"{text}\"")));
+            return Err(ValueError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("no operand in tsquery: \"{text}\""),
+            ));
         }
         let (operand, after) = operand(rest).ok_or_else(error)?;
         let part = part(operand);
         if part.query.operands().any(|(_, operand)| operand.text.len() > LEXEME_BYTES_MAX) {
-            return Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("word is too long in tsquery: \"{text}\"")));
+            return Err(ValueError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                format!("word is too long in tsquery: \"{text}\""),
+            ));
         }
         builder.parts.push(part);
         rest = after.trim_start();
@@ -147,9 +174,11 @@ pub fn parse(text: &str, part: &mut dyn FnMut(Operand) -> Part) -> Result<Query,
 }
 
 fn operand(text: &str) -> Option<(Operand, &str)> {
-    let (text, after) = lexeme_text::read(text, ENDS).filter(|_| !text.starts_with(|c| ENDS.contains(c)))?;
+    let (text, after) =
+        lexeme_text::read(text, ENDS).filter(|_| !text.starts_with(|c| ENDS.contains(c)))?;
     let (marks, after) = match after.strip_prefix(':') {
-        Some(marks) => marks.split_at(marks.find(|c| c != '*' && weight_of(c).is_none()).unwrap_or(marks.len())),
+        Some(marks) => marks
+            .split_at(marks.find(|c| c != '*' && weight_of(c).is_none()).unwrap_or(marks.len())),
         None => ("", after),
     };
     let weights = marks.chars().filter_map(weight_of).fold(0, |bits, weight| bits | (1 << weight));
@@ -158,12 +187,18 @@ fn operand(text: &str) -> Option<(Operand, &str)> {
 
 fn connective(text: &str) -> Option<(Result<Connective, ValueError>, &str)> {
     if let Some(after) = text.strip_prefix(['&', '|']) {
-        return Some((Ok(if text.starts_with('&') { Connective::And } else { Connective::Or }), after));
+        return Some((
+            Ok(if text.starts_with('&') { Connective::And } else { Connective::Or }),
+            after,
+        ));
     }
-    let (distance, after) = text.strip_prefix('<')?.split_once('>').filter(|(_, after)| !after.is_empty())?;
+    let (distance, after) =
+        text.strip_prefix('<')?.split_once('>').filter(|(_, after)| !after.is_empty())?;
     let distance = match distance {
         "-" => 1,
-        digits if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => digits.parse().unwrap_or(i64::MAX),
+        digits if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => {
+            digits.parse().unwrap_or(i64::MAX)
+        }
         _ => return None,
     };
     Some((Connective::at_distance(distance), after))
@@ -180,8 +215,12 @@ pub fn of_web_search(analyzer: &Analyzer, text: &str) -> Query {
         }
         let (words, after) = match rest.strip_prefix('"') {
             Some(phrase) => phrase.split_once('"').unwrap_or((phrase, "")),
-            None => rest
-                .split_at(rest.char_indices().skip(1).find(|(_, c)| is_ignored(*c) || "\":".contains(*c)).map_or(rest.len(), |(at, _)| at)),
+            None => rest.split_at(
+                rest.char_indices()
+                    .skip(1)
+                    .find(|(_, c)| is_ignored(*c) || "\":".contains(*c))
+                    .map_or(rest.len(), |(at, _)| at),
+            ),
         };
         builder.parts.push(Part { query: of_words(analyzer, words, true), ..Part::default() });
         rest = after.trim_start_matches(is_ignored);
@@ -196,7 +235,8 @@ pub fn of_web_search(analyzer: &Analyzer, text: &str) -> Query {
 
 /// What follows the word `or`, if the text begins with it and goes on.
 fn after_or(text: &str) -> Option<&str> {
-    let (_, after) = text.split_at_checked(2).filter(|(word, _)| word.eq_ignore_ascii_case("or"))?;
+    let (_, after) =
+        text.split_at_checked(2).filter(|(word, _)| word.eq_ignore_ascii_case("or"))?;
     let more = after.strip_prefix(|c: char| !c.is_alphanumeric() && c != '-' && c != '_')?;
     (!more.trim_start().is_empty()).then_some(after)
 }

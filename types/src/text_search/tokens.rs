@@ -1,6 +1,7 @@
 //! The default parser: cuts a text into words, numbers, addresses, paths and markup.
 //!
-//! Each recognizer takes the rest of the text and answers the length of its match. A compound (a hyphenated word, a URL) is followed by its parts.
+//! Each recognizer takes the rest of the text and answers the length of its match. A compound (a
+//! hyphenated word, a URL) is followed by its parts.
 
 use common::interrupt;
 use unicode_normalization::char::is_combining_mark;
@@ -84,7 +85,9 @@ pub fn tokens(text: &str) -> Vec<(Kind, &str)> {
                 out.extend([(Kind::Host, host), (Kind::UrlPath, path)]);
             }
             _ if kind.is_compound() => {
-                let parts = token.split('-').map(|part| (by_characters(part, [Kind::AsciiPart, Kind::Part, Kind::NumPart]), part));
+                let parts = token.split('-').map(|part| {
+                    (by_characters(part, [Kind::AsciiPart, Kind::Part, Kind::NumPart]), part)
+                });
                 out.extend(parts.flat_map(|part| [(Kind::Blank, "-"), part]).skip(1));
                 // A number after the last part has no sign.
                 if let Some(number) = rest.strip_prefix('-').filter(|after| digits(after) > 0) {
@@ -109,7 +112,9 @@ fn recognize(text: &str) -> Found {
         '~' | '.' => of(Kind::File, relative_path(text)),
         '-' | '+' => match number(&text[1..])? {
             (Kind::Version, _) => None,
-            (kind, length) => Some((if kind == Kind::Unsigned { Kind::Signed } else { kind }, length + 1)),
+            (kind, length) => {
+                Some((if kind == Kind::Unsigned { Kind::Signed } else { kind }, length + 1))
+            }
         },
         '0'..='9' => starting_with_digit(text),
         first if first.is_alphabetic() => address(text).or_else(|| word(text)),
@@ -160,7 +165,8 @@ fn starting_with_digit(text: &str) -> Found {
 
 fn number(text: &str) -> Found {
     let (mut length, mut groups) = (Some(digits(text)).filter(|count| *count > 0)?, 1);
-    while let Some(count) = text[length..].strip_prefix('.').map(digits).filter(|count| *count > 0) {
+    while let Some(count) = text[length..].strip_prefix('.').map(digits).filter(|count| *count > 0)
+    {
         length += 1 + count;
         groups += 1;
     }
@@ -175,16 +181,23 @@ fn number(text: &str) -> Found {
 fn exponent(text: &str) -> Option<usize> {
     let signed = text.strip_prefix(['e', 'E'])?;
     let unsigned = signed.strip_prefix(['+', '-']).unwrap_or(signed);
-    Some(digits(unsigned)).filter(|count| *count > 0).map(|count| text.len() - unsigned.len() + count)
+    Some(digits(unsigned))
+        .filter(|count| *count > 0)
+        .map(|count| text.len() - unsigned.len() + count)
 }
 
 /// A word, or what begins like one.
 fn word(text: &str) -> Found {
     let length = run(text, is_word_character);
-    let (kind, after) = (by_characters(&text[..length], [Kind::AsciiWord, Kind::Word, Kind::NumWord]), &text[length..]);
+    let (kind, after) = (
+        by_characters(&text[..length], [Kind::AsciiWord, Kind::Word, Kind::NumWord]),
+        &text[length..],
+    );
     let longer = match (kind, after.bytes().next()) {
         (_, Some(b'-')) => hyphenated(text, length),
-        (Kind::AsciiWord, Some(b':')) if after.starts_with("://") => Some((Kind::Protocol, length + 3)),
+        (Kind::AsciiWord, Some(b':')) if after.starts_with("://") => {
+            Some((Kind::Protocol, length + 3))
+        }
         (Kind::NumWord, Some(b'@')) => email(text, length),
         (Kind::AsciiWord | Kind::NumWord, Some(b'.' | b'/')) => {
             let name = length + extensions(after);
@@ -197,17 +210,33 @@ fn word(text: &str) -> Found {
 
 fn hyphenated(text: &str, first: usize) -> Found {
     let mut length = first;
-    while let Some(part) = text[length..].strip_prefix('-').filter(|part| part[digits(part)..].starts_with(char::is_alphabetic)) {
+    while let Some(part) = text[length..]
+        .strip_prefix('-')
+        .filter(|part| part[digits(part)..].starts_with(char::is_alphabetic))
+    {
         length += 1 + run(part, is_word_character);
     }
-    (length > first).then(|| (by_characters(&text[..length], [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]), length))
+    (length > first).then(|| {
+        (
+            by_characters(
+                &text[..length],
+                [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated],
+            ),
+            length,
+        )
+    })
 }
 
-/// The length of a sequence of labels, and that of its longest beginning that ends with a top-level domain.
+/// The length of a sequence of labels, and that of its longest beginning that ends with a top-level
+/// domain.
 fn labels(text: &str) -> (usize, Option<usize>) {
     let label = |text: &str| run(text, |c| c.is_ascii_alphanumeric());
     let (mut length, mut host) = (label(text), None);
-    while let Some(count) = text[length..].strip_prefix(['.', '-', '_']).map(label).filter(|count| *count > 0 && length > 0) {
+    while let Some(count) = text[length..]
+        .strip_prefix(['.', '-', '_'])
+        .map(label)
+        .filter(|count| *count > 0 && length > 0)
+    {
         let part = &text.as_bytes()[length..=length + count];
         length += 1 + count;
         if part[0] == b'.' && count >= 2 && part[1..].iter().all(u8::is_ascii_alphabetic) {
@@ -218,7 +247,11 @@ fn labels(text: &str) -> (usize, Option<usize>) {
 }
 
 fn with_port(text: &str, host: usize) -> usize {
-    text[host..].strip_prefix(':').map(digits).filter(|count| *count > 0).map_or(host, |count| host + 1 + count)
+    text[host..]
+        .strip_prefix(':')
+        .map(digits)
+        .filter(|count| *count > 0)
+        .map_or(host, |count| host + 1 + count)
 }
 
 /// A host, a URL or an email address.
@@ -236,13 +269,19 @@ fn email(text: &str, mailbox: usize) -> Found {
     let domain = text[mailbox..].strip_prefix('@')?;
     let is_number = digits(domain) > 0 && exponent(&domain[digits(domain)..]).is_some();
     let (length, host) = labels(domain);
-    let is_mailbox = domain[length..].strip_prefix('@').is_some_and(|next| labels(next).1.is_some());
-    host.filter(|_| !is_number && !is_mailbox).map(|host| (Kind::Email, mailbox + 1 + with_port(domain, host)))
+    let is_mailbox =
+        domain[length..].strip_prefix('@').is_some_and(|next| labels(next).1.is_some());
+    host.filter(|_| !is_number && !is_mailbox)
+        .map(|host| (Kind::Email, mailbox + 1 + with_port(domain, host)))
 }
 
 /// A file's name up to its first dot.
 fn stem(text: &str) -> usize {
-    if text.starts_with('-') { 0 } else { run(text, |c| c.is_ascii_alphanumeric() || c == '_' || c == '-') }
+    if text.starts_with('-') {
+        0
+    } else {
+        run(text, |c| c.is_ascii_alphanumeric() || c == '_' || c == '-')
+    }
 }
 
 /// Any number of dots, each with a stem.
@@ -257,7 +296,11 @@ fn extensions(text: &str) -> usize {
 /// The length of what stands between two slashes, and whether a path may end with it.
 fn segment(text: &str) -> Option<(usize, bool)> {
     if let Some(after) = text.strip_prefix("..") {
-        return after.chars().next().is_none_or(|next| next == '/' || next.is_whitespace()).then_some((2, true));
+        return after
+            .chars()
+            .next()
+            .is_none_or(|next| next == '/' || next.is_whitespace())
+            .then_some((2, true));
     }
     let mark = usize::from(text.starts_with(['.', '~']));
     match stem(&text[mark..]) {
@@ -304,7 +347,9 @@ fn tag(text: &str) -> Option<usize> {
         _ => 1 + markup_name(&text[1..])?,
     };
     let after = &text[name_end..];
-    attributes(text, name_end).filter(|_| after.starts_with("/>") || after.starts_with(|c: char| c == '>' || c.is_whitespace()))
+    attributes(text, name_end).filter(|_| {
+        after.starts_with("/>") || after.starts_with(|c: char| c == '>' || c.is_whitespace())
+    })
 }
 
 /// Where a tag ends whose attributes begin at `from`.
@@ -317,7 +362,8 @@ fn attributes(text: &str, from: usize) -> Option<usize> {
             ((_, c), Some(open)) => quote = quote.filter(|_| c != open),
             ((at, '>'), None) => return Some(from + at + 1),
             ((_, c @ ('\'' | '"')), None) => quote = Some(c),
-            ((_, c), None) if c.is_ascii_alphanumeric() || c.is_whitespace() || "=-_#/:.&?%~".contains(c) => {}
+            ((_, c), None)
+                if c.is_ascii_alphanumeric() || c.is_whitespace() || "=-_#/:.&?%~".contains(c) => {}
             _ => return None,
         }
     }

@@ -1,4 +1,5 @@
-//! What is done with arrays as wholes: subscripts and slices, assignments to parts, arrays put together and cut.
+//! What is done with arrays as wholes: subscripts and slices, assignments to parts, arrays put
+//! together and cut.
 
 use common::array::{Array, DIMENSIONS_MAX, Dimension, ELEMENTS_MAX, element_count};
 use common::datum::Datum;
@@ -9,12 +10,17 @@ use crate::error::ValueError;
 
 /// 54000.
 pub fn too_large() -> ValueError {
-    ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("array size exceeds the maximum allowed ({ELEMENTS_MAX})"))
+    ValueError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        format!("array size exceeds the maximum allowed ({ELEMENTS_MAX})"),
+    )
 }
 
 /// 54000.
 pub fn too_many_dimensions(count: usize) -> ValueError {
-    let message = format!("number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})");
+    let message = format!(
+        "number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})"
+    );
     ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
@@ -35,7 +41,10 @@ fn incompatible(detail: &str) -> ValueError {
 pub(crate) fn check_bound(dimension: &Dimension) -> Result<(), ValueError> {
     match dimension.lower.checked_add(dimension.length) {
         Some(_) => Ok(()),
-        None => Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("array lower bound is too large: {}", dimension.lower))),
+        None => Err(ValueError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!("array lower bound is too large: {}", dimension.lower),
+        )),
     }
 }
 
@@ -48,9 +57,14 @@ pub fn build(dimensions: Vec<Dimension>, elements: Vec<Datum>) -> Result<Array, 
     Array::new(dimensions, elements).ok_or_else(too_large)
 }
 
-/// Equal arrays as the elements of one more dimension: `ARRAY[a, b]`. NULLs among them count as empty.
+/// Equal arrays as the elements of one more dimension: `ARRAY[a, b]`. NULLs among them count as
+/// empty.
 pub fn nest(parts: &[Option<&Array>]) -> Result<Array, ValueError> {
-    let mismatch = || subscript_error("multidimensional arrays must have array expressions with matching dimensions");
+    let mismatch = || {
+        subscript_error(
+            "multidimensional arrays must have array expressions with matching dimensions",
+        )
+    };
     let empty = Array::default();
     let mut filled = parts.iter().map(|part| part.unwrap_or(&empty));
     let Some(first) = filled.next() else { return Ok(empty) };
@@ -95,21 +109,32 @@ pub fn slice(array: &Array, bounds: &[Bounds]) -> Array {
     Array::new(shape, elements).unwrap_or_default()
 }
 
-/// The places, in row-major order, of what lies within `part` in an array of dimensions `whole`, which includes it.
+/// The places, in row-major order, of what lies within `part` in an array of dimensions `whole`,
+/// which includes it.
 fn places_of(whole: &[Dimension], part: &[Dimension]) -> Vec<usize> {
     let mut places = vec![0];
     for (dimension, range) in whole.iter().zip(part) {
         let width = dimension.length as usize;
         let first = (i64::from(range.lower) - i64::from(dimension.lower)) as usize;
-        places = places.iter().flat_map(|place| (first..first + range.length as usize).map(move |at| place * width + at)).collect();
+        places = places
+            .iter()
+            .flat_map(|place| {
+                (first..first + range.length as usize).map(move |at| place * width + at)
+            })
+            .collect();
     }
     places
 }
 
 /// `array[subscripts] = value`; a one-dimensional array grows, with NULLs in a gap.
-pub fn assign_element(array: &Array, subscripts: &[i32], value: Datum) -> Result<Array, ValueError> {
+pub fn assign_element(
+    array: &Array,
+    subscripts: &[i32],
+    value: Datum,
+) -> Result<Array, ValueError> {
     if array.is_empty() {
-        let dimensions = subscripts.iter().map(|lower| Dimension { length: 1, lower: *lower }).collect();
+        let dimensions =
+            subscripts.iter().map(|lower| Dimension { length: 1, lower: *lower }).collect();
         return build(dimensions, vec![value]);
     }
     let dimensions = array.dimensions();
@@ -118,18 +143,26 @@ pub fn assign_element(array: &Array, subscripts: &[i32], value: Datum) -> Result
     }
     if let ([dimension], [subscript]) = (dimensions, subscripts) {
         let (grown, mut elements) = grow(array, *dimension, *subscript, *subscript)?;
-        let place = grown.offset(*subscript).ok_or_else(|| subscript_error("array subscript out of range"))?;
+        let place = grown
+            .offset(*subscript)
+            .ok_or_else(|| subscript_error("array subscript out of range"))?;
         elements[place] = value;
         return build(vec![grown], elements);
     }
-    let place = array.place(subscripts).ok_or_else(|| subscript_error("array subscript out of range"))?;
+    let place =
+        array.place(subscripts).ok_or_else(|| subscript_error("array subscript out of range"))?;
     let mut elements = array.to_vec();
     elements[place] = value;
     Ok(array.with_elements(elements))
 }
 
 /// A one-dimensional array with room for the subscripts from `lower` to `upper`.
-fn grow(array: &Array, dimension: Dimension, lower: i32, upper: i32) -> Result<(Dimension, Vec<Datum>), ValueError> {
+fn grow(
+    array: &Array,
+    dimension: Dimension,
+    lower: i32,
+    upper: i32,
+) -> Result<(Dimension, Vec<Datum>), ValueError> {
     let before = i64::from(dimension.lower) - i64::from(lower);
     let behind = i64::from(upper) - i64::from(dimension.upper());
     let length = i64::from(dimension.length) + before.max(0) + behind.max(0);
@@ -153,14 +186,19 @@ pub fn assign_slice(array: &Array, bounds: &[Bounds], source: &Array) -> Result<
                 return Err(ValueError::Other {
                     sqlstate: SqlState::ARRAY_SUBSCRIPT_ERROR,
                     message: "array slice subscript must provide both boundaries".to_owned(),
-                    detail: Some("When assigning to a slice of an empty array value, slice boundaries must be fully specified.".to_owned()),
+                    detail: Some(
+                        "When assigning to a slice of an empty array value, slice boundaries must \
+                         be fully specified."
+                            .to_owned(),
+                    ),
                     hint: None,
                 });
             };
             if upper < lower {
                 return Err(subscript_error("upper bound cannot be less than lower bound"));
             }
-            let length = upper.checked_sub(lower).and_then(|n| n.checked_add(1)).ok_or_else(too_large)?;
+            let length =
+                upper.checked_sub(lower).and_then(|n| n.checked_add(1)).ok_or_else(too_large)?;
             shape.push(Dimension { length, lower });
         }
         let count = element_count(&shape).ok_or_else(too_large)?;
@@ -180,7 +218,8 @@ pub fn assign_slice(array: &Array, bounds: &[Bounds], source: &Array) -> Result<
         if dimensions.len() > 1 && (lower < dimension.lower || upper > dimension.upper()) {
             return Err(subscript_error("array subscript out of range"));
         }
-        let length = i32::try_from(i64::from(upper) - i64::from(lower) + 1).map_err(|_| too_large())?;
+        let length =
+            i32::try_from(i64::from(upper) - i64::from(lower) + 1).map_err(|_| too_large())?;
         part.push(Dimension { length, lower });
     }
     let (shape, mut elements) = match (dimensions, part.as_slice()) {
@@ -207,23 +246,33 @@ pub fn concatenate(a: &Array, b: &Array) -> Result<Array, ValueError> {
     if second.is_empty() {
         return Ok(a.clone());
     }
-    let lengths = |dimensions: &[Dimension]| dimensions.iter().map(|d| d.length).collect::<Vec<_>>();
+    let lengths =
+        |dimensions: &[Dimension]| dimensions.iter().map(|d| d.length).collect::<Vec<_>>();
     let mut shape;
     if first.len() == second.len() {
         if lengths(&first[1..]) != lengths(&second[1..]) {
-            return Err(incompatible("Arrays with differing element dimensions are not compatible for concatenation."));
+            return Err(incompatible(
+                "Arrays with differing element dimensions are not compatible for concatenation.",
+            ));
         }
         shape = first.to_vec();
         shape[0].length = first[0].length.checked_add(second[0].length).ok_or_else(too_large)?;
     } else if first.len() + 1 == second.len() || first.len() == second.len() + 1 {
-        let (outer, inner) = if first.len() > second.len() { (first, second) } else { (second, first) };
+        let (outer, inner) =
+            if first.len() > second.len() { (first, second) } else { (second, first) };
         if lengths(&outer[1..]) != lengths(inner) {
-            return Err(incompatible("Arrays with differing dimensions are not compatible for concatenation."));
+            return Err(incompatible(
+                "Arrays with differing dimensions are not compatible for concatenation.",
+            ));
         }
         shape = outer.to_vec();
         shape[0].length = outer[0].length.checked_add(1).ok_or_else(too_large)?;
     } else {
-        let detail = format!("Arrays of {} and {} dimensions are not compatible for concatenation.", first.len(), second.len());
+        let detail = format!(
+            "Arrays of {} and {} dimensions are not compatible for concatenation.",
+            first.len(),
+            second.len()
+        );
         return Err(incompatible(&detail));
     }
     build(shape, [&**a, &**b].concat())
@@ -234,7 +283,12 @@ pub fn extend(array: &Array, value: Datum, at_the_end: bool) -> Result<Array, Va
     let dimension = match array.dimensions() {
         [] => return Ok(vec![value].into()),
         [dimension] => *dimension,
-        _ => return Err(ValueError::new(SqlState::DATA_EXCEPTION, "argument must be empty or one-dimensional array")),
+        _ => {
+            return Err(ValueError::new(
+                SqlState::DATA_EXCEPTION,
+                "argument must be empty or one-dimensional array",
+            ));
+        }
     };
     let mut elements = Vec::with_capacity(array.len() + 1);
     if at_the_end {
@@ -244,7 +298,13 @@ pub fn extend(array: &Array, value: Datum, at_the_end: bool) -> Result<Array, Va
         elements.push(value);
         elements.extend_from_slice(array);
     }
-    build(vec![Dimension { length: dimension.length.checked_add(1).ok_or_else(too_large)?, ..dimension }], elements)
+    build(
+        vec![Dimension {
+            length: dimension.length.checked_add(1).ok_or_else(too_large)?,
+            ..dimension
+        }],
+        elements,
+    )
 }
 
 /// `array_fill`.
@@ -259,7 +319,11 @@ pub fn fill(value: &Datum, lengths: &[i32], lowers: Option<&[i32]>) -> Result<Ar
         return Ok(Array::default());
     }
     let lower = |at: usize| lowers.and_then(|l| l.get(at)).copied().unwrap_or(1);
-    let shape: Vec<Dimension> = lengths.iter().enumerate().map(|(at, length)| Dimension { length: *length, lower: lower(at) }).collect();
+    let shape: Vec<Dimension> = lengths
+        .iter()
+        .enumerate()
+        .map(|(at, length)| Dimension { length: *length, lower: lower(at) })
+        .collect();
     let count = element_count(&shape).ok_or_else(too_large)?;
     let mut pace = Pace::default();
     build(shape, std::iter::repeat_n(value, count).inspect(|_| pace.step()).cloned().collect())
@@ -269,7 +333,9 @@ pub fn fill(value: &Datum, lengths: &[i32], lowers: Option<&[i32]>) -> Result<Ar
 pub fn trim(array: &Array, count: i32) -> Result<Array, ValueError> {
     let length = array.dimensions().first().map_or(0, |d| d.length);
     if !(0..=length).contains(&count) {
-        return Err(subscript_error(&format!("number of elements to trim must be between 0 and {length}")));
+        return Err(subscript_error(&format!(
+            "number of elements to trim must be between 0 and {length}"
+        )));
     }
     let Some(outer) = array.dimensions().first() else { return Ok(Array::default()) };
     Ok(slice(array, &[(None, Some(outer.upper() - count))]))

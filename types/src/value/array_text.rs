@@ -1,6 +1,7 @@
 //! Reading arrays: `{a,"b c",NULL}`, `{{1,2},{3,4}}`, `[0:1]={5,6}`.
 //!
-//! The whole structure is parsed before any element is converted, so a malformed literal is reported ahead of a bad element.
+//! The whole structure is parsed before any element is converted, so a malformed literal is
+//! reported ahead of a bad element.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -17,8 +18,13 @@ use crate::value::array::too_many_dimensions;
 use crate::value::text_input;
 
 /// Reads an array of `ty`'s elements.
-pub(crate) fn parse(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Datum, ValueError> {
-    let (dimensions, elements) = Reader { text, at: 0, delimiter: ty.delimiter(), nulls: settings.array_nulls }.array()?;
+pub(crate) fn parse(
+    text: &str,
+    ty: SqlType,
+    settings: &FormatSettings,
+) -> Result<Datum, ValueError> {
+    let (dimensions, elements) =
+        Reader { text, at: 0, delimiter: ty.delimiter(), nulls: settings.array_nulls }.array()?;
     let mut values = Vec::with_capacity(elements.len());
     for element in elements {
         values.push(match element {
@@ -27,7 +33,9 @@ pub(crate) fn parse(text: &str, ty: SqlType, settings: &FormatSettings) -> Resul
         });
     }
     let array = Array::new(dimensions, values);
-    array.map(Datum::Array).ok_or_else(|| malformed(text, "Specified array dimensions do not match array contents."))
+    array
+        .map(Datum::Array)
+        .ok_or_else(|| malformed(text, "Specified array dimensions do not match array contents."))
 }
 
 fn malformed(text: &str, detail: impl Into<String>) -> ValueError {
@@ -68,7 +76,9 @@ impl Reader<'_> {
         let declared = self.bounds()?;
         if declared.is_empty() {
             if self.peek() != Some(b'{') {
-                return Err(self.malformed("Array value must start with \"{\" or dimension information."));
+                return Err(
+                    self.malformed("Array value must start with \"{\" or dimension information.")
+                );
             }
         } else {
             if self.peek() != Some(b'=') {
@@ -116,11 +126,17 @@ impl Reader<'_> {
                 return Err(too_many_dimensions(out.len() + 1));
             }
             let Some(first) = self.number() else {
-                return Err(self.malformed("\"[\" must introduce explicitly-specified array dimensions."));
+                return Err(
+                    self.malformed("\"[\" must introduce explicitly-specified array dimensions.")
+                );
             };
             let (lower, upper) = if self.peek() == Some(b':') {
                 self.at += 1;
-                (first, self.number().ok_or_else(|| self.malformed("Missing array dimension value."))?)
+                (
+                    first,
+                    self.number()
+                        .ok_or_else(|| self.malformed("Missing array dimension value."))?,
+                )
             } else {
                 (1, first)
             };
@@ -129,7 +145,10 @@ impl Reader<'_> {
             }
             self.at += 1;
             if upper < lower {
-                return Err(ValueError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "upper bound cannot be less than lower bound"));
+                return Err(ValueError::new(
+                    SqlState::ARRAY_SUBSCRIPT_ERROR,
+                    "upper bound cannot be less than lower bound",
+                ));
             }
             let length = i32::try_from(i64::from(upper) - i64::from(lower) + 1);
             let length = length.map_err(|_| crate::value::array::too_large())?;
@@ -148,7 +167,11 @@ impl Reader<'_> {
             return None;
         }
         let digits = &self.text[start..self.at];
-        Some(digits.parse::<i64>().map_or(0, |n| n.clamp(i64::from(i32::MIN), i64::from(i32::MAX)) as i32))
+        Some(
+            digits
+                .parse::<i64>()
+                .map_or(0, |n| n.clamp(i64::from(i32::MIN), i64::from(i32::MAX)) as i32),
+        )
     }
 }
 
@@ -185,12 +208,15 @@ impl Contents<'_> {
     fn unexpected(&self, found: Option<char>) -> ValueError {
         match found {
             None => malformed(self.text, "Unexpected end of input."),
-            Some(c) if c == '\\' || self.is_structural(c) => malformed(self.text, format!("Unexpected \"{c}\" character.")),
+            Some(c) if c == '\\' || self.is_structural(c) => {
+                malformed(self.text, format!("Unexpected \"{c}\" character."))
+            }
             Some(_) => malformed(self.text, "Unexpected array element."),
         }
     }
 
-    /// Reads a list, from its opening brace on. Its items are all lists or all elements, and only the outermost list can be empty.
+    /// Reads a list, from its opening brace on. Its items are all lists or all elements, and only
+    /// the outermost list can be empty.
     fn list(&mut self, depth: usize) -> Result<(), ValueError> {
         if depth == DIMENSIONS_MAX {
             return Err(too_many_dimensions(depth + 1));
@@ -217,7 +243,10 @@ impl Contents<'_> {
             }
         }
         if *self.lengths[depth].get_or_insert(length) != length {
-            return Err(malformed(self.text, "Multidimensional arrays must have sub-arrays with matching dimensions."));
+            return Err(malformed(
+                self.text,
+                "Multidimensional arrays must have sub-arrays with matching dimensions.",
+            ));
         }
         Ok(())
     }
@@ -240,10 +269,12 @@ impl Contents<'_> {
         Ok(())
     }
 
-    /// Trailing whitespace is dropped unless it is escaped, and `NULL` with an escape in it is a text.
+    /// Trailing whitespace is dropped unless it is escaped, and `NULL` with an escape in it is a
+    /// text.
     fn bare_element(&mut self) -> Result<(), ValueError> {
         let (mut element, mut escaped_until, delimiter) = (String::new(), 0, self.delimiter);
-        while let Some(c) = self.chars.next_if(|c| !matches!(c, '{' | '}' | '"') && *c != delimiter) {
+        while let Some(c) = self.chars.next_if(|c| !matches!(c, '{' | '}' | '"') && *c != delimiter)
+        {
             if c == '\\' {
                 element.push(self.required()?);
                 escaped_until = element.len();

@@ -1,6 +1,7 @@
 //! The binary forms of the wire protocol and of COPY BINARY.
 //!
-//! All numbers are big-endian; dates and timestamps count from 2000-01-01; a numeric is digits of base 10000.
+//! All numbers are big-endian; dates and timestamps count from 2000-01-01; a numeric is digits of
+//! base 10000.
 
 use bytes::Bytes;
 use common::array::{Array, DIMENSIONS_MAX, Dimension, element_count};
@@ -14,7 +15,8 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 
 use crate::datetime::calendar::{
-    DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, DAYS_TO_2000, INFINITY, MICROS_TO_2000, NEGATIVE_INFINITY, is_date, is_timestamp,
+    DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, DAYS_TO_2000, INFINITY, MICROS_TO_2000,
+    NEGATIVE_INFINITY, is_date, is_timestamp,
 };
 use crate::datetime::timetz::TimeTz;
 use crate::error::ValueError;
@@ -90,7 +92,8 @@ pub fn write_field(field: &Field<'_>, ty: SqlType, out: &mut Vec<u8>) {
         Field::Float4(v) => out.extend_from_slice(&v.to_be_bytes()),
         Field::Float8(v) => out.extend_from_slice(&v.to_be_bytes()),
         Field::Unscaled(v) => {
-            let scale = ty.numeric_precision_scale().and_then(|(_, scale)| i8::try_from(scale).ok());
+            let scale =
+                ty.numeric_precision_scale().and_then(|(_, scale)| i8::try_from(scale).ok());
             write_numeric(&Numeric::from_unscaled(*v, scale.unwrap_or(0)), out);
         }
         Field::Numeric(form) => {
@@ -168,7 +171,12 @@ fn write_numeric(value: &Numeric, out: &mut Vec<u8>) {
         Numeric::NegativeInfinity => (Vec::new(), 0, NUMERIC_NEGATIVE_INFINITY, INFINITE_SCALE),
         Numeric::Finite(finite) => {
             let form = decimal::to_base_10000(finite);
-            (form.digits, form.weight, if form.negative { NUMERIC_NEGATIVE } else { 0 }, finite.fractional_digit_count())
+            (
+                form.digits,
+                form.weight,
+                if form.negative { NUMERIC_NEGATIVE } else { 0 },
+                finite.fractional_digit_count(),
+            )
         }
     };
     let scale = u16::try_from(scale).unwrap_or(0);
@@ -209,10 +217,12 @@ fn end_element(start: usize, out: &mut [u8]) {
     out[start - 4..start].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Reads a value from its binary form, which must be used up, and fits it to the type's modifier as an assignment does.
+/// Reads a value from its binary form, which must be used up, and fits it to the type's modifier as
+/// an assignment does.
 pub fn parse(bytes: &[u8], ty: SqlType) -> Result<Datum, ValueError> {
     let mut input = Input { rest: bytes };
-    let value = if ty.is_array { read_array(&mut input, ty)? } else { read_scalar(&mut input, ty)? };
+    let value =
+        if ty.is_array { read_array(&mut input, ty)? } else { read_scalar(&mut input, ty)? };
     if !input.rest.is_empty() {
         return Err(incorrect("incorrect binary data format"));
     }
@@ -234,7 +244,10 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Time => {
             let micros = input.i64()?;
             if !(0..=DAY).contains(&micros) {
-                return Err(ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range"));
+                return Err(ValueError::new(
+                    SqlState::DATETIME_FIELD_OVERFLOW,
+                    "time out of range",
+                ));
             }
             Datum::Time(micros)
         }
@@ -243,7 +256,9 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
             let (micros, days, months) = (input.i64()?, input.i32()?, input.i32()?);
             Datum::Interval(Interval { months, days, micros })
         }
-        Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => Datum::Oid(u32::from_be_bytes(input.take()?)),
+        Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => {
+            Datum::Oid(u32::from_be_bytes(input.take()?))
+        }
         Scalar::Char => {
             let [byte] = input.take()?;
             Datum::Text(text_input::char_of_byte(byte))
@@ -253,35 +268,55 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
             parse::validate(text)?;
             Datum::Text(text.to_owned())
         }
-        Scalar::Jsonb => Datum::Text(parse::to_jsonb(versioned_text(input, "jsonb version number ")?)?),
-        Scalar::Jsonpath => Datum::Text(crate::jsonpath::Path::parse(versioned_text(input, "jsonpath version number: ")?)?.to_string()),
+        Scalar::Jsonb => {
+            Datum::Text(parse::to_jsonb(versioned_text(input, "jsonb version number ")?)?)
+        }
+        Scalar::Jsonpath => Datum::Text(
+            crate::jsonpath::Path::parse(versioned_text(input, "jsonpath version number: ")?)?
+                .to_string(),
+        ),
         Scalar::Name => Datum::Text(text_input::truncate_name(read_text(input.all())?).to_owned()),
         Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => {
             Datum::Text(read_text(input.all())?.to_owned())
         }
-        Scalar::Timetz => Datum::Bytea(TimeTz::from_binary(input.i64()?, input.i32()?)?.to_bytes().to_vec().into()),
-        Scalar::Inet | Scalar::Cidr => Datum::Bytea(Inet::read_binary(input.all(), ty.scalar == Scalar::Cidr)?.to_bytes().into()),
+        Scalar::Timetz => Datum::Bytea(
+            TimeTz::from_binary(input.i64()?, input.i32()?)?.to_bytes().to_vec().into(),
+        ),
+        Scalar::Inet | Scalar::Cidr => Datum::Bytea(
+            Inet::read_binary(input.all(), ty.scalar == Scalar::Cidr)?.to_bytes().into(),
+        ),
         Scalar::Macaddr => Datum::Bytea(input.take::<6>()?.to_vec().into()),
-        Scalar::Range(kind) => Datum::Bytea(range::to_bytes(&range_text::read_binary(input.all(), kind)?).into()),
-        Scalar::Multirange(kind) => Datum::Bytea(multirange::to_bytes(&multirange::read_binary(input.all(), kind)?).into()),
+        Scalar::Range(kind) => {
+            Datum::Bytea(range::to_bytes(&range_text::read_binary(input.all(), kind)?).into())
+        }
+        Scalar::Multirange(kind) => {
+            Datum::Bytea(multirange::to_bytes(&multirange::read_binary(input.all(), kind)?).into())
+        }
         Scalar::PgLsn | Scalar::Xid8 => Datum::Bytea(input.take::<8>()?.to_vec().into()),
         Scalar::Tid => Datum::Bytea(input.take::<6>()?.to_vec().into()),
-        Scalar::Snapshot | Scalar::TxidSnapshot => Datum::Bytea(Snapshot::read_binary(input.all())?.to_bytes().into()),
+        Scalar::Snapshot | Scalar::TxidSnapshot => {
+            Datum::Bytea(Snapshot::read_binary(input.all())?.to_bytes().into())
+        }
         Scalar::Geometry(shape) => Datum::Bytea(geometry::read_binary(input.all(), shape)?.into()),
         Scalar::Macaddr8 => Datum::Bytea(macaddr8::read_binary(input.all())?.to_vec().into()),
         Scalar::Bit | Scalar::Varbit => Datum::Text(bits::read_binary(input.all())?),
         Scalar::Tsvector => Datum::Bytea(Document::read(input)?.normalized().to_bytes()?.into()),
         Scalar::Tsquery => Datum::Bytea(Query::read(input)?.to_bytes().into()),
         Scalar::Hstore => Datum::Bytea(Hstore::read(input)?.to_bytes().into()),
-        Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => {
-            Datum::Bytea(ltree::canonical(versioned_text(input, "ltree version number ")?, ty.scalar)?.into())
-        }
+        Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => Datum::Bytea(
+            ltree::canonical(versioned_text(input, "ltree version number ")?, ty.scalar)?.into(),
+        ),
         Scalar::Enum(ty) => text_input::parse_enum(read_text(input.all())?, ty)?,
         Scalar::Array(_) => parse(input.all(), ty.element())?,
-        Scalar::Row(ty) if !ty.definition().is_anonymous() => record_text::read_binary(input.all(), ty.definition())?,
+        Scalar::Row(ty) if !ty.definition().is_anonymous() => {
+            record_text::read_binary(input.all(), ty.definition())?
+        }
         Scalar::Void => Datum::VOID,
         Scalar::Record | Scalar::Row(_) => {
-            return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, "input of anonymous composite types is not implemented"));
+            return Err(ValueError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "input of anonymous composite types is not implemented",
+            ));
         }
     })
 }
@@ -290,7 +325,10 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
 fn versioned_text<'a>(input: &mut Input<'a>, what: &str) -> Result<&'a str, ValueError> {
     let [version] = input.take()?;
     if version != JSONB_VERSION {
-        return Err(ValueError::new(SqlState::INTERNAL_ERROR, format!("unsupported {what}{version}")));
+        return Err(ValueError::new(
+            SqlState::INTERNAL_ERROR,
+            format!("unsupported {what}{version}"),
+        ));
     }
     read_text(input.all())
 }
@@ -339,7 +377,11 @@ fn read_numeric(input: &mut Input<'_>) -> Result<Numeric, ValueError> {
         }
         digits.push(digit);
     }
-    let form = decimal::Base10000 { digits, weight: i64::from(weight), negative: sign == NUMERIC_NEGATIVE };
+    let form = decimal::Base10000 {
+        digits,
+        weight: i64::from(weight),
+        negative: sign == NUMERIC_NEGATIVE,
+    };
     Ok(Numeric::finite(decimal::from_base_10000(&form, i64::from(scale))))
 }
 
@@ -347,7 +389,8 @@ fn read_array(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> {
     let dimensions = input.i32()?;
     let flags = input.i32()?;
     let element = u32::from_be_bytes(input.take()?);
-    let dimension_count = usize::try_from(dimensions).map_err(|_| incorrect(&format!("invalid number of dimensions: {dimensions}")))?;
+    let dimension_count = usize::try_from(dimensions)
+        .map_err(|_| incorrect(&format!("invalid number of dimensions: {dimensions}")))?;
     if dimension_count > DIMENSIONS_MAX {
         return Err(array::too_many_dimensions(dimension_count));
     }
@@ -357,7 +400,10 @@ fn read_array(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> {
     if Oid(element) != ty.element().oid() {
         return Err(ValueError::new(
             SqlState::DATATYPE_MISMATCH,
-            format!("binary data has array element type {element} instead of expected {}", ty.element().oid().0),
+            format!(
+                "binary data has array element type {element} instead of expected {}",
+                ty.element().oid().0
+            ),
         ));
     }
     let mut shape = Vec::with_capacity(dimension_count);

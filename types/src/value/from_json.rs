@@ -11,9 +11,15 @@ use crate::format_settings::FormatSettings;
 use crate::json;
 use crate::value::{record_text, text_input, typmod};
 
-/// A part of a document as a value of `ty`: null is NULL, a string is read as a literal of the type is, an array becomes an array, and
-/// anything else is read as it is written. `key` is the member's name, `base` what a row takes missing columns from.
-fn value_of((key, part): (&str, &str), ty: SqlType, base: &Datum, settings: &FormatSettings) -> Result<Datum, ValueError> {
+/// A part of a document as a value of `ty`: null is NULL, a string is read as a literal of the type
+/// is, an array becomes an array, and anything else is read as it is written. `key` is the member's
+/// name, `base` what a row takes missing columns from.
+fn value_of(
+    (key, part): (&str, &str),
+    ty: SqlType,
+    base: &Datum,
+    settings: &FormatSettings,
+) -> Result<Datum, ValueError> {
     let kind = json::type_of(part);
     if kind == "null" {
         return Ok(Datum::Null);
@@ -24,11 +30,18 @@ fn value_of((key, part): (&str, &str), ty: SqlType, base: &Datum, settings: &For
     if let Some(definition) = ty.row_definition()
         && kind != "string"
     {
-        return populate(if let Datum::Bytea(row) = base { Some(row) } else { None }, part, definition, settings);
+        return populate(
+            if let Datum::Bytea(row) = base { Some(row) } else { None },
+            part,
+            definition,
+            settings,
+        );
     }
     match (ty.scalar, ty.is_array) {
         // A string is read, and written anew.
-        (Scalar::Json, false) if kind == "string" => return Ok(Datum::Text(json::quote(&json::as_text(part)?.unwrap_or_default()))),
+        (Scalar::Json, false) if kind == "string" => {
+            return Ok(Datum::Text(json::quote(&json::as_text(part)?.unwrap_or_default())));
+        }
         (Scalar::Json, false) => return Ok(Datum::Text(part.to_owned())),
         (Scalar::Jsonb, false) => return json::to_jsonb(part).map(Datum::Text),
         _ => {}
@@ -39,14 +52,25 @@ fn value_of((key, part): (&str, &str), ty: SqlType, base: &Datum, settings: &For
 }
 
 /// An array of as many dimensions as its first element is deep.
-fn array_of(key: &str, part: &str, element: SqlType, settings: &FormatSettings) -> Result<Datum, ValueError> {
+fn array_of(
+    key: &str,
+    part: &str,
+    element: SqlType,
+    settings: &FormatSettings,
+) -> Result<Datum, ValueError> {
     let refused = |message: &str, detail: Option<&str>, hint| ValueError::Other {
         sqlstate: SqlState::INVALID_TEXT_REPRESENTATION,
         message: message.to_owned(),
         detail: detail.map(str::to_owned),
         hint,
     };
-    let ragged = || refused("malformed JSON array", Some("Multidimensional arrays must have sub-arrays with matching dimensions."), None);
+    let ragged = || {
+        refused(
+            "malformed JSON array",
+            Some("Multidimensional arrays must have sub-arrays with matching dimensions."),
+            None,
+        )
+    };
     let (mut level, mut lengths) = (vec![part], Vec::<usize>::new());
     while lengths.is_empty() || level.first().is_some_and(|first| json::type_of(first) == "array") {
         if lengths.len() == DIMENSIONS_MAX {
@@ -56,9 +80,19 @@ fn array_of(key: &str, part: &str, element: SqlType, settings: &FormatSettings) 
         for (at, part) in level.into_iter().enumerate() {
             let Some(elements) = json::elements(part)? else {
                 let (_, place) =
-                    lengths.iter().rfold((at, String::new()), |(at, place), length| (at / length, format!("[{}]{place}", at % length)));
-                let what = if place.is_empty() { "value".to_owned() } else { format!("array element {place}") };
-                return Err(refused("expected JSON array", None, Some(format!("See the {what} of key \"{key}\"."))));
+                    lengths.iter().rfold((at, String::new()), |(at, place), length| {
+                        (at / length, format!("[{}]{place}", at % length))
+                    });
+                let what = if place.is_empty() {
+                    "value".to_owned()
+                } else {
+                    format!("array element {place}")
+                };
+                return Err(refused(
+                    "expected JSON array",
+                    None,
+                    Some(format!("See the {what} of key \"{key}\".")),
+                ));
             };
             if *length.get_or_insert(elements.len()) != elements.len() {
                 return Err(ragged());
@@ -68,27 +102,45 @@ fn array_of(key: &str, part: &str, element: SqlType, settings: &FormatSettings) 
         lengths.extend(length);
         level = below;
     }
-    let values = level.into_iter().map(|part| value_of((key, part), element, &Datum::Null, settings)).collect::<Result<_, _>>()?;
+    let values = level
+        .into_iter()
+        .map(|part| value_of((key, part), element, &Datum::Null, settings))
+        .collect::<Result<_, _>>()?;
     Array::new(
-        lengths.into_iter().map(|length| Dimension { lower: 1, length: i32::try_from(length).unwrap_or(i32::MAX) }).collect(),
+        lengths
+            .into_iter()
+            .map(|length| Dimension { lower: 1, length: i32::try_from(length).unwrap_or(i32::MAX) })
+            .collect(),
         values,
     )
     .map(Datum::Array)
     .ok_or_else(ragged)
 }
 
-/// The values of an object's members by name; NULL for a column without a member; `None` when it is no object.
-pub fn record_of(document: &str, columns: &[(&str, SqlType)], settings: &FormatSettings) -> Result<Option<Vec<Datum>>, ValueError> {
+/// The values of an object's members by name; NULL for a column without a member; `None` when it is
+/// no object.
+pub fn record_of(
+    document: &str,
+    columns: &[(&str, SqlType)],
+    settings: &FormatSettings,
+) -> Result<Option<Vec<Datum>>, ValueError> {
     let Some(members) = json::members(document)? else { return Ok(None) };
-    let value = |(name, ty): &(&str, SqlType)| match members.iter().rev().find(|(key, _)| key == name) {
-        Some((_, part)) => value_of((name, part), *ty, &Datum::Null, settings),
-        None => Ok(Datum::Null),
-    };
+    let value =
+        |(name, ty): &(&str, SqlType)| match members.iter().rev().find(|(key, _)| key == name) {
+            Some((_, part)) => value_of((name, part), *ty, &Datum::Null, settings),
+            None => Ok(Datum::Null),
+        };
     columns.iter().map(value).collect::<Result<_, _>>().map(Some)
 }
 
-/// The row of a type that an object describes. A member that is missing is the column of `base`, or NULL.
-pub fn populate(base: Option<&[u8]>, document: &str, of: &RowDefinition, settings: &FormatSettings) -> Result<Datum, ValueError> {
+/// The row of a type that an object describes. A member that is missing is the column of `base`, or
+/// NULL.
+pub fn populate(
+    base: Option<&[u8]>,
+    document: &str,
+    of: &RowDefinition,
+    settings: &FormatSettings,
+) -> Result<Datum, ValueError> {
     let Some(members) = json::members(document)? else {
         let kind = if json::type_of(document) == "array" { "an array" } else { "a scalar" };
         let message = format!("cannot call populate_composite on {kind}");
@@ -98,9 +150,20 @@ pub fn populate(base: Option<&[u8]>, document: &str, of: &RowDefinition, setting
         Some(base) => record_text::columns(base)?.into_iter().map(|(_, value)| value).collect(),
         None => Vec::new(),
     };
-    let value = |(at, attribute): (usize, &Attribute)| match members.iter().rev().find(|(key, _)| *key == attribute.name) {
-        Some((_, part)) => value_of((&attribute.name, part), attribute.ty, before.get(at).unwrap_or(&Datum::Null), settings),
-        None => Ok(before.get_mut(at).map_or(Datum::Null, |value| std::mem::replace(value, Datum::Null))),
+    let value = |(at, attribute): (usize, &Attribute)| match members
+        .iter()
+        .rev()
+        .find(|(key, _)| *key == attribute.name)
+    {
+        Some((_, part)) => value_of(
+            (&attribute.name, part),
+            attribute.ty,
+            before.get(at).unwrap_or(&Datum::Null),
+            settings,
+        ),
+        None => Ok(before
+            .get_mut(at)
+            .map_or(Datum::Null, |value| std::mem::replace(value, Datum::Null))),
     };
     let values = of.visible().map(value).collect::<Result<Vec<_>, _>>()?;
     record_text::of_values(of, values)

@@ -1,4 +1,5 @@
-//! The hash functions of PostgreSQL's types, `hashtext` and its relatives: Bob Jenkins' lookup3, with a seed for the 64-bit ones.
+//! The hash functions of PostgreSQL's types, `hashtext` and its relatives: Bob Jenkins' lookup3,
+//! with a seed for the 64-bit ones.
 
 use common::composites::decode_record;
 use common::datum::Datum;
@@ -64,7 +65,8 @@ impl State {
 }
 
 fn of_bytes(bytes: &[u8], seed: Seed) -> u64 {
-    let word = |bytes: &[u8]| bytes.iter().rev().fold(0_u32, |word, byte| word << 8 | u32::from(*byte));
+    let word =
+        |bytes: &[u8]| bytes.iter().rev().fold(0_u32, |word, byte| word << 8 | u32::from(*byte));
     let mut state = State::new(bytes.len(), seed);
     let mut chunks = bytes.chunks_exact(12);
     for chunk in &mut chunks {
@@ -123,7 +125,8 @@ fn of_range(range: &Range, element: SqlType, seed: Seed) -> u64 {
     let mut hashes = [0; 2];
     if let Some((lower, upper)) = range {
         for (at, bound) in [lower, upper].into_iter().enumerate() {
-            flags |= u32::from(bound.inclusive) << (1 + at) | u32::from(bound.value.is_none()) << (3 + at);
+            flags |= u32::from(bound.inclusive) << (1 + at)
+                | u32::from(bound.value.is_none()) << (3 + at);
             hashes[at] = bound.value.as_ref().map_or(0, |value| of_value(value, element, seed));
         }
     }
@@ -135,30 +138,43 @@ fn of_range(range: &Range, element: SqlType, seed: Seed) -> u64 {
 fn of_json(value: &Json, hash: u64, seed: Seed) -> u64 {
     const ARRAY: u64 = 0x4000_0000;
     const OBJECT: u64 = 0x2000_0000;
-    let mark = |hash: u64, flag: u64| if seed.is_some() { hash ^ (flag << 32 | flag) } else { hash ^ flag };
+    let mark = |hash: u64, flag: u64| {
+        if seed.is_some() { hash ^ (flag << 32 | flag) } else { hash ^ flag }
+    };
     let join = |hash: u64, part: u64| rotated(hash) ^ part;
     match value {
-        Json::Array(elements) => elements.iter().fold(mark(hash, ARRAY), |hash, element| of_json(element, hash, seed)),
-        Json::Object(members) => {
-            members.iter().fold(mark(hash, OBJECT), |hash, (key, member)| of_json(member, join(hash, of_bytes(key.as_bytes(), seed)), seed))
+        Json::Array(elements) => {
+            elements.iter().fold(mark(hash, ARRAY), |hash, element| of_json(element, hash, seed))
         }
+        Json::Object(members) => members.iter().fold(mark(hash, OBJECT), |hash, (key, member)| {
+            of_json(member, join(hash, of_bytes(key.as_bytes(), seed)), seed)
+        }),
         Json::Null => join(hash, 1),
-        Json::Bool(value) => join(hash, seed.map_or(if *value { 2 } else { 4 }, |seed| of_word(u32::from(*value), Some(seed)))),
+        Json::Bool(value) => join(
+            hash,
+            seed.map_or(if *value { 2 } else { 4 }, |seed| of_word(u32::from(*value), Some(seed))),
+        ),
         Json::String(text) => join(hash, of_bytes(text.as_bytes(), seed)),
         Json::Moment(moment) => join(hash, of_bytes(moment.text().as_bytes(), seed)),
-        Json::Number(_) => join(hash, value.as_numeric().map_or(0, |number| of_numeric(&number, seed))),
+        Json::Number(_) => {
+            join(hash, value.as_numeric().map_or(0, |number| of_numeric(&number, seed)))
+        }
     }
 }
 
 fn of_value(value: &Datum, ty: SqlType, seed: Seed) -> u64 {
-    let timestamp = |micros: i64| if matches!(micros, i64::MIN | i64::MAX) { micros } else { micros - MICROS_TO_2000 };
+    let timestamp = |micros: i64| {
+        if matches!(micros, i64::MIN | i64::MAX) { micros } else { micros - MICROS_TO_2000 }
+    };
     match value {
         Datum::Null => 0,
         Datum::Bool(value) => of_word(u32::from(*value), seed),
         Datum::Int2(value) => of_integer(i64::from(*value), seed),
         Datum::Int4(value) => of_integer(i64::from(*value), seed),
         Datum::Int8(value) => match ty.scalar {
-            Scalar::Enum(ty) => of_word(ty.definition().label(*value).map_or(0, |label| label.oid.0), seed),
+            Scalar::Enum(ty) => {
+                of_word(ty.definition().label(*value).map_or(0, |label| label.oid.0), seed)
+            }
             _ => of_integer(*value, seed),
         },
         Datum::Float4(value) => of_float(f64::from(*value), seed),
@@ -167,18 +183,25 @@ fn of_value(value: &Datum, ty: SqlType, seed: Seed) -> u64 {
         Datum::Text(text) => match ty.scalar {
             Scalar::Bpchar => of_bytes(text.trim_end_matches(' ').as_bytes(), seed),
             Scalar::Citext => of_bytes(common::collations::folded(text).as_bytes(), seed),
-            Scalar::Char => of_word(i32::from(byte_of_char(text).cast_signed()).cast_unsigned(), seed),
+            Scalar::Char => {
+                of_word(i32::from(byte_of_char(text).cast_signed()).cast_unsigned(), seed)
+            }
             Scalar::Jsonb => json::parse_json(text).map_or(0, |value| of_document(&value, seed)),
             _ => of_bytes(text.as_bytes(), seed),
         },
         Datum::Bytea(bytes) => of_form(bytes, ty, seed),
         Datum::Uuid(bytes) => of_bytes(bytes, seed),
-        Datum::Date(days) => of_word(days.wrapping_sub(crate::datetime::calendar::DAYS_TO_2000).cast_unsigned(), seed),
+        Datum::Date(days) => of_word(
+            days.wrapping_sub(crate::datetime::calendar::DAYS_TO_2000).cast_unsigned(),
+            seed,
+        ),
         Datum::Time(micros) => of_integer(*micros, seed),
         Datum::Timestamp(micros) => of_integer(timestamp(*micros), seed),
         Datum::Interval(span) => of_integer(span.total_micros() as i64, seed),
         Datum::Oid(oid) => of_word(*oid, seed),
-        Datum::Array(array) => of_parts(array.iter().map(|element| of_value(element, ty.element(), seed))),
+        Datum::Array(array) => {
+            of_parts(array.iter().map(|element| of_value(element, ty.element(), seed)))
+        }
     }
 }
 
@@ -198,9 +221,13 @@ fn of_document(value: &Json, seed: Seed) -> u64 {
 fn of_form(bytes: &[u8], ty: SqlType, seed: Seed) -> u64 {
     match ty.scalar {
         Scalar::Record | Scalar::Row(_) => {
-            let hash = |(ty, value): &(SqlType, Datum)| if value.is_null() { 0 } else { of_value(value, *ty, seed) };
+            let hash = |(ty, value): &(SqlType, Datum)| {
+                if value.is_null() { 0 } else { of_value(value, *ty, seed) }
+            };
             let columns = decode_record(bytes).unwrap_or_default();
-            columns.iter().fold(0, |whole: u64, column| whole.wrapping_mul(31).wrapping_add(hash(column)))
+            columns
+                .iter()
+                .fold(0, |whole: u64, column| whole.wrapping_mul(31).wrapping_add(hash(column)))
         }
         Scalar::Inet | Scalar::Cidr => Inet::from_bytes(bytes).map_or(0, |inet| {
             let mut form = Vec::with_capacity(20);
@@ -216,9 +243,12 @@ fn of_form(bytes: &[u8], ty: SqlType, seed: Seed) -> u64 {
             let clock = form.first_chunk::<8>().map_or(0, |clock| i64::from_be_bytes(*clock));
             of_integer(clock, seed) ^ of_word(west, seed)
         }),
-        Scalar::Range(kind) => range::from_bytes(bytes, kind).map_or(0, |range| of_range(&range, kind.element(), seed)),
-        Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind)
-            .map_or(0, |ranges| of_parts(ranges.into_iter().map(|range| of_range(&Some(range), kind.element(), seed)))),
+        Scalar::Range(kind) => {
+            range::from_bytes(bytes, kind).map_or(0, |range| of_range(&range, kind.element(), seed))
+        }
+        Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind).map_or(0, |ranges| {
+            of_parts(ranges.into_iter().map(|range| of_range(&Some(range), kind.element(), seed)))
+        }),
         Scalar::PgLsn => of_integer(crate::system::lsn::from_bytes(bytes).cast_signed(), seed),
         _ => of_bytes(bytes, seed),
     }
@@ -241,9 +271,15 @@ mod tests {
     #[test]
     fn hashes_are_postgresqls() {
         let text = |text: &str| hash(&Datum::Text(text.to_owned()), Scalar::Text.into());
-        assert_eq!((text("a"), text(""), text("abcdefghijkl")), (1_075_015_857, -1_477_818_771, -1_586_087_212));
+        assert_eq!(
+            (text("a"), text(""), text("abcdefghijkl")),
+            (1_075_015_857, -1_477_818_771, -1_586_087_212)
+        );
         assert_eq!(hash(&Datum::Int8(1), Scalar::Int8.into()), -1_905_060_026);
-        assert_eq!(hash_extended(&Datum::Int8(1), Scalar::Int8.into(), 5), -475_770_148_949_854_016);
+        assert_eq!(
+            hash_extended(&Datum::Int8(1), Scalar::Int8.into(), 5),
+            -475_770_148_949_854_016
+        );
         assert_eq!(hash(&Datum::Numeric(1.into()), Scalar::Numeric.into()), 1_324_868_424);
     }
 }

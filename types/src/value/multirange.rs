@@ -1,4 +1,5 @@
-//! Multiranges: ordered ranges that neither overlap nor touch. [`common::ranges`] tells their bytes.
+//! Multiranges: ordered ranges that neither overlap nor touch. [`common::ranges`] tells their
+//! bytes.
 
 use common::datum::Datum;
 use common::ranges::RangeKind;
@@ -44,7 +45,9 @@ pub fn to_bytes(ranges: &Multirange) -> Vec<u8> {
 /// Reads a value of a type of multiranges or of ranges; XX001 when it is neither.
 pub fn of_either(bytes: &[u8], ty: Scalar) -> Result<Multirange, ValueError> {
     let found = match ty {
-        Scalar::Range(kind) => range::from_bytes(bytes, kind).map(|range| range.into_iter().collect()),
+        Scalar::Range(kind) => {
+            range::from_bytes(bytes, kind).map(|range| range.into_iter().collect())
+        }
         Scalar::Multirange(kind) => from_bytes(bytes, kind),
         _ => None,
     };
@@ -76,8 +79,13 @@ fn skip_space(text: &str) -> &str {
 }
 
 /// Reads `{[1,3),[5,7)}`.
-pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<Multirange, ValueError> {
-    let mut rest = skip_space(text).strip_prefix('{').ok_or_else(|| malformed(text, "Missing left brace."))?;
+pub fn parse(
+    text: &str,
+    kind: RangeKind,
+    settings: &FormatSettings,
+) -> Result<Multirange, ValueError> {
+    let mut rest =
+        skip_space(text).strip_prefix('{').ok_or_else(|| malformed(text, "Missing left brace."))?;
     let mut ranges = Vec::new();
     loop {
         rest = skip_space(rest);
@@ -92,7 +100,11 @@ pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<M
         if !is_empty && !rest.starts_with(['[', '(']) {
             return Err(malformed(text, "Expected range start."));
         }
-        let length = if is_empty { 5 } else { range_length(rest).ok_or_else(|| malformed(text, "Unexpected end of input."))? };
+        let length = if is_empty {
+            5
+        } else {
+            range_length(rest).ok_or_else(|| malformed(text, "Unexpected end of input."))?
+        };
         ranges.push(range_text::parse(&rest[..length], kind, settings)?);
         rest = skip_space(&rest[length..]);
         if rest.is_empty() {
@@ -102,7 +114,9 @@ pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<M
             rest = tail;
             break;
         }
-        rest = rest.strip_prefix(',').ok_or_else(|| malformed(text, "Expected comma or end of multirange."))?;
+        rest = rest
+            .strip_prefix(',')
+            .ok_or_else(|| malformed(text, "Expected comma or end of multirange."))?;
     }
     if !skip_space(rest).is_empty() {
         return Err(malformed(text, "Junk after closing right brace."));
@@ -151,7 +165,8 @@ pub fn write_binary(ranges: &Multirange, kind: RangeKind, out: &mut Vec<u8>) {
 
 /// Reads the wire form.
 pub fn read_binary(bytes: &[u8], kind: RangeKind) -> Result<Multirange, ValueError> {
-    let short = || ValueError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message");
+    let short =
+        || ValueError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message");
     let (count, mut rest) = bytes.split_first_chunk::<4>().ok_or_else(short)?;
     let mut ranges = Vec::new();
     for _ in 0..u32::from_be_bytes(*count) {
@@ -176,7 +191,9 @@ pub fn contains_value(ranges: &Multirange, value: &Datum) -> bool {
 
 /// `a @> b`
 pub fn contains(a: &Multirange, b: &Multirange) -> bool {
-    b.iter().all(|part| a.iter().any(|whole| range::contains(&Some(whole.clone()), &Some(part.clone()))))
+    b.iter().all(|part| {
+        a.iter().any(|whole| range::contains(&Some(whole.clone()), &Some(part.clone())))
+    })
 }
 
 /// `a && b`
@@ -202,7 +219,11 @@ pub fn union(a: &Multirange, b: &Multirange, kind: RangeKind) -> Result<Multiran
 }
 
 /// `a * b`
-pub fn intersection(a: &Multirange, b: &Multirange, kind: RangeKind) -> Result<Multirange, ValueError> {
+pub fn intersection(
+    a: &Multirange,
+    b: &Multirange,
+    kind: RangeKind,
+) -> Result<Multirange, ValueError> {
     let mut parts = Vec::new();
     for x in a {
         for y in b {
@@ -213,7 +234,11 @@ pub fn intersection(a: &Multirange, b: &Multirange, kind: RangeKind) -> Result<M
 }
 
 /// `a - b`
-pub fn difference(a: &Multirange, b: &Multirange, kind: RangeKind) -> Result<Multirange, ValueError> {
+pub fn difference(
+    a: &Multirange,
+    b: &Multirange,
+    kind: RangeKind,
+) -> Result<Multirange, ValueError> {
     let mut rest: Vec<Range> = a.iter().cloned().map(Some).collect();
     for gone in b.iter().cloned().map(Some) {
         let mut next = Vec::with_capacity(rest.len() + 1);

@@ -12,13 +12,24 @@ use crate::json::comparison;
 use crate::text::collation::Rules;
 use crate::value::{multirange, range, record_text, text_input};
 
-/// How ORDER BY sorts two values of a type; texts in them by a collation, if it is not the database's. Fails for malformed values only.
-pub fn compare(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) -> Result<Ordering, ValueError> {
+/// How ORDER BY sorts two values of a type; texts in them by a collation, if it is not the
+/// database's. Fails for malformed values only.
+pub fn compare(
+    a: &Datum,
+    b: &Datum,
+    ty: SqlType,
+    collation: Option<Collation>,
+) -> Result<Ordering, ValueError> {
     interrupt::tick();
     match (a, b) {
         (Datum::Array(a), Datum::Array(b)) => {
-            let shapes = (a.len(), a.dimensions().len()).cmp(&(b.len(), b.dimensions().len())).then_with(|| a.shape().cmp(b.shape()));
-            first_difference(a.iter().zip(b).map(|(a, b)| compare(a, b, ty.element(), collation)), shapes)
+            let shapes = (a.len(), a.dimensions().len())
+                .cmp(&(b.len(), b.dimensions().len()))
+                .then_with(|| a.shape().cmp(b.shape()));
+            first_difference(
+                a.iter().zip(b).map(|(a, b)| compare(a, b, ty.element(), collation)),
+                shapes,
+            )
         }
         (Datum::Text(a), Datum::Text(b)) => match ty.scalar {
             Scalar::Jsonb => comparison::compare(a, b),
@@ -28,24 +39,41 @@ pub fn compare(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) 
             _ => texts(a, b, collation),
         },
         (Datum::Bytea(a), Datum::Bytea(b)) if ty.scalar.is_row() => {
-            let (a, b) = (record_text::collated_columns(a, ty)?, record_text::collated_columns(b, ty)?);
-            first_difference(a.iter().zip(&b).map(|((ty, a, collation), (_, b, _))| compare(a, b, *ty, *collation)), a.len().cmp(&b.len()))
+            let (a, b) =
+                (record_text::collated_columns(a, ty)?, record_text::collated_columns(b, ty)?);
+            first_difference(
+                a.iter()
+                    .zip(&b)
+                    .map(|((ty, a, collation), (_, b, _))| compare(a, b, *ty, *collation)),
+                a.len().cmp(&b.len()),
+            )
         }
-        (Datum::Bytea(a), Datum::Bytea(b)) if ty.scalar.range_kind().is_some_and(|kind| !kind.is_own_key()) => {
-            let (a, b) = (multirange::of_either(a, ty.scalar)?, multirange::of_either(b, ty.scalar)?);
+        (Datum::Bytea(a), Datum::Bytea(b))
+            if ty.scalar.range_kind().is_some_and(|kind| !kind.is_own_key()) =>
+        {
+            let (a, b) =
+                (multirange::of_either(a, ty.scalar)?, multirange::of_either(b, ty.scalar)?);
             let lengths = a.len().cmp(&b.len());
-            first_difference(a.into_iter().zip(b).map(|(a, b)| Ok(range::compare(&Some(a), &Some(b)))), lengths)
+            first_difference(
+                a.into_iter().zip(b).map(|(a, b)| Ok(range::compare(&Some(a), &Some(b)))),
+                lengths,
+            )
         }
         _ => Ok(a.sql_cmp(b)),
     }
 }
 
-fn first_difference(mut parts: impl Iterator<Item = Result<Ordering, ValueError>>, otherwise: Ordering) -> Result<Ordering, ValueError> {
+fn first_difference(
+    mut parts: impl Iterator<Item = Result<Ordering, ValueError>>,
+    otherwise: Ordering,
+) -> Result<Ordering, ValueError> {
     parts.find(|order| !matches!(order, Ok(Ordering::Equal))).unwrap_or(Ok(otherwise))
 }
 
 fn texts(a: &str, b: &str, collation: Option<Collation>) -> Result<Ordering, ValueError> {
-    let Some((definition, locale)) = collation.map(Collation::definition).and_then(|of| Some((of, of.locale.as_ref()?))) else {
+    let Some((definition, locale)) =
+        collation.map(Collation::definition).and_then(|of| Some((of, of.locale.as_ref()?)))
+    else {
         return Ok(a.cmp(b));
     };
     let order = Rules::of(locale)?.compare(a, b);

@@ -1,4 +1,5 @@
-//! Ranges: what they are and what is computed with them. [`crate::value::range_text`] reads and writes them; [`common::ranges`] tells their bytes.
+//! Ranges: what they are and what is computed with them. [`crate::value::range_text`] reads and
+//! writes them; [`common::ranges`] tells their bytes.
 
 use std::cmp::Ordering;
 
@@ -26,7 +27,8 @@ impl Bound {
         Self { inclusive: inclusive && value.is_some(), value, is_lower, kind }
     }
 
-    /// The order of ends, as places between values: just before an inclusive lower and an exclusive upper one, just behind the others.
+    /// The order of ends, as places between values: just before an inclusive lower and an exclusive
+    /// upper one, just behind the others.
     pub fn compare(&self, other: &Self) -> Ordering {
         match (&self.value, &other.value) {
             (None, None) => other.is_lower.cmp(&self.is_lower),
@@ -44,7 +46,9 @@ impl Bound {
                     Ordering::Less
                 }
             }
-            (Some(a), Some(b)) => order(a, b, self.kind).then_with(|| self.side().cmp(&other.side())),
+            (Some(a), Some(b)) => {
+                order(a, b, self.kind).then_with(|| self.side().cmp(&other.side()))
+            }
         }
     }
 
@@ -65,19 +69,24 @@ impl Bound {
 
 /// The order of two values in ranges; of malformed ones, that of their bytes.
 fn order(a: &Datum, b: &Datum, kind: RangeKind) -> Ordering {
-    crate::value::order::compare(a, b, kind.element(), kind.collation()).unwrap_or_else(|_| a.sql_cmp(b))
+    crate::value::order::compare(a, b, kind.element(), kind.collation())
+        .unwrap_or_else(|_| a.sql_cmp(b))
 }
 
 /// A range; `None` is the empty one.
 pub type Range = Option<(Bound, Bound)>;
 
-/// A range of two ends, in the one form that its kind has; 22000 when the ends are in the wrong order.
+/// A range of two ends, in the one form that its kind has; 22000 when the ends are in the wrong
+/// order.
 pub fn make(lower: Bound, upper: Bound, kind: RangeKind) -> Result<Range, ValueError> {
-    let (Some(a), Some(b)) = (&lower.value, &upper.value) else { return canonical(lower, upper, kind) };
+    let (Some(a), Some(b)) = (&lower.value, &upper.value) else {
+        return canonical(lower, upper, kind);
+    };
     match order(a, b, kind) {
-        Ordering::Greater => {
-            Err(ValueError::new(SqlState::DATA_EXCEPTION, "range lower bound must be less than or equal to range upper bound"))
-        }
+        Ordering::Greater => Err(ValueError::new(
+            SqlState::DATA_EXCEPTION,
+            "range lower bound must be less than or equal to range upper bound",
+        )),
         Ordering::Equal if !(lower.inclusive && upper.inclusive) => Ok(None),
         _ => canonical(lower, upper, kind),
     }
@@ -98,16 +107,19 @@ fn canonical(mut lower: Bound, mut upper: Bound, kind: RangeKind) -> Result<Rang
     {
         upper = Bound::new(Some(next), false, false, kind);
     }
-    let is_empty =
-        matches!((&lower.value, &upper.value), (Some(a), Some(b)) if order(a, b, kind).is_ge() && !(lower.inclusive && upper.inclusive));
+    let is_empty = matches!((&lower.value, &upper.value), (Some(a), Some(b)) if order(a, b, kind).is_ge() && !(lower.inclusive && upper.inclusive));
     Ok((!is_empty).then_some((lower, upper)))
 }
 
 /// The value after a discrete one; `None` for an infinite date.
 fn next(value: &Datum) -> Result<Option<Datum>, ValueError> {
     Ok(match value {
-        Datum::Int4(v) => Some(Datum::Int4(v.checked_add(1).ok_or_else(|| ValueError::out_of_range("integer"))?)),
-        Datum::Int8(v) => Some(Datum::Int8(v.checked_add(1).ok_or_else(|| ValueError::out_of_range("bigint"))?)),
+        Datum::Int4(v) => {
+            Some(Datum::Int4(v.checked_add(1).ok_or_else(|| ValueError::out_of_range("integer"))?))
+        }
+        Datum::Int8(v) => {
+            Some(Datum::Int8(v.checked_add(1).ok_or_else(|| ValueError::out_of_range("bigint"))?))
+        }
         Datum::Date(DATE_INFINITY | DATE_NEGATIVE_INFINITY) => None,
         Datum::Date(v) => Some(Datum::Date(datetime::add_days(*v, 1)?)),
         _ => None,
@@ -167,14 +179,20 @@ pub(crate) fn take(bytes: &[u8], kind: RangeKind) -> Option<(Range, &[u8])> {
 /// Whether the value lies in the range.
 pub fn contains_value(range: &Range, value: &Datum) -> bool {
     let Some((lower, upper)) = range else { return false };
-    let above = lower
-        .value
-        .as_ref()
-        .is_none_or(|l| if lower.inclusive { order(l, value, lower.kind).is_le() } else { order(l, value, lower.kind).is_lt() });
-    let below = upper
-        .value
-        .as_ref()
-        .is_none_or(|u| if upper.inclusive { order(u, value, upper.kind).is_ge() } else { order(u, value, upper.kind).is_gt() });
+    let above = lower.value.as_ref().is_none_or(|l| {
+        if lower.inclusive {
+            order(l, value, lower.kind).is_le()
+        } else {
+            order(l, value, lower.kind).is_lt()
+        }
+    });
+    let below = upper.value.as_ref().is_none_or(|u| {
+        if upper.inclusive {
+            order(u, value, upper.kind).is_ge()
+        } else {
+            order(u, value, upper.kind).is_gt()
+        }
+    });
     above && below
 }
 
@@ -210,7 +228,8 @@ pub fn begins_no_earlier(a: &Range, b: &Range) -> bool {
     matches!((a, b), (Some((la, _)), Some((lb, _))) if la.compare(lb).is_ge())
 }
 
-/// Whether nothing lies between the end of one and the beginning of the other, and neither do they overlap.
+/// Whether nothing lies between the end of one and the beginning of the other, and neither do they
+/// overlap.
 fn meet(upper: &Bound, lower: &Bound, kind: RangeKind) -> bool {
     let (Some(a), Some(b)) = (&upper.value, &lower.value) else { return false };
     match order(a, b, kind) {
@@ -241,9 +260,14 @@ fn greater<'a>(a: &'a Bound, b: &'a Bound) -> &'a Bound {
 
 /// `a + b`, or `range_merge`, which may span a gap; 22000 for a sum that is no range.
 pub fn union(a: &Range, b: &Range, kind: RangeKind, spans_gaps: bool) -> Result<Range, ValueError> {
-    let (Some((la, ua)), Some((lb, ub))) = (a, b) else { return Ok(if a.is_none() { b.clone() } else { a.clone() }) };
+    let (Some((la, ua)), Some((lb, ub))) = (a, b) else {
+        return Ok(if a.is_none() { b.clone() } else { a.clone() });
+    };
     if !spans_gaps && !overlaps(a, b) && !is_adjacent(a, b, kind) {
-        return Err(ValueError::new(SqlState::DATA_EXCEPTION, "result of range union would not be contiguous"));
+        return Err(ValueError::new(
+            SqlState::DATA_EXCEPTION,
+            "result of range union would not be contiguous",
+        ));
     }
     make(lesser(la, lb).clone(), greater(ua, ub).clone(), kind)
 }
@@ -251,7 +275,9 @@ pub fn union(a: &Range, b: &Range, kind: RangeKind, spans_gaps: bool) -> Result<
 /// `a * b`
 pub fn intersection(a: &Range, b: &Range, kind: RangeKind) -> Result<Range, ValueError> {
     match (a, b) {
-        (Some((la, ua)), Some((lb, ub))) if overlaps(a, b) => make(greater(la, lb).clone(), lesser(ua, ub).clone(), kind),
+        (Some((la, ua)), Some((lb, ub))) if overlaps(a, b) => {
+            make(greater(la, lb).clone(), lesser(ua, ub).clone(), kind)
+        }
         _ => Ok(None),
     }
 }
@@ -261,7 +287,10 @@ pub fn difference(a: &Range, b: &Range, kind: RangeKind) -> Result<Range, ValueE
     let (Some((la, ua)), Some((lb, ub))) = (a, b) else { return Ok(a.clone()) };
     let (lower, upper) = (la.compare(lb), ua.compare(ub));
     if lower.is_lt() && upper.is_gt() {
-        return Err(ValueError::new(SqlState::DATA_EXCEPTION, "result of range difference would not be contiguous"));
+        return Err(ValueError::new(
+            SqlState::DATA_EXCEPTION,
+            "result of range difference would not be contiguous",
+        ));
     }
     if la.compare(ub).is_gt() || ua.compare(lb).is_lt() {
         return Ok(a.clone());
@@ -269,7 +298,11 @@ pub fn difference(a: &Range, b: &Range, kind: RangeKind) -> Result<Range, ValueE
     if lower.is_ge() && upper.is_le() {
         return Ok(None);
     }
-    if lower.is_le() && upper.is_le() { make(la.clone(), lb.opposite(), kind) } else { make(ub.opposite(), ua.clone(), kind) }
+    if lower.is_le() && upper.is_le() {
+        make(la.clone(), lb.opposite(), kind)
+    } else {
+        make(ub.opposite(), ua.clone(), kind)
+    }
 }
 
 /// The order of ranges: the empty one first, then by lower end, then by upper end.
@@ -287,8 +320,14 @@ mod tests {
     use super::*;
 
     fn range(lower: i32, upper: i32, flags: &str) -> Range {
-        let lower = Bound::new(Some(Datum::Int4(lower)), flags.starts_with('['), true, RangeKind::Int4);
-        make(lower, Bound::new(Some(Datum::Int4(upper)), flags.ends_with(']'), false, RangeKind::Int4), RangeKind::Int4).unwrap()
+        let lower =
+            Bound::new(Some(Datum::Int4(lower)), flags.starts_with('['), true, RangeKind::Int4);
+        make(
+            lower,
+            Bound::new(Some(Datum::Int4(upper)), flags.ends_with(']'), false, RangeKind::Int4),
+            RangeKind::Int4,
+        )
+        .unwrap()
     }
 
     #[test]
@@ -296,7 +335,10 @@ mod tests {
         assert_eq!(range(1, 3, "[]"), range(0, 4, "()"));
         assert_eq!(range(1, 2, "()"), None);
         assert!(is_adjacent(&range(1, 3, "[)"), &range(3, 5, "[)"), RangeKind::Int4));
-        assert_eq!(difference(&range(1, 9, "[)"), &range(5, 20, "[)"), RangeKind::Int4).unwrap(), range(1, 5, "[)"));
+        assert_eq!(
+            difference(&range(1, 9, "[)"), &range(5, 20, "[)"), RangeKind::Int4).unwrap(),
+            range(1, 5, "[)")
+        );
     }
 
     #[test]

@@ -34,7 +34,11 @@ fn skip_space(text: &str) -> &str {
 pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<Range, ValueError> {
     let rest = skip_space(text);
     if rest.get(..5).is_some_and(|word| word.eq_ignore_ascii_case("empty")) {
-        return if skip_space(&rest[5..]).is_empty() { Ok(None) } else { Err(malformed(text, "Junk after \"empty\" key word.")) };
+        return if skip_space(&rest[5..]).is_empty() {
+            Ok(None)
+        } else {
+            Err(malformed(text, "Junk after \"empty\" key word."))
+        };
     }
     let lower_inclusive = match rest.chars().next() {
         Some('[') => true,
@@ -42,7 +46,9 @@ pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<R
         _ => return Err(malformed(text, "Missing left parenthesis or bracket.")),
     };
     let (lower, rest) = bound_text(&rest[1..], text)?;
-    let rest = rest.strip_prefix(',').ok_or_else(|| malformed(text, "Missing comma after lower bound."))?;
+    let rest = rest
+        .strip_prefix(',')
+        .ok_or_else(|| malformed(text, "Missing comma after lower bound."))?;
     let (upper, rest) = bound_text(rest, text)?;
     let upper_inclusive = match rest.chars().next() {
         Some(']') => true,
@@ -53,8 +59,14 @@ pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<R
         return Err(malformed(text, "Junk after right parenthesis or bracket."));
     }
     let element = kind.element();
-    let value = |bound: Option<String>| bound.map(|bound| text_input::parse(&bound, element, settings)).transpose();
-    make(Bound::new(value(lower)?, lower_inclusive, true, kind), Bound::new(value(upper)?, upper_inclusive, false, kind), kind)
+    let value = |bound: Option<String>| {
+        bound.map(|bound| text_input::parse(&bound, element, settings)).transpose()
+    };
+    make(
+        Bound::new(value(lower)?, lower_inclusive, true, kind),
+        Bound::new(value(upper)?, upper_inclusive, false, kind),
+        kind,
+    )
 }
 
 /// The text of a bound, and what comes behind it; `None` when there is no bound.
@@ -67,7 +79,8 @@ fn bound_text<'a>(input: &'a str, whole: &str) -> Result<(Option<String>, &'a st
     while let Some((at, c)) = chars.next() {
         match c {
             ',' | ')' | ']' if !in_quotes => return Ok((Some(out), &input[at..])),
-            '\\' => out.push(chars.next().ok_or_else(|| malformed(whole, "Unexpected end of input."))?.1),
+            '\\' => out
+                .push(chars.next().ok_or_else(|| malformed(whole, "Unexpected end of input."))?.1),
             '"' if !in_quotes => in_quotes = true,
             '"' if chars.peek().is_some_and(|(_, next)| *next == '"') => {
                 chars.next();
@@ -90,10 +103,17 @@ pub fn write(range: &Range, kind: RangeKind, settings: &FormatSettings, out: &mu
     out.push(if upper.inclusive { b']' } else { b')' });
 }
 
-fn write_bound(value: Option<&Datum>, kind: RangeKind, settings: &FormatSettings, out: &mut Vec<u8>) {
+fn write_bound(
+    value: Option<&Datum>,
+    kind: RangeKind,
+    settings: &FormatSettings,
+    out: &mut Vec<u8>,
+) {
     let Some(value) = value else { return };
     let text = text_output::to_text(value, kind.element(), settings);
-    let special = |c: char| matches!(c, '"' | '\\' | '(' | ')' | '[' | ']' | ',') || c.is_ascii() && is_space(c as u8);
+    let special = |c: char| {
+        matches!(c, '"' | '\\' | '(' | ')' | '[' | ']' | ',') || c.is_ascii() && is_space(c as u8)
+    };
     if text.is_empty() || text.contains(special) {
         out.push(b'"');
         for byte in text.bytes() {
@@ -129,7 +149,8 @@ pub fn write_binary(range: &Range, kind: RangeKind, out: &mut Vec<u8>) {
 
 /// Reads the wire form.
 pub fn read_binary(bytes: &[u8], kind: RangeKind) -> Result<Range, ValueError> {
-    let short = || ValueError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message");
+    let short =
+        || ValueError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message");
     let (&flags, mut rest) = bytes.split_first().ok_or_else(short)?;
     if flags & EMPTY != 0 {
         return Ok(None);
@@ -146,5 +167,9 @@ pub fn read_binary(bytes: &[u8], kind: RangeKind) -> Result<Range, ValueError> {
     };
     let lower = value(flags & NO_LOWER != 0)?;
     let upper = value(flags & NO_UPPER != 0)?;
-    make(Bound::new(lower, flags & LOWER_INCLUSIVE != 0, true, kind), Bound::new(upper, flags & UPPER_INCLUSIVE != 0, false, kind), kind)
+    make(
+        Bound::new(lower, flags & LOWER_INCLUSIVE != 0, true, kind),
+        Bound::new(upper, flags & UPPER_INCLUSIVE != 0, false, kind),
+        kind,
+    )
 }

@@ -13,10 +13,12 @@ use crate::format_settings::FormatSettings;
 use crate::text::whitespace::is_space;
 use crate::value::{binary, text_input, text_output};
 
-/// Calls `put` for each visible column of a row of that type: dropped ones are passed over, and those that the row was made without are NULL.
+/// Calls `put` for each visible column of a row of that type: dropped ones are passed over, and
+/// those that the row was made without are NULL.
 fn each_column(bytes: &[u8], ty: SqlType, mut put: impl FnMut(usize, SqlType, &Field<'_>)) {
     let Ok(RecordReader { types, mut columns }) = RecordReader::new(bytes) else { return };
-    let attributes = ty.row_definition().map(|definition| definition.attributes.as_slice()).unwrap_or_default();
+    let attributes =
+        ty.row_definition().map(|definition| definition.attributes.as_slice()).unwrap_or_default();
     let (count, mut shown) = (types.len(), 0);
     for (at, ty) in types.into_iter().enumerate() {
         let Ok(Some(field)) = columns.next_field(ty) else { return };
@@ -59,7 +61,8 @@ pub(crate) fn write(bytes: &[u8], ty: SqlType, settings: &FormatSettings, out: &
 }
 
 fn needs_quotes(text: &[u8]) -> bool {
-    text.is_empty() || text.iter().any(|b| matches!(b, b'"' | b'\\' | b'(' | b')' | b',') || is_space(*b))
+    text.is_empty()
+        || text.iter().any(|b| matches!(b, b'"' | b'\\' | b'(' | b')' | b',') || is_space(*b))
 }
 
 /// Appends the wire form of a row.
@@ -84,15 +87,20 @@ pub(crate) fn write_binary(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>) {
 }
 
 fn encoded(columns: &[(SqlType, Datum)]) -> Result<Datum, ValueError> {
-    let bytes = encode_record(columns).map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))?;
+    let bytes = encode_record(columns)
+        .map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))?;
     Ok(Datum::Bytea(bytes))
 }
 
 /// A row of a type, of the values of its visible columns.
-pub fn of_values(definition: &RowDefinition, values: impl IntoIterator<Item = Datum>) -> Result<Datum, ValueError> {
+pub fn of_values(
+    definition: &RowDefinition,
+    values: impl IntoIterator<Item = Datum>,
+) -> Result<Datum, ValueError> {
     let mut values = values.into_iter();
     let columns = definition.attributes.iter().map(|attribute| {
-        let value = if attribute.dropped { Datum::Null } else { values.next().unwrap_or(Datum::Null) };
+        let value =
+            if attribute.dropped { Datum::Null } else { values.next().unwrap_or(Datum::Null) };
         (attribute.ty, value)
     });
     encoded(&columns.collect::<Vec<_>>())
@@ -100,14 +108,20 @@ pub fn of_values(definition: &RowDefinition, values: impl IntoIterator<Item = Da
 
 /// The columns of a row's form.
 pub fn columns(bytes: &[u8]) -> Result<Vec<(SqlType, Datum)>, ValueError> {
-    decode_record(bytes).map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))
+    decode_record(bytes)
+        .map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))
 }
 
-/// The visible columns of a row of a type, each with its name: columns that were added after the row was made are NULL.
-pub fn named_columns<'d>(bytes: &[u8], definition: &'d RowDefinition) -> Result<Vec<(&'d str, SqlType, Datum)>, ValueError> {
+/// The visible columns of a row of a type, each with its name: columns that were added after the
+/// row was made are NULL.
+pub fn named_columns<'d>(
+    bytes: &[u8],
+    definition: &'d RowDefinition,
+) -> Result<Vec<(&'d str, SqlType, Datum)>, ValueError> {
     let mut found: Vec<Option<(SqlType, Datum)>> = columns(bytes)?.into_iter().map(Some).collect();
     let value = |(at, attribute): (usize, &'d common::composites::Attribute)| {
-        let (ty, value) = found.get_mut(at).and_then(Option::take).unwrap_or((attribute.ty, Datum::Null));
+        let (ty, value) =
+            found.get_mut(at).and_then(Option::take).unwrap_or((attribute.ty, Datum::Null));
         // An anonymous row in a row knows its names by its definition alone.
         let ty = if ty.scalar.is_row() { attribute.ty } else { ty };
         (attribute.name.as_str(), ty, value)
@@ -118,17 +132,25 @@ pub fn named_columns<'d>(bytes: &[u8], definition: &'d RowDefinition) -> Result<
 /// The visible columns of a row of that type.
 pub fn visible_columns(bytes: &[u8], ty: SqlType) -> Result<Vec<(SqlType, Datum)>, ValueError> {
     match ty.row_definition() {
-        Some(definition) => Ok(named_columns(bytes, definition)?.into_iter().map(|(_, ty, value)| (ty, value)).collect()),
+        Some(definition) => Ok(named_columns(bytes, definition)?
+            .into_iter()
+            .map(|(_, ty, value)| (ty, value))
+            .collect()),
         None => columns(bytes),
     }
 }
 
 /// The same, each with the collation that the row's type tells of it.
-pub fn collated_columns(bytes: &[u8], ty: SqlType) -> Result<Vec<(SqlType, Datum, Option<Collation>)>, ValueError> {
+pub fn collated_columns(
+    bytes: &[u8],
+    ty: SqlType,
+) -> Result<Vec<(SqlType, Datum, Option<Collation>)>, ValueError> {
     let mut attributes = ty.row_definition().into_iter().flat_map(RowDefinition::visible);
     let collated = |(ty, value): (SqlType, Datum)| match attributes.next() {
         // The definition knows the collations in an anonymous row too.
-        Some((_, attribute)) => (if ty.scalar.is_row() { attribute.ty } else { ty }, value, attribute.collation),
+        Some((_, attribute)) => {
+            (if ty.scalar.is_row() { attribute.ty } else { ty }, value, attribute.collation)
+        }
         None => (ty, value, None),
     };
     Ok(visible_columns(bytes, ty)?.into_iter().map(collated).collect())
@@ -144,7 +166,11 @@ fn malformed(text: &str, detail: &str) -> ValueError {
 }
 
 /// Reads a row of a type.
-pub(crate) fn parse(text: &str, definition: &RowDefinition, settings: &FormatSettings) -> Result<Datum, ValueError> {
+pub(crate) fn parse(
+    text: &str,
+    definition: &RowDefinition,
+    settings: &FormatSettings,
+) -> Result<Datum, ValueError> {
     let mut rest = text.trim_start_matches(|c: char| c.is_ascii() && is_space(c as u8));
     rest = rest.strip_prefix('(').ok_or_else(|| malformed(text, "Missing left parenthesis."))?;
     let mut values = Vec::with_capacity(definition.attributes.len());
@@ -156,7 +182,8 @@ pub(crate) fn parse(text: &str, definition: &RowDefinition, settings: &FormatSet
             values.push(Datum::Null);
             continue;
         }
-        let (column, tail) = column(rest).ok_or_else(|| malformed(text, "Unexpected end of input."))?;
+        let (column, tail) =
+            column(rest).ok_or_else(|| malformed(text, "Unexpected end of input."))?;
         rest = tail;
         values.push(text_input::parse(&column, attribute.ty, settings)?);
     }
@@ -183,7 +210,9 @@ pub fn fields(text: &str) -> Option<Vec<Option<String>>> {
 /// A row of columns with these texts.
 pub fn of_fields(fields: &[Option<String>]) -> String {
     let field = |text: &Option<String>| match text {
-        Some(text) if needs_quotes(text.as_bytes()) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\"")),
+        Some(text) if needs_quotes(text.as_bytes()) => {
+            format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""))
+        }
         text => text.clone().unwrap_or_default(),
     };
     format!("({})", fields.iter().map(field).collect::<Vec<_>>().join(","))
@@ -213,7 +242,8 @@ fn column(text: &str) -> Option<(String, &str)> {
 
 /// Reads the wire form of a row of a type.
 pub(crate) fn read_binary(bytes: &[u8], definition: &RowDefinition) -> Result<Datum, ValueError> {
-    let short = || ValueError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message");
+    let short =
+        || ValueError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message");
     let number = |rest: &mut &[u8]| -> Result<i32, ValueError> {
         let (number, tail) = rest.split_first_chunk::<4>().ok_or_else(short)?;
         *rest = tail;
@@ -230,7 +260,11 @@ pub(crate) fn read_binary(bytes: &[u8], definition: &RowDefinition) -> Result<Da
         let (oid, wanted) = (number(&mut rest)?.cast_unsigned(), attribute.ty.oid().0);
         if oid != wanted && attribute.domain.is_none_or(|domain| domain.0 != oid) {
             let name = attribute.ty.plain_name();
-            let message = format!("binary data has type {oid} instead of expected {wanted} ({name}) in record column {}", at + 1);
+            let message = format!(
+                "binary data has type {oid} instead of expected {wanted} ({name}) in record \
+                 column {}",
+                at + 1
+            );
             return Err(wrong(message));
         }
         let Ok(length) = usize::try_from(number(&mut rest)?) else {
@@ -242,13 +276,21 @@ pub(crate) fn read_binary(bytes: &[u8], definition: &RowDefinition) -> Result<Da
         values.push(binary::parse(value, attribute.ty)?);
     }
     if !rest.is_empty() {
-        return Err(ValueError::new(SqlState::INVALID_BINARY_REPRESENTATION, "improper binary format in record"));
+        return Err(ValueError::new(
+            SqlState::INVALID_BINARY_REPRESENTATION,
+            "improper binary format in record",
+        ));
     }
     of_values(definition, values)
 }
 
 /// A row with one column changed; a NULL in place of the row is one of NULLs.
-pub fn with_column(row: Option<&[u8]>, definition: &RowDefinition, at: usize, value: Datum) -> Result<Datum, ValueError> {
+pub fn with_column(
+    row: Option<&[u8]>,
+    definition: &RowDefinition,
+    at: usize,
+    value: Datum,
+) -> Result<Datum, ValueError> {
     let mut values: Vec<(SqlType, Datum)> = row.map(columns).transpose()?.unwrap_or_default();
     for attribute in definition.attributes.iter().skip(values.len()) {
         values.push((attribute.ty, Datum::Null));
@@ -261,7 +303,8 @@ pub fn with_column(row: Option<&[u8]>, definition: &RowDefinition, at: usize, va
 
 /// A row of an unnamed type.
 pub fn anonymous(columns: &[(SqlType, Datum)]) -> Result<Bytes, ValueError> {
-    encode_record(columns).map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))
+    encode_record(columns)
+        .map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))
 }
 
 #[cfg(test)]
@@ -273,14 +316,29 @@ mod tests {
     use super::*;
 
     fn pair() -> RowDefinition {
-        let attribute =
-            |name: &str, ty: Scalar| Attribute { name: name.into(), ty: ty.into(), domain: None, dropped: false, collation: None };
+        let attribute = |name: &str, ty: Scalar| Attribute {
+            name: name.into(),
+            ty: ty.into(),
+            domain: None,
+            dropped: false,
+            collation: None,
+        };
         let attributes = vec![attribute("a", Scalar::Int4), attribute("b", Scalar::Text)];
-        RowDefinition { oid: Oid(9), array_oid: Oid(10), name: "pair".into(), display_name: "pair".into(), attributes }
+        RowDefinition {
+            oid: Oid(9),
+            array_oid: Oid(10),
+            name: "pair".into(),
+            display_name: "pair".into(),
+            attributes,
+        }
     }
 
     fn round(text: &str) -> Result<String, String> {
-        let Datum::Bytea(row) = parse(text, &pair(), &FormatSettings::default()).map_err(|e| format!("{e:?}"))? else { panic!("a row") };
+        let Datum::Bytea(row) =
+            parse(text, &pair(), &FormatSettings::default()).map_err(|e| format!("{e:?}"))?
+        else {
+            panic!("a row")
+        };
         let mut out = Vec::new();
         write(&row, Scalar::Record.into(), &FormatSettings::default(), &mut out);
         let mut wire = Vec::new();

@@ -18,7 +18,8 @@ fn aligned(size: usize, to: usize) -> usize {
     size.next_multiple_of(to)
 }
 
-/// The bytes of a value; `None` for NULL. `is_stored`: as a column of a row, whose short values save three bytes.
+/// The bytes of a value; `None` for NULL. `is_stored`: as a column of a row, whose short values
+/// save three bytes.
 pub fn size(value: &Datum, ty: SqlType, is_stored: bool) -> Option<usize> {
     if value.is_null() {
         return None;
@@ -56,13 +57,17 @@ fn content(value: &Datum, ty: SqlType) -> usize {
             _ => text.len(),
         },
         Datum::Bytea(bytes) => match ty.scalar {
-            Scalar::Inet | Scalar::Cidr => 2 + Inet::from_bytes(bytes).map_or(0, |inet| usize::from(inet.width() / 8)),
+            Scalar::Inet | Scalar::Cidr => {
+                2 + Inet::from_bytes(bytes).map_or(0, |inet| usize::from(inet.width() / 8))
+            }
             Scalar::Range(kind) => match range::from_bytes(bytes, kind) {
                 Some(found) => 5 + bounds([found].into_iter().flatten(), kind.element(), 0),
                 None => 5,
             },
-            Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind).map_or(8, |ranges| several(ranges, kind.element())),
-            // PostgreSQL keeps a word for what is a byte here, and one more; and of a polygon the rectangle around it.
+            Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind)
+                .map_or(8, |ranges| several(ranges, kind.element())),
+            // PostgreSQL keeps a word for what is a byte here, and one more; and of a polygon the
+            // rectangle around it.
             Scalar::Geometry(Shape::Path) => bytes.len() + 7,
             Scalar::Geometry(Shape::Polygon) => bytes.len() + 32,
             scalar if scalar.is_row() => row(bytes, ty),

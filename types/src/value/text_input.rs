@@ -23,7 +23,8 @@ use crate::value::typmod::apply_typmod;
 /// The most bytes of a value of type name.
 const NAME_BYTES_MAX: usize = 63;
 
-/// Reads a value of a type from its text form and fits it to the type's modifier as an assignment does.
+/// Reads a value of a type from its text form and fits it to the type's modifier as an assignment
+/// does.
 pub fn parse(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Datum, ValueError> {
     interrupt::tick();
     if ty.is_array {
@@ -45,16 +46,22 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         Scalar::Float4 => Datum::Float4(parse_float4(text)?),
         Scalar::Float8 => Datum::Float8(parse_float8(text)?),
         Scalar::Numeric => Datum::Numeric(parse_numeric(text)?),
-        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => Datum::Text(text.to_owned()),
+        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => {
+            Datum::Text(text.to_owned())
+        }
         Scalar::Name => Datum::Text(truncate_name(text).to_owned()),
         Scalar::Char => Datum::Text(parse_char(text)),
         Scalar::Bytea => Datum::Bytea(parse_bytea(text)?),
-        Scalar::Uuid => Datum::Uuid(parse_uuid(text).ok_or_else(|| ValueError::syntax("uuid", text))?),
+        Scalar::Uuid => {
+            Datum::Uuid(parse_uuid(text).ok_or_else(|| ValueError::syntax("uuid", text))?)
+        }
         Scalar::Date => Datum::Date(input::parse_date(text, settings)?),
         Scalar::Time => Datum::Time(input::parse_time(text, settings)?),
         Scalar::Timestamp => Datum::Timestamp(input::parse_timestamp(text, settings)?),
         Scalar::Timestamptz => Datum::Timestamp(input::parse_timestamptz(text, settings)?),
-        Scalar::Interval => Datum::Interval(interval_text::parse(text, ty.typmod, settings.interval_style)?),
+        Scalar::Interval => {
+            Datum::Interval(interval_text::parse(text, ty.typmod, settings.interval_style)?)
+        }
         Scalar::Json => {
             parse::validate(text)?;
             Datum::Text(text.to_owned())
@@ -69,10 +76,15 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         byte_form!() => byte_forms::parse(text, ty.scalar, settings)?.unwrap_or(Datum::Null),
         Scalar::Enum(ty) => parse_enum(text, ty)?,
         Scalar::Array(_) => parse(text, ty.element(), settings)?,
-        Scalar::Row(of) if !of.definition().is_anonymous() => byte_forms::parse(text, ty.scalar, settings)?.unwrap_or(Datum::Null),
+        Scalar::Row(of) if !of.definition().is_anonymous() => {
+            byte_forms::parse(text, ty.scalar, settings)?.unwrap_or(Datum::Null)
+        }
         Scalar::Void => Datum::VOID,
         Scalar::Record | Scalar::Row(_) => {
-            return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, "input of anonymous composite types is not implemented"));
+            return Err(ValueError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "input of anonymous composite types is not implemented",
+            ));
         }
     })
 }
@@ -81,7 +93,8 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
 pub fn parse_enum(text: &str, ty: EnumType) -> Result<Datum, ValueError> {
     let definition = ty.definition();
     definition.label_named(text).map(|label| Datum::Int8(label.value)).ok_or_else(|| {
-        let message = format!("invalid input value for enum {}: \"{text}\"", definition.display_name);
+        let message =
+            format!("invalid input value for enum {}: \"{text}\"", definition.display_name);
         ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
     })
 }
@@ -92,7 +105,8 @@ pub fn parse_bool(text: &str) -> Result<bool, ValueError> {
     let is_prefix = |full: &str| !word.is_empty() && full.starts_with(&word);
     if is_prefix("true") || is_prefix("yes") || word == "on" || word == "1" {
         Ok(true)
-    } else if is_prefix("false") || is_prefix("no") || word == "of" || word == "off" || word == "0" {
+    } else if is_prefix("false") || is_prefix("no") || word == "of" || word == "off" || word == "0"
+    {
         Ok(false)
     } else {
         Err(ValueError::syntax("boolean", text))
@@ -128,9 +142,9 @@ pub fn char_of_byte(byte: u8) -> String {
 /// The byte of what [`char_of_byte`] made.
 pub fn byte_of_char(text: &str) -> u8 {
     match text.as_bytes() {
-        [b'\\', digits @ ..] if digits.len() == 3 => {
-            digits.iter().fold(0, |sum: u8, d| sum.wrapping_mul(8).wrapping_add(d.wrapping_sub(b'0')))
-        }
+        [b'\\', digits @ ..] if digits.len() == 3 => digits
+            .iter()
+            .fold(0, |sum: u8, d| sum.wrapping_mul(8).wrapping_add(d.wrapping_sub(b'0'))),
         bytes => bytes.first().copied().unwrap_or(0),
     }
 }
@@ -175,7 +189,10 @@ pub fn parse_bytea(text: &str) -> Result<Bytes, ValueError> {
                 tail
             }
             [b'\\', ..] => {
-                return Err(ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type bytea"));
+                return Err(ValueError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    "invalid input syntax for type bytea",
+                ));
             }
             [byte, tail @ ..] => {
                 out.push(*byte);

@@ -1,4 +1,5 @@
-//! The text forms of values, as `SELECT` prints them and as the wire protocol's text format carries them.
+//! The text forms of values, as `SELECT` prints them and as the wire protocol's text format carries
+//! them.
 
 use common::array::Dimension;
 use common::datum::Datum;
@@ -9,7 +10,9 @@ use common::types::{Scalar, SqlType};
 use crate::datetime::interval_text;
 use crate::datetime::output::{write_date, write_time, write_timestamp, write_timestamptz};
 use crate::format_settings::{ByteaOutput, FormatSettings};
-use crate::numeric::output::{format_float4, format_float8, put_integer, put_unscaled, write_numeric};
+use crate::numeric::output::{
+    format_float4, format_float8, put_integer, put_unscaled, write_numeric,
+};
 use crate::value::byte_forms;
 
 /// Appends the text of a value; NULL appends nothing.
@@ -19,7 +22,9 @@ pub fn write(value: &Datum, ty: SqlType, settings: &FormatSettings, out: &mut Ve
         Datum::Bool(v) => out.push(if *v { b't' } else { b'f' }),
         Datum::Int2(v) => put_integer(*v, out),
         Datum::Int4(v) => put_integer(*v, out),
-        Datum::Int8(v) if let Scalar::Enum(_) | Scalar::Money = ty.scalar => write_label(*v, ty, out),
+        Datum::Int8(v) if let Scalar::Enum(_) | Scalar::Money = ty.scalar => {
+            write_label(*v, ty, out)
+        }
         Datum::Int8(v) => put_integer(*v, out),
         Datum::Float4(v) => format_float4(*v, settings.extra_float_digits, out),
         Datum::Float8(v) => format_float8(*v, settings.extra_float_digits, out),
@@ -30,12 +35,22 @@ pub fn write(value: &Datum, ty: SqlType, settings: &FormatSettings, out: &mut Ve
         Datum::Uuid(v) => write_uuid(v, out),
         Datum::Date(v) => write_date(*v, settings, out),
         Datum::Time(v) => write_time(*v, out),
-        Datum::Timestamp(v) if ty.scalar == Scalar::Timestamptz => write_timestamptz(*v, settings, out),
+        Datum::Timestamp(v) if ty.scalar == Scalar::Timestamptz => {
+            write_timestamptz(*v, settings, out)
+        }
         Datum::Timestamp(v) => write_timestamp(*v, settings, out),
         Datum::Interval(v) => interval_text::write(*v, settings.interval_style, out),
         Datum::Oid(v) => write_oid(*v, ty, out),
-        Datum::Array(array) if ty.is_vector() => write_vector(array.iter().map(Element::Datum), ty.element(), settings, out),
-        Datum::Array(array) => write_array(array.dimensions(), array.iter().map(Element::Datum), ty.element(), settings, out),
+        Datum::Array(array) if ty.is_vector() => {
+            write_vector(array.iter().map(Element::Datum), ty.element(), settings, out)
+        }
+        Datum::Array(array) => write_array(
+            array.dimensions(),
+            array.iter().map(Element::Datum),
+            ty.element(),
+            settings,
+            out,
+        ),
     }
 }
 
@@ -47,7 +62,9 @@ pub fn write_field(field: &Field<'_>, ty: SqlType, settings: &FormatSettings, ou
         Field::Bool(v) => out.push(if *v { b't' } else { b'f' }),
         Field::Int2(v) => put_integer(*v, out),
         Field::Int4(v) => put_integer(*v, out),
-        Field::Int8(v) if let Scalar::Enum(_) | Scalar::Money = ty.scalar => write_label(*v, ty, out),
+        Field::Int8(v) if let Scalar::Enum(_) | Scalar::Money = ty.scalar => {
+            write_label(*v, ty, out)
+        }
         Field::Int8(v) => put_integer(*v, out),
         Field::Float4(v) => format_float4(*v, settings.extra_float_digits, out),
         Field::Float8(v) => format_float8(*v, settings.extra_float_digits, out),
@@ -67,14 +84,19 @@ pub fn write_field(field: &Field<'_>, ty: SqlType, settings: &FormatSettings, ou
         Field::Uuid(v) => write_uuid(v, out),
         Field::Date(v) => write_date(*v, settings, out),
         Field::Time(v) => write_time(*v, out),
-        Field::Timestamp(v) if ty.scalar == Scalar::Timestamptz => write_timestamptz(*v, settings, out),
+        Field::Timestamp(v) if ty.scalar == Scalar::Timestamptz => {
+            write_timestamptz(*v, settings, out)
+        }
         Field::Timestamp(v) => write_timestamp(*v, settings, out),
         Field::Interval(v) => interval_text::write(*v, settings.interval_style, out),
         Field::Oid(v) => write_oid(*v, ty, out),
         Field::Array(row) => {
-            let Ok(ArrayReader { dimensions, elements: mut reader }) = ArrayReader::new(row) else { return };
+            let Ok(ArrayReader { dimensions, elements: mut reader }) = ArrayReader::new(row) else {
+                return;
+            };
             let stored = stored_element(ty);
-            let elements = std::iter::from_fn(|| reader.next_field(stored).ok().flatten().map(Element::Field));
+            let elements =
+                std::iter::from_fn(|| reader.next_field(stored).ok().flatten().map(Element::Field));
             match ty.is_vector() {
                 true => write_vector(elements, stored, settings, out),
                 false => write_array(&dimensions, elements, stored, settings, out),
@@ -90,13 +112,17 @@ pub fn to_text(value: &Datum, ty: SqlType, settings: &FormatSettings) -> String 
     }
     let mut out = Vec::new();
     write(value, ty, settings, &mut out);
-    String::from_utf8(out).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
+    String::from_utf8(out)
+        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
 }
 
-/// The label of an enum's value, or an amount of money. A value without a label cannot be; it prints as a number.
+/// The label of an enum's value, or an amount of money. A value without a label cannot be; it
+/// prints as a number.
 pub(crate) fn write_label(value: i64, ty: SqlType, out: &mut Vec<u8>) {
     match ty.scalar {
-        Scalar::Enum(ty) if let Some(label) = ty.definition().label(value) => out.extend_from_slice(label.name.as_bytes()),
+        Scalar::Enum(ty) if let Some(label) = ty.definition().label(value) => {
+            out.extend_from_slice(label.name.as_bytes())
+        }
         Scalar::Money => crate::numeric::money::write(value, out),
         _ => put_integer(value, out),
     }
@@ -120,7 +146,12 @@ pub fn write_bytea(bytes: &[u8], form: ByteaOutput, out: &mut Vec<u8>) {
                 match byte {
                     b'\\' => out.extend_from_slice(b"\\\\"),
                     0x20..=0x7e => out.push(byte),
-                    _ => out.extend_from_slice(&[b'\\', b'0' + (byte >> 6), b'0' + (byte >> 3 & 7), b'0' + (byte & 7)]),
+                    _ => out.extend_from_slice(&[
+                        b'\\',
+                        b'0' + (byte >> 6),
+                        b'0' + (byte >> 3 & 7),
+                        b'0' + (byte & 7),
+                    ]),
                 }
             }
         }
@@ -139,7 +170,9 @@ fn write_uuid(uuid: &[u8; 16], out: &mut Vec<u8>) {
 
 fn write_oid(oid: u32, ty: SqlType, out: &mut Vec<u8>) {
     match ty.scalar {
-        common::object_name!() => out.extend_from_slice(crate::system::object_names::text(oid, ty.scalar).as_bytes()),
+        common::object_name!() => {
+            out.extend_from_slice(crate::system::object_names::text(oid, ty.scalar).as_bytes())
+        }
         _ => put_integer(oid, out),
     }
 }
@@ -173,7 +206,12 @@ fn write_array<'a>(
 }
 
 /// The elements of an `int2vector` or `oidvector`.
-fn write_vector<'a>(elements: impl Iterator<Item = Element<'a>>, ty: SqlType, settings: &FormatSettings, out: &mut Vec<u8>) {
+fn write_vector<'a>(
+    elements: impl Iterator<Item = Element<'a>>,
+    ty: SqlType,
+    settings: &FormatSettings,
+    out: &mut Vec<u8>,
+) {
     for (at, element) in elements.enumerate() {
         if at > 0 {
             out.push(b' ');
@@ -212,7 +250,9 @@ fn write_dimension<'a>(
 fn write_element(element: Element<'_>, ty: SqlType, settings: &FormatSettings, out: &mut Vec<u8>) {
     let start = out.len();
     match element {
-        Element::Datum(Datum::Null) | Element::Field(Field::Null) => return out.extend_from_slice(b"NULL"),
+        Element::Datum(Datum::Null) | Element::Field(Field::Null) => {
+            return out.extend_from_slice(b"NULL");
+        }
         Element::Datum(value) => write(value, ty, settings, out),
         Element::Field(field) => write_field(&field, ty, settings, out),
     }
@@ -222,7 +262,11 @@ fn write_element(element: Element<'_>, ty: SqlType, settings: &FormatSettings, o
 }
 
 fn needs_quotes(text: &[u8], delimiter: u8) -> bool {
-    let special = |b: &u8| matches!(b, b'{' | b'}' | b'"' | b'\\') || *b == delimiter || crate::text::whitespace::is_space(*b);
+    let special = |b: &u8| {
+        matches!(b, b'{' | b'}' | b'"' | b'\\')
+            || *b == delimiter
+            || crate::text::whitespace::is_space(*b)
+    };
     text.is_empty() || text.eq_ignore_ascii_case(b"null") || text.iter().any(special)
 }
 

@@ -23,13 +23,28 @@ pub fn of_row(row: &[u8], ty: SqlType, separator: &str, settings: &FormatSetting
     out
 }
 
-fn write_row(row: &[u8], ty: SqlType, separator: &str, settings: &FormatSettings, out: &mut String) {
+fn write_row(
+    row: &[u8],
+    ty: SqlType,
+    separator: &str,
+    settings: &FormatSettings,
+    out: &mut String,
+) {
     out.push('{');
     let columns = match ty.row_definition() {
-        Some(definition) => record_text::named_columns(row, definition)
-            .map(|columns| columns.into_iter().map(|(name, ty, value)| (name.to_owned(), ty, value)).collect::<Vec<_>>()),
-        None => record_text::columns(row)
-            .map(|columns| columns.into_iter().zip(1..).map(|((ty, value), at)| (format!("f{at}"), ty, value)).collect()),
+        Some(definition) => record_text::named_columns(row, definition).map(|columns| {
+            columns
+                .into_iter()
+                .map(|(name, ty, value)| (name.to_owned(), ty, value))
+                .collect::<Vec<_>>()
+        }),
+        None => record_text::columns(row).map(|columns| {
+            columns
+                .into_iter()
+                .zip(1..)
+                .map(|((ty, value), at)| (format!("f{at}"), ty, value))
+                .collect()
+        }),
     };
     for (at, (name, ty, value)) in columns.unwrap_or_default().into_iter().enumerate() {
         if at > 0 {
@@ -49,15 +64,28 @@ fn write_datum(value: &Datum, ty: SqlType, settings: &FormatSettings, out: &mut 
         Datum::Array(elements) => {
             write_array(elements.dimensions(), &mut elements.iter(), ty.element(), settings, out);
         }
-        Datum::Text(text) if matches!(ty.scalar, Scalar::Json | Scalar::Jsonb) => out.push_str(text),
-        Datum::Bytea(pairs) if ty.scalar == Scalar::Hstore => out.push_str(&Hstore::from_bytes(pairs).unwrap_or_default().to_json(false)),
+        Datum::Text(text) if matches!(ty.scalar, Scalar::Json | Scalar::Jsonb) => {
+            out.push_str(text)
+        }
+        Datum::Bytea(pairs) if ty.scalar == Scalar::Hstore => {
+            out.push_str(&Hstore::from_bytes(pairs).unwrap_or_default().to_json(false))
+        }
         Datum::Bytea(row) if ty.scalar.is_row() => write_row(row, ty, ",", settings, out),
-        Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_)
+        Datum::Int2(_)
+        | Datum::Int4(_)
+        | Datum::Int8(_)
+        | Datum::Float4(_)
+        | Datum::Float8(_)
+        | Datum::Numeric(_)
             if !matches!(ty.scalar, Scalar::Enum(_) | Scalar::Money) =>
         {
             let text = text_output::to_text(value, ty, settings);
             // NaN and the infinities are no JSON numbers.
-            if text.ends_with(|c: char| c.is_ascii_digit()) { out.push_str(&text) } else { write_string(&text, out) }
+            if text.ends_with(|c: char| c.is_ascii_digit()) {
+                out.push_str(&text)
+            } else {
+                write_string(&text, out)
+            }
         }
         Datum::Date(_) | Datum::Timestamp(_) => {
             let iso = FormatSettings { date_format: DateFormat::Iso, ..*settings };

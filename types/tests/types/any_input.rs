@@ -22,11 +22,15 @@ struct Seeds {
 
 /// The values of the differential test, each as every type that accepts it.
 static SEEDS: LazyLock<Seeds> = LazyLock::new(|| {
-    let lines = include_str!("../../../tests/differential/values.txt").lines().filter(|line| !line.starts_with('#') && line.len() < 200);
+    let lines = include_str!("../../../tests/differential/values.txt")
+        .lines()
+        .filter(|line| !line.starts_with('#') && line.len() < 200);
     let mut seeds = Seeds::default();
     for (number, ty) in decoders::TYPES.iter().enumerate() {
         let choice = vec![u8::try_from(number).unwrap(); 2];
-        let values = lines.clone().filter_map(|text| Some((text, text_input::parse(text, *ty, &FormatSettings::default()).ok()?)));
+        let values = lines.clone().filter_map(|text| {
+            Some((text, text_input::parse(text, *ty, &FormatSettings::default()).ok()?))
+        });
         for (text, value) in values.take(40) {
             seeds.text.push([&choice, text.as_bytes()].concat());
             let (mut sent, mut stored) = (choice.clone(), choice.clone());
@@ -41,25 +45,34 @@ static SEEDS: LazyLock<Seeds> = LazyLock::new(|| {
 });
 
 fn copy_seeds() -> Vec<Vec<u8>> {
-    let binary = b"\x22\x05PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x02\0\0\0\x01a\xff\xff\xff\xff\xff\xff";
-    [&b"\x20\x03a\t\\N\r\n\\x41\\101\t\xc3\xa9\r\n\\.\r\n"[..], b"\x25\x07x,y\n\"a\"\"\n\",\n\\.\n", binary].map(<[u8]>::to_vec).into()
+    let binary =
+        b"\x22\x05PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x02\0\0\0\x01a\xff\xff\xff\xff\xff\xff";
+    [
+        &b"\x20\x03a\t\\N\r\n\\x41\\101\t\xc3\xa9\r\n\\.\r\n"[..],
+        b"\x25\x07x,y\n\"a\"\"\n\",\n\\.\n",
+        binary,
+    ]
+    .map(<[u8]>::to_vec)
+    .into()
 }
 
 /// One of the seeds with some bytes replaced, inserted or removed.
 fn damaged(seeds: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     let byte = prop_oneof![any::<u8>(), select(&b"\0\x7f\x80\xff09-+.eE,:\"\\{}[]() "[..])];
-    (select(seeds), prop::collection::vec((any::<Index>(), byte, 0..4_u8), 1..5)).prop_map(|(mut input, changes)| {
-        for (at, byte, change) in changes {
-            let at = at.index(input.len());
-            match change {
-                0 => input.insert(at, byte),
-                1 if input.len() > 1 => _ = input.remove(at),
-                2 => _ = input.splice(at..at, [byte; 12]),
-                _ => input[at] = byte,
+    (select(seeds), prop::collection::vec((any::<Index>(), byte, 0..4_u8), 1..5)).prop_map(
+        |(mut input, changes)| {
+            for (at, byte, change) in changes {
+                let at = at.index(input.len());
+                match change {
+                    0 => input.insert(at, byte),
+                    1 if input.len() > 1 => _ = input.remove(at),
+                    2 => _ = input.splice(at..at, [byte; 12]),
+                    _ => input[at] = byte,
+                }
             }
-        }
-        input
-    })
+            input
+        },
+    )
 }
 
 proptest! {
@@ -89,7 +102,12 @@ proptest! {
 /// With `PARTITA_FUZZ_CORPUS`, the seeds become the fuzzers' first corpus.
 #[test]
 fn every_decoder_has_seeds() {
-    for (target, seeds) in [("text_value", &SEEDS.text), ("binary_value", &SEEDS.binary), ("row", &SEEDS.rows), ("copy", &copy_seeds())] {
+    for (target, seeds) in [
+        ("text_value", &SEEDS.text),
+        ("binary_value", &SEEDS.binary),
+        ("row", &SEEDS.rows),
+        ("copy", &copy_seeds()),
+    ] {
         assert!(!seeds.is_empty(), "{target}");
         let Some(corpus) = std::env::var_os("PARTITA_FUZZ_CORPUS") else { continue };
         let directory = std::path::Path::new(&corpus).join(target);

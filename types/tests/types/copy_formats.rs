@@ -1,5 +1,6 @@
-//! COPY against PostgreSQL 15. `cases/copy.jsonl` has lines `[format, options, input, rows or "!SQLSTATE message ? hint @line"]` for
-//! reading three columns a, b, c of text, and `["write " format, options, values, output]` for writing.
+//! COPY against PostgreSQL 15. `cases/copy.jsonl` has lines `[format, options, input, rows or
+//! "!SQLSTATE message ? hint @line"]` for reading three columns a, b, c of text, and `["write "
+//! format, options, values, output]` for writing.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -12,10 +13,17 @@ use serde_json::{Value, json};
 use types::copy::{CopyFormat, CopyOptions, CopyReader, CopyWriter};
 
 fn options(format: &str, text: &str) -> CopyOptions {
-    let mut out = CopyOptions::new(if format == "csv" { CopyFormat::Csv } else { CopyFormat::Text });
-    let (mut rest, columns) = (text, |list: &str| ["a", "b", "c"].iter().map(|c| list.contains(c)).collect::<Vec<bool>>());
+    let mut out =
+        CopyOptions::new(if format == "csv" { CopyFormat::Csv } else { CopyFormat::Text });
+    let (mut rest, columns) = (text, |list: &str| {
+        ["a", "b", "c"].iter().map(|c| list.contains(c)).collect::<Vec<bool>>()
+    });
     while !rest.is_empty() {
-        let cut = if rest.starts_with("force") { rest.find(')').unwrap() + 1 } else { rest.find(", ").unwrap_or(rest.len()) };
+        let cut = if rest.starts_with("force") {
+            rest.find(')').unwrap() + 1
+        } else {
+            rest.find(", ").unwrap_or(rest.len())
+        };
         let option = &rest[..cut];
         rest = rest[cut..].trim_start_matches(", ");
         let (name, value) = option.split_once(' ').unwrap_or((option, ""));
@@ -52,7 +60,9 @@ fn read_all(options: &CopyOptions, input: &[u8], chunk: usize) -> Result<Vec<Val
                 return Err(format!("!{} {error}{hint}", error.sqlstate()));
             }
             Ok(Some(row)) => {
-                let fields: Result<_, _> = (0..row.len()).map(|i| row.text(i).map(|text| text.map(str::to_owned))).collect();
+                let fields: Result<_, _> = (0..row.len())
+                    .map(|i| row.text(i).map(|text| text.map(str::to_owned)))
+                    .collect();
                 fields.map_err(|error| format!("!{} {error}", error.sqlstate()))?
             }
             Ok(None) if done => return Ok(rows),
@@ -66,7 +76,12 @@ fn read_all(options: &CopyOptions, input: &[u8], chunk: usize) -> Result<Vec<Val
         };
         let line = reader.line();
         match fields.len() {
-            n @ 0..3 => return Err(format!("!22P04 missing data for column \"{}\" @{line}", ["a", "b", "c"][n])),
+            n @ 0..3 => {
+                return Err(format!(
+                    "!22P04 missing data for column \"{}\" @{line}",
+                    ["a", "b", "c"][n]
+                ));
+            }
             3 => rows.push(json!(fields)),
             _ => return Err(format!("!22P04 extra data after last expected column @{line}")),
         }
@@ -80,7 +95,8 @@ fn copy_is_postgresqls() {
         let case: Vec<Value> = serde_json::from_str(line).unwrap();
         let (format, text) = (case[0].as_str().unwrap(), case[1].as_str().unwrap());
         if let Some(format) = format.strip_prefix("write ") {
-            let values: Vec<Option<&str>> = case[2].as_array().unwrap().iter().map(Value::as_str).collect();
+            let values: Vec<Option<&str>> =
+                case[2].as_array().unwrap().iter().map(Value::as_str).collect();
             let mut writer = CopyWriter::new(options(format, text));
             let mut out = Vec::new();
             writer.header(["a", "b", "c"], &mut out);
@@ -92,7 +108,8 @@ fn copy_is_postgresqls() {
             continue;
         }
         if case[2] == "a\tb\tc\\.\nd\te\tf\n" {
-            // From a file PostgreSQL reads on after this mark; from a client it does not, and only that is here.
+            // From a file PostgreSQL reads on after this mark; from a client it does not, and only
+            // that is here.
             continue;
         }
         let options = options(format, text);
@@ -162,7 +179,10 @@ proptest! {
 
 #[test]
 fn binary_files_are_checked() {
-    let good = write_rows(&CopyOptions::new(CopyFormat::Binary), &[[Some("x".to_owned()), None, Some(String::new())]]);
+    let good = write_rows(
+        &CopyOptions::new(CopyFormat::Binary),
+        &[[Some("x".to_owned()), None, Some(String::new())]],
+    );
     let read = |bytes: &[u8]| read_all(&CopyOptions::new(CopyFormat::Binary), bytes, 5);
     assert_eq!(read(&good).unwrap(), [json!(["x", null, ""])]);
     assert_eq!(read(&good[..good.len() - 4]).unwrap_err(), "!22P04 unexpected EOF in COPY data");
@@ -179,7 +199,9 @@ fn binary_files_are_checked() {
 fn reading_is_fast_enough_even_without_optimization() {
     let mut data = Vec::new();
     for i in 0..50_000 {
-        data.extend_from_slice(format!("{i}\t{}\t0\t{}\n", i / 100_000 + 1, " ".repeat(84)).as_bytes());
+        data.extend_from_slice(
+            format!("{i}\t{}\t0\t{}\n", i / 100_000 + 1, " ".repeat(84)).as_bytes(),
+        );
     }
     let clock = SystemClock::new();
     let start = clock.monotonic();

@@ -1,4 +1,5 @@
-//! Dates, times and intervals against PostgreSQL 15: `cases/datetime.jsonl` has lines `[settings, operation, arguments, result]`.
+//! Dates, times and intervals against PostgreSQL 15: `cases/datetime.jsonl` has lines
+//! `[settings, operation, arguments, result]`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -26,11 +27,13 @@ impl Case<'_> {
     }
 
     fn ts(&self, at: usize) -> Result<i64, ValueError> {
-        self.value(at, Scalar::Timestamp).map(|v| if let Datum::Timestamp(t) = v { t } else { panic!() })
+        self.value(at, Scalar::Timestamp)
+            .map(|v| if let Datum::Timestamp(t) = v { t } else { panic!() })
     }
 
     fn tz(&self, at: usize) -> Result<i64, ValueError> {
-        self.value(at, Scalar::Timestamptz).map(|v| if let Datum::Timestamp(t) = v { t } else { panic!() })
+        self.value(at, Scalar::Timestamptz)
+            .map(|v| if let Datum::Timestamp(t) = v { t } else { panic!() })
     }
 
     fn date(&self, at: usize) -> Result<i32, ValueError> {
@@ -42,7 +45,8 @@ impl Case<'_> {
     }
 
     fn span(&self, at: usize) -> Result<Interval, ValueError> {
-        self.value(at, Scalar::Interval).map(|v| if let Datum::Interval(i) = v { i } else { panic!() })
+        self.value(at, Scalar::Interval)
+            .map(|v| if let Datum::Interval(i) = v { i } else { panic!() })
     }
 
     fn int(&self, at: usize) -> i32 {
@@ -59,7 +63,8 @@ impl Case<'_> {
 
     fn extract(&self, scalar: Scalar) -> Result<String, ValueError> {
         let value = self.value(1, scalar)?;
-        let found = datetime::extract(self.arguments[0], &value, SqlType::from(scalar), &self.settings)?;
+        let found =
+            datetime::extract(self.arguments[0], &value, SqlType::from(scalar), &self.settings)?;
         Ok(found.map(|n| n.to_string()).unwrap_or_default())
     }
 
@@ -78,13 +83,27 @@ impl Case<'_> {
         let date = |d: i32| self.show(&Datum::Date(d), Scalar::Date);
         let time = |t: i64| self.show(&Datum::Time(t), Scalar::Time);
         Ok(match operation {
-            "date_trunc_tz" => instant(datetime::date_trunc_tz(self.arguments[0], self.tz(1)?, zone)?),
-            "add_interval_tz" => instant(datetime::add_interval_tz(self.tz(0)?, self.span(1)?, zone)?),
-            "sub_interval_tz" => instant(datetime::sub_interval_tz(self.tz(0)?, self.span(1)?, zone)?),
+            "date_trunc_tz" => {
+                instant(datetime::date_trunc_tz(self.arguments[0], self.tz(1)?, zone)?)
+            }
+            "add_interval_tz" => {
+                instant(datetime::add_interval_tz(self.tz(0)?, self.span(1)?, zone)?)
+            }
+            "sub_interval_tz" => {
+                instant(datetime::sub_interval_tz(self.tz(0)?, self.span(1)?, zone)?)
+            }
             "date_to_timestamptz" => instant(datetime::date_to_timestamptz(self.date(0)?, zone)?),
-            "timestamp_to_timestamptz" => instant(datetime::timestamp_to_timestamptz(self.ts(0)?, zone)?),
-            "at_zone" => instant(datetime::timestamp_at_zone(self.ts(0)?, datetime::zone_name(self.arguments[1])?)?),
-            "at_interval" => instant(datetime::timestamp_at_zone(self.ts(0)?, datetime::zone_of_interval(self.span(1)?)?)?),
+            "timestamp_to_timestamptz" => {
+                instant(datetime::timestamp_to_timestamptz(self.ts(0)?, zone)?)
+            }
+            "at_zone" => instant(datetime::timestamp_at_zone(
+                self.ts(0)?,
+                datetime::zone_name(self.arguments[1])?,
+            )?),
+            "at_interval" => instant(datetime::timestamp_at_zone(
+                self.ts(0)?,
+                datetime::zone_of_interval(self.span(1)?)?,
+            )?),
             "from_epoch" => instant(datetime::from_epoch(self.float(0))?),
             "timestamptz_to_date" => date(datetime::timestamptz_to_date(self.tz(0)?, zone)),
             "date_plus" => date(datetime::add_days(self.date(0)?, self.int(1))?),
@@ -94,7 +113,9 @@ impl Case<'_> {
             "sub_dates" => datetime::sub_dates(self.date(0)?, self.date(1)?)?.to_string(),
             "time_add" => time(datetime::time_add(self.time(0)?, self.span(1)?)),
             "time_sub" => time(datetime::time_sub(self.time(0)?, self.span(1)?)),
-            "timestamp_to_time" => datetime::timestamp_to_time(self.ts(0)?).map(time).unwrap_or_default(),
+            "timestamp_to_time" => {
+                datetime::timestamp_to_time(self.ts(0)?).map(time).unwrap_or_default()
+            }
             "interval_to_time" => time(datetime::interval_to_time(self.span(0)?)),
             "make_time" => time(datetime::make_time(self.int(0), self.int(1), self.float(2))?),
             other => panic!("{other}"),
@@ -109,7 +130,10 @@ impl Case<'_> {
                 "sub_interval" => datetime::sub_interval(self.ts(0)?, self.span(1)?)?,
                 "date_time" => datetime::date_and_time(self.date(0)?, self.time(1)?)?,
                 "date_to_timestamp" => datetime::date_to_timestamp(self.date(0)?)?,
-                "tz_at_zone" => datetime::timestamptz_at_zone(self.tz(0)?, datetime::zone_name(self.arguments[1])?)?,
+                "tz_at_zone" => datetime::timestamptz_at_zone(
+                    self.tz(0)?,
+                    datetime::zone_name(self.arguments[1])?,
+                )?,
                 "date_bin" => datetime::date_bin(self.span(0)?, self.ts(1)?, self.ts(2)?)?,
                 "make_timestamp" => {
                     let date = (self.int(0), self.int(1), self.int(2));
@@ -124,7 +148,9 @@ impl Case<'_> {
     fn spans(&self, operation: &str) -> Option<Result<Interval, ValueError>> {
         let run = || -> Result<Option<Interval>, ValueError> {
             Ok(Some(match operation {
-                "date_trunc_interval" => datetime::date_trunc_interval(self.arguments[0], self.span(1)?)?,
+                "date_trunc_interval" => {
+                    datetime::date_trunc_interval(self.arguments[0], self.span(1)?)?
+                }
                 "age" => datetime::age(self.ts(0)?, self.ts(1)?)?,
                 "age_tz" => datetime::age_tz(self.tz(0)?, self.tz(1)?, self.settings.time_zone)?,
                 "sub_timestamps" => datetime::sub_timestamps(self.ts(0)?, self.ts(1)?)?,
@@ -163,19 +189,22 @@ fn results_are_postgresqls() {
         if let Some(zone) = case[0].as_str().unwrap().strip_prefix("timezone=") {
             settings.time_zone = settings_text::parse_time_zone(zone).unwrap();
         }
-        let arguments: Vec<&str> = case[2].as_array().unwrap().iter().map(|a| a.as_str().unwrap()).collect();
-        // There PostgreSQL 15 computes with the number that stands for infinity; and 1970-based microseconds end before its last year.
-        let no_sense =
-            matches!(case[1].as_str().unwrap(), "age" | "at_zone" | "tz_at_zone") && arguments.iter().any(|a| a.ends_with("infinity"));
+        let arguments: Vec<&str> =
+            case[2].as_array().unwrap().iter().map(|a| a.as_str().unwrap()).collect();
+        // There PostgreSQL 15 computes with the number that stands for infinity; and 1970-based
+        // microseconds end before its last year.
+        let no_sense = matches!(case[1].as_str().unwrap(), "age" | "at_zone" | "tz_at_zone")
+            && arguments.iter().any(|a| a.ends_with("infinity"));
         if no_sense || case[3].as_str().unwrap().starts_with("2942") {
             continue;
         }
         count += 1;
-        let got = Case { settings, arguments }.run(case[1].as_str().unwrap()).unwrap_or_else(|error| {
-            let detail = error.detail().map(|d| format!(" / {d}")).unwrap_or_default();
-            let hint = error.hint().map(|d| format!(" ? {d}")).unwrap_or_default();
-            format!("!{} {error}{detail}{hint}", error.sqlstate())
-        });
+        let got =
+            Case { settings, arguments }.run(case[1].as_str().unwrap()).unwrap_or_else(|error| {
+                let detail = error.detail().map(|d| format!(" / {d}")).unwrap_or_default();
+                let hint = error.hint().map(|d| format!(" ? {d}")).unwrap_or_default();
+                format!("!{} {error}{detail}{hint}", error.sqlstate())
+            });
         if got != case[3].as_str().unwrap() {
             wrong.push(format!("{line}\n     is {got}"));
         }

@@ -1,4 +1,5 @@
-//! Arithmetic of numeric against PostgreSQL 15: `cases/decimal.jsonl` has lines `[operation, a, b, result]`.
+//! Arithmetic of numeric against PostgreSQL 15: `cases/decimal.jsonl` has lines
+//! `[operation, a, b, result]`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -51,8 +52,12 @@ fn compute(operation: &str, a: &str, b: Option<&str>) -> Result<String, ValueErr
         "int2" => return decimal::to_int2(&x).map(|v| v.to_string()),
         "int4" => return decimal::to_int4(&x).map(|v| v.to_string()),
         "int8" => return decimal::to_int8(&x).map(|v| v.to_string()),
-        "float8" => return decimal::to_float8(&x).map(|v| float_text(|out| format_float8(v, 1, out))),
-        "float4" => return decimal::to_float4(&x).map(|v| float_text(|out| format_float4(v, 1, out))),
+        "float8" => {
+            return decimal::to_float8(&x).map(|v| float_text(|out| format_float8(v, 1, out)));
+        }
+        "float4" => {
+            return decimal::to_float4(&x).map(|v| float_text(|out| format_float4(v, 1, out)));
+        }
         other => panic!("{other}"),
     };
     result.map(|n| n.to_string())
@@ -66,9 +71,13 @@ fn results_are_postgresqls() {
         let case: [Option<String>; 4] = serde_json::from_str(line).unwrap();
         let [Some(operation), Some(a), b, Some(expected)] = &case else { panic!("{line}") };
         count += 1;
-        let got = compute(operation, a, b.as_deref()).unwrap_or_else(|e| format!("!{} {e}", e.sqlstate()));
+        let got = compute(operation, a, b.as_deref())
+            .unwrap_or_else(|e| format!("!{} {e}", e.sqlstate()));
         if got != *expected {
-            wrong.push(format!("{operation} {a} {b:?}\n     is {:.300}\n should {:.300}", got, expected));
+            wrong.push(format!(
+                "{operation} {a} {b:?}\n     is {:.300}\n should {:.300}",
+                got, expected
+            ));
         }
     }
     assert!(count > 5000);
@@ -77,7 +86,8 @@ fn results_are_postgresqls() {
 }
 
 fn any_numeric() -> impl Strategy<Value = Numeric> {
-    (any::<i64>(), 0_i8..18).prop_map(|(unscaled, scale)| Numeric::from_unscaled(i128::from(unscaled), scale))
+    (any::<i64>(), 0_i8..18)
+        .prop_map(|(unscaled, scale)| Numeric::from_unscaled(i128::from(unscaled), scale))
 }
 
 proptest! {

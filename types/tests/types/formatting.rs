@@ -1,5 +1,5 @@
-//! `to_char`, `to_date`, `to_timestamp` and `to_number` against PostgreSQL 15: `cases/formatting.jsonl` has lines
-//! `[time zone, operation, value, template, result]`.
+//! `to_char`, `to_date`, `to_timestamp` and `to_number` against PostgreSQL 15:
+//! `cases/formatting.jsonl` has lines `[time zone, operation, value, template, result]`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -18,9 +18,20 @@ fn show(value: &Datum, scalar: Scalar, settings: &FormatSettings) -> String {
 }
 
 /// What the operation answers; `None` is NULL.
-fn run(operation: &str, value: &str, template: &str, settings: &FormatSettings) -> Result<Option<String>, ValueError> {
+fn run(
+    operation: &str,
+    value: &str,
+    template: &str,
+    settings: &FormatSettings,
+) -> Result<Option<String>, ValueError> {
     match operation {
-        "to_date" => return Ok(Some(show(&Datum::Date(dates_parse::to_date(value, template)?), Scalar::Date, settings))),
+        "to_date" => {
+            return Ok(Some(show(
+                &Datum::Date(dates_parse::to_date(value, template)?),
+                Scalar::Date,
+                settings,
+            )));
+        }
         "to_timestamp" => {
             let instant = dates_parse::to_timestamp(value, template, settings.time_zone)?;
             return Ok(Some(show(&Datum::Timestamp(instant), Scalar::Timestamptz, settings)));
@@ -47,8 +58,12 @@ fn results_are_postgresqls() {
     let mut wrong = Vec::new();
     let mut count = 0;
     for line in include_str!("../cases/formatting.jsonl").lines() {
-        let [zone, operation, value, template, expected]: [String; 5] = serde_json::from_str(line).unwrap();
-        let settings = FormatSettings { time_zone: settings_text::parse_time_zone(&zone).unwrap(), ..FormatSettings::default() };
+        let [zone, operation, value, template, expected]: [String; 5] =
+            serde_json::from_str(line).unwrap();
+        let settings = FormatSettings {
+            time_zone: settings_text::parse_time_zone(&zone).unwrap(),
+            ..FormatSettings::default()
+        };
         count += 1;
         let got = match run(&operation, &value, &template, &settings) {
             Ok(text) => text.unwrap_or_else(|| "NULL".to_owned()),

@@ -1,4 +1,5 @@
-//! Values and their formats: answers recorded from PostgreSQL 15 (`tests/cases`) and property tests.
+//! Values and their formats: answers recorded from PostgreSQL 15 (`tests/cases`) and property
+//! tests.
 
 mod any_input;
 mod copy_formats;

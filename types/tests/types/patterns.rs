@@ -8,7 +8,8 @@ fn compiled(pattern: &str) -> Regexp {
     Regexp::compile(pattern, Flags::default()).expect("a valid expression")
 }
 
-/// The regular expression of a LIKE pattern, symbol by symbol; `None` for a pattern that ends in an escape character.
+/// The regular expression of a LIKE pattern, symbol by symbol; `None` for a pattern that ends in an
+/// escape character.
 fn as_regexp(pattern: &str) -> Option<String> {
     let mut out = String::from("^");
     let mut symbols = pattern.chars();
@@ -83,7 +84,9 @@ fn an_escape_character_at_the_end_is_an_error_where_it_is_reached() {
 
 #[test]
 fn shortest_and_longest() {
-    let whole = |pattern: &str, text: &str| compiled(pattern).find_at(text, 0).expect("no limit is reached").map(|m| m.whole);
+    let whole = |pattern: &str, text: &str| {
+        compiled(pattern).find_at(text, 0).expect("no limit is reached").map(|m| m.whole)
+    };
     assert_eq!(whole("a*?b|x", "aab"), Some(0..3));
     assert_eq!(whole("a+?", "aaa"), Some(0..1));
     assert_eq!(whole("a+?b*", "aabb"), Some(0..1));

@@ -10,7 +10,9 @@ use common::row::{Field, RowReader, encode_row};
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
 use types::datetime::calendar::{END_DAY, END_TIMESTAMP, FIRST_DAY, FIRST_TIMESTAMP};
-use types::format_settings::{ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone};
+use types::format_settings::{
+    ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone,
+};
 use types::value::{binary, text_input, text_output};
 
 fn any_settings() -> impl Strategy<Value = FormatSettings> {
@@ -24,28 +26,33 @@ fn any_settings() -> impl Strategy<Value = FormatSettings> {
     ];
     let format = prop_oneof![Just(DateFormat::Iso), Just(DateFormat::German)];
     let bytea = prop_oneof![Just(ByteaOutput::Hex), Just(ByteaOutput::Escape)];
-    (zone, style, format, bytea).prop_map(|(time_zone, interval_style, date_format, bytea_output)| FormatSettings {
-        // A fixed zone prints its offset, not a name, in the German style too; reading it back takes the same zone.
-        date_format: if time_zone == TimeZone::Named(Tz::UTC) { date_format } else { DateFormat::Iso },
-        date_order: DateOrder::Dmy,
-        interval_style,
-        time_zone,
-        bytea_output,
-        ..FormatSettings::default()
-    })
+    (zone, style, format, bytea).prop_map(
+        |(time_zone, interval_style, date_format, bytea_output)| FormatSettings {
+            // A fixed zone prints its offset, not a name, in the German style too; reading it back
+            // takes the same zone.
+            date_format: if time_zone == TimeZone::Named(Tz::UTC) {
+                date_format
+            } else {
+                DateFormat::Iso
+            },
+            date_order: DateOrder::Dmy,
+            interval_style,
+            time_zone,
+            bytea_output,
+            ..FormatSettings::default()
+        },
+    )
 }
 
 fn any_numeric() -> impl Strategy<Value = Numeric> {
-    let finite = (any::<i128>(), 0_i8..38).prop_map(|(unscaled, scale)| Numeric::from_unscaled(unscaled, scale));
+    let finite = (any::<i128>(), 0_i8..38)
+        .prop_map(|(unscaled, scale)| Numeric::from_unscaled(unscaled, scale));
     prop_oneof![10 => finite, 1 => Just(Numeric::NaN), 1 => Just(Numeric::Infinity), 1 => Just(Numeric::NegativeInfinity)]
 }
 
 fn any_interval() -> impl Strategy<Value = Interval> {
-    (-100_000..100_000_i32, -100_000..100_000_i32, -1_000_000_000_000..1_000_000_000_000_i64).prop_map(|(months, days, micros)| Interval {
-        months,
-        days,
-        micros,
-    })
+    (-100_000..100_000_i32, -100_000..100_000_i32, -1_000_000_000_000..1_000_000_000_000_i64)
+        .prop_map(|(months, days, micros)| Interval { months, days, micros })
 }
 
 fn any_scalar() -> impl Strategy<Value = (SqlType, Datum)> {
@@ -66,16 +73,26 @@ fn any_scalar() -> impl Strategy<Value = (SqlType, Datum)> {
         (FIRST_DAY..END_DAY).prop_map(Datum::Date).prop_map(of(Scalar::Date)),
         (0..=86_400_000_000_i64).prop_map(Datum::Time).prop_map(of(Scalar::Time)),
         (FIRST_TIMESTAMP..END_TIMESTAMP).prop_map(Datum::Timestamp).prop_map(of(Scalar::Timestamp)),
-        (FIRST_TIMESTAMP + 86_400_000_000..END_TIMESTAMP - 86_400_000_000).prop_map(Datum::Timestamp).prop_map(of(Scalar::Timestamptz)),
-        prop_oneof![Just(i64::MIN), Just(i64::MAX)].prop_map(Datum::Timestamp).prop_map(of(Scalar::Timestamptz)),
+        (FIRST_TIMESTAMP + 86_400_000_000..END_TIMESTAMP - 86_400_000_000)
+            .prop_map(Datum::Timestamp)
+            .prop_map(of(Scalar::Timestamptz)),
+        prop_oneof![Just(i64::MIN), Just(i64::MAX)]
+            .prop_map(Datum::Timestamp)
+            .prop_map(of(Scalar::Timestamptz)),
         any_interval().prop_map(Datum::Interval).prop_map(of(Scalar::Interval)),
         any::<u32>().prop_map(Datum::Oid).prop_map(of(Scalar::Oid)),
     ]
 }
 
 fn any_value() -> impl Strategy<Value = (SqlType, Datum)> {
-    let texts = prop::collection::vec(prop_oneof![3 => "[^\0]*".prop_map(Datum::Text), 1 => Just(Datum::Null)], 0..6);
-    let numbers = prop::collection::vec(prop_oneof![3 => any::<i32>().prop_map(Datum::Int4), 1 => Just(Datum::Null)], 0..6);
+    let texts = prop::collection::vec(
+        prop_oneof![3 => "[^\0]*".prop_map(Datum::Text), 1 => Just(Datum::Null)],
+        0..6,
+    );
+    let numbers = prop::collection::vec(
+        prop_oneof![3 => any::<i32>().prop_map(Datum::Int4), 1 => Just(Datum::Null)],
+        0..6,
+    );
     prop_oneof![
         20 => any_scalar(),
         1 => texts.prop_map(|v| (SqlType::array_of(Scalar::Text.into()), Datum::Array(v.into()))),
@@ -83,13 +100,20 @@ fn any_value() -> impl Strategy<Value = (SqlType, Datum)> {
     ]
 }
 
-/// Equality that tells apart what SQL does not: display scales, and intervals that only last equally long.
+/// Equality that tells apart what SQL does not: display scales, and intervals that only last
+/// equally long.
 fn same(a: &Datum, b: &Datum) -> bool {
     match (a, b) {
-        (Datum::Float4(a), Datum::Float4(b)) => a.to_bits() == b.to_bits() || a.is_nan() && b.is_nan(),
-        (Datum::Float8(a), Datum::Float8(b)) => a.to_bits() == b.to_bits() || a.is_nan() && b.is_nan(),
+        (Datum::Float4(a), Datum::Float4(b)) => {
+            a.to_bits() == b.to_bits() || a.is_nan() && b.is_nan()
+        }
+        (Datum::Float8(a), Datum::Float8(b)) => {
+            a.to_bits() == b.to_bits() || a.is_nan() && b.is_nan()
+        }
         (Datum::Numeric(a), Datum::Numeric(b)) => a == b && a.to_string() == b.to_string(),
-        (Datum::Interval(a), Datum::Interval(b)) => (a.months, a.days, a.micros) == (b.months, b.days, b.micros),
+        (Datum::Interval(a), Datum::Interval(b)) => {
+            (a.months, a.days, a.micros) == (b.months, b.days, b.micros)
+        }
         (a, b) => a == b,
     }
 }

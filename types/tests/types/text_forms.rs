@@ -1,5 +1,6 @@
-//! Text forms against PostgreSQL 15: `cases/text_forms.jsonl` has a line `[settings, type, input, output]` for each case, where the
-//! output, or `!SQLSTATE message / detail ? hint`, is what PostgreSQL gave.
+//! Text forms against PostgreSQL 15: `cases/text_forms.jsonl` has a line
+//! `[settings, type, input, output]` for each case, where the output, or
+//! `!SQLSTATE message / detail ? hint`, is what PostgreSQL gave.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -14,8 +15,10 @@ use types::system::object_names::{self, ObjectNames};
 use types::value::{binary, text_input, text_output};
 
 /// What is deliberately not as in PostgreSQL, with the reason.
-const DIFFERENT: &[(&str, &str, &str)] =
-    &[("integer[]", "{{1,2},{3,4}}", "arrays have one dimension"), ("timestamp", "294246-12-31 23:59:59.999999", "")];
+const DIFFERENT: &[(&str, &str, &str)] = &[
+    ("integer[]", "{{1,2},{3,4}}", "arrays have one dimension"),
+    ("timestamp", "294246-12-31 23:59:59.999999", ""),
+];
 
 /// A database in which nothing has been made.
 struct NoObjects;
@@ -34,9 +37,14 @@ fn settings(text: &str) -> FormatSettings {
     let mut out = FormatSettings::default();
     for (name, value) in text.split(';').filter_map(|pair| pair.split_once('=')) {
         match name {
-            "datestyle" => (out.date_format, out.date_order) = settings_text::parse_date_style(value, &out).unwrap(),
+            "datestyle" => {
+                (out.date_format, out.date_order) =
+                    settings_text::parse_date_style(value, &out).unwrap()
+            }
             "timezone" => out.time_zone = settings_text::parse_time_zone(value).unwrap(),
-            "intervalstyle" => out.interval_style = settings_text::parse_interval_style(value).unwrap(),
+            "intervalstyle" => {
+                out.interval_style = settings_text::parse_interval_style(value).unwrap()
+            }
             "bytea_output" => out.bytea_output = settings_text::parse_bytea_output(value).unwrap(),
             "extra_float_digits" => out.extra_float_digits = value.parse().unwrap(),
             other => panic!("{other}"),
@@ -52,7 +60,8 @@ fn sql_type(text: &str) -> SqlType {
         return SqlType { is_array, ..ty };
     }
     let (base, modifiers) = text.split_once('(').unwrap_or((text, ""));
-    let modifiers: Vec<i32> = modifiers.trim_end_matches(')').split(',').filter_map(|m| m.parse().ok()).collect();
+    let modifiers: Vec<i32> =
+        modifiers.trim_end_matches(')').split(',').filter_map(|m| m.parse().ok()).collect();
     let scalar = match base {
         "char" => Scalar::Bpchar,
         "varchar" => Scalar::Varchar,
@@ -65,7 +74,9 @@ fn sql_type(text: &str) -> SqlType {
         (Scalar::Bpchar, []) => 5,
         (_, []) => -1,
         (Scalar::Bpchar | Scalar::Varchar, [n]) => n + 4,
-        (Scalar::Numeric, m) => SqlType::numeric(m[0] as u16, m.get(1).map_or(0, |s| *s as i16)).typmod,
+        (Scalar::Numeric, m) => {
+            SqlType::numeric(m[0] as u16, m.get(1).map_or(0, |s| *s as i16)).typmod
+        }
         (_, m) => m[0],
     };
     SqlType { is_array, ..SqlType::with_typmod(scalar, typmod) }
@@ -122,7 +133,9 @@ fn text_forms_are_postgresqls() {
         }
         count += 1;
         let (format, ty) = (settings(setting), sql_type(type_name));
-        let got = match object_names::with(Some(Arc::new(NoObjects)), || text_input::parse(input, ty, &format)) {
+        let got = match object_names::with(Some(Arc::new(NoObjects)), || {
+            text_input::parse(input, ty, &format)
+        }) {
             Ok(value) => {
                 let text = text_output::to_text(&value, ty, &format);
                 check_round_trips(&value, ty, &text, &format, setting);
@@ -131,7 +144,9 @@ fn text_forms_are_postgresqls() {
             Err(error) => show_error(&error),
         };
         if got != *expected {
-            wrong.push(format!("{setting} {type_name} {input:?}\n     is {got}\n should {expected}"));
+            wrong.push(format!(
+                "{setting} {type_name} {input:?}\n     is {got}\n should {expected}"
+            ));
         }
     }
     assert!(count > 1500);
@@ -139,7 +154,13 @@ fn text_forms_are_postgresqls() {
 }
 
 /// What was read survives the binary form, and the text form where that is exact.
-fn check_round_trips(value: &Datum, ty: SqlType, text: &str, format: &FormatSettings, setting: &str) {
+fn check_round_trips(
+    value: &Datum,
+    ty: SqlType,
+    text: &str,
+    format: &FormatSettings,
+    setting: &str,
+) {
     let mut bytes = Vec::new();
     binary::write(value, ty, &mut bytes);
     let back = binary::parse(&bytes, ty).unwrap();

@@ -1,4 +1,5 @@
-//! The exchanges with the catalog that say what may be forgotten: the oldest snapshot, and the decisions that every group has.
+//! The exchanges with the catalog that say what may be forgotten: the oldest snapshot, and the
+//! decisions that every group has.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::core::Core;
 const SNAPSHOTS: Duration = Duration::from_secs(5);
 
 impl Core {
-    /// Learns the oldest snapshot of the cluster. What this worker itself still reads is its own oldest.
+    /// Learns the oldest snapshot of the cluster. What this worker itself still reads is its own
+    /// oldest.
     pub(crate) async fn learn_horizon(&self) -> Result<(), Report> {
         let pinned = || self.feeds.oldest_pinned().unwrap_or(Timestamp::MAX);
         let oldest = self.catalog.oldest_snapshot(format!("group-{}", self.id), pinned()).await?;
@@ -22,7 +24,8 @@ impl Core {
     }
 }
 
-/// Tells how far the votes of this worker have their decisions, and learns the same of the others: what was committed below that may be forgotten.
+/// Tells how far the votes of this worker have their decisions, and learns the same of the others:
+/// what was committed below that may be forgotten.
 async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
     let up_to = core.decided_up_to().await?;
     let all = core.catalog.votes_decided(core.id, up_to).await?;
@@ -40,7 +43,9 @@ pub(crate) async fn exchange_snapshots(core: Arc<Core>, stop: CancellationToken)
         }
         match stop.run_until_cancelled(exchange_decisions(&core)).await {
             Some(Ok(())) => {}
-            Some(Err(error)) => tracing::debug!(%error, "which decisions are still needed is not known"),
+            Some(Err(error)) => {
+                tracing::debug!(%error, "which decisions are still needed is not known")
+            }
             None => return,
         }
     }

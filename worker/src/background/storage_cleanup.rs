@@ -1,7 +1,7 @@
 //! Removes the rows of key spaces that the catalog has dropped, once nobody can still read them.
 //!
-//! The last catalog version whose drops are done is in shard 0's metadata, so a worker that was away catches up. The storage gives the disk
-//! space back by itself.
+//! The last catalog version whose drops are done is in shard 0's metadata, so a worker that was
+//! away catches up. The storage gives the disk space back by itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,16 +27,21 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
     // The oldest snapshot at the last look, unless that look failed.
     let mut seen = None;
     while stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_some() {
-        // A snapshot from before a drop still reads what was there; below the oldest one nobody is let in.
+        // A snapshot from before a drop still reads what was there; below the oldest one nobody is
+        // let in.
         let oldest = core.engine.oldest_snapshot();
         if seen.replace(oldest) == Some(oldest) {
             continue;
         }
         let state = core.cache.current();
         core.sizes.forget_dropped(&state);
-        let (unread, still_read): (Vec<_>, Vec<_>) = state.dropped_since(done).partition(|(_, dropped)| dropped.at < oldest);
+        let (unread, still_read): (Vec<_>, Vec<_>) =
+            state.dropped_since(done).partition(|(_, dropped)| dropped.at < oldest);
         let first_read = still_read.iter().map(|(_, dropped)| dropped.version).min();
-        let due: Vec<_> = unread.into_iter().filter(|(_, dropped)| first_read.is_none_or(|first| dropped.version < first)).collect();
+        let due: Vec<_> = unread
+            .into_iter()
+            .filter(|(_, dropped)| first_read.is_none_or(|first| dropped.version < first))
+            .collect();
         let Some(until) = due.iter().map(|(_, dropped)| dropped.version).max() else { continue };
         let relations: Vec<RelationId> = due.into_iter().map(|(relation, _)| relation).collect();
         match stop.run_until_cancelled(drop_all(&core, until, &relations)).await {
@@ -58,7 +63,8 @@ fn stored(core: &Core) -> u64 {
 async fn drop_all(core: &Core, due: CatalogVersion, dropped: &[RelationId]) -> Result<()> {
     let (engine, shards, relations) = (Arc::clone(&core.engine), core.shards, dropped.to_vec());
     let held = read(false, move || Ok(held(&engine, shards, &relations))).await?;
-    let drop_range = |(shard, relation)| (shard, Record::DropRange { relation, lo: Bytes::new(), hi: None });
+    let drop_range =
+        |(shard, relation)| (shard, Record::DropRange { relation, lo: Bytes::new(), hi: None });
     let mut frame: Frame = held.into_iter().map(drop_range).collect();
     let value = Some(Bytes::copy_from_slice(&due.0.to_be_bytes()));
     frame.push((ShardId(0), Record::Metadata { key: Bytes::from_static(DONE_KEY), value }));
@@ -66,12 +72,18 @@ async fn drop_all(core: &Core, due: CatalogVersion, dropped: &[RelationId]) -> R
     Ok(())
 }
 
-/// Where dropped rows are. A drop costs every read a little until it is carried out, so none is written for nothing.
+/// Where dropped rows are. A drop costs every read a little until it is carried out, so none is
+/// written for nothing.
 fn held(engine: &Engine, shards: u32, relations: &[RelationId]) -> Vec<(ShardId, RelationId)> {
     let mut held = Vec::new();
     for shard in (0..shards).map(ShardId) {
         let view = engine.view(shard);
-        held.extend(relations.iter().filter(|relation| view.may_have_versions(**relation)).map(|relation| (shard, *relation)));
+        held.extend(
+            relations
+                .iter()
+                .filter(|relation| view.may_have_versions(**relation))
+                .map(|relation| (shard, *relation)),
+        );
     }
     held
 }

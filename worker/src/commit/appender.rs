@@ -1,7 +1,8 @@
 //! The pipeline's end: appends stamped batches to the log, and ends their jobs.
 //!
-//! A decision needs no disk space to take effect. One that the log refuses is *deferred*: it is written before any later commit, so that the log
-//! keeps the order in which locks were handed on. A crash loses it as it loses any unsynced decision, and recovery reaches it again.
+//! A decision needs no disk space to take effect. One that the log refuses is *deferred*: it is
+//! written before any later commit, so that the log keeps the order in which locks were handed on.
+//! A crash loses it as it loses any unsynced decision, and recovery reaches it again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,11 +37,21 @@ pub(super) struct Appender {
 
 impl Appender {
     pub(super) fn new(engine: Arc<Engine>, flights: Arc<Flights>) -> Self {
-        Self { engine, flights, doubts: Doubts::default(), deferred: Mutex::default(), has_deferred: AtomicBool::new(false) }
+        Self {
+            engine,
+            flights,
+            doubts: Doubts::default(),
+            deferred: Mutex::default(),
+            has_deferred: AtomicBool::new(false),
+        }
     }
 
     /// What the thread does: all that is stamped goes together.
-    pub(super) async fn run(&self, log: Option<Arc<dyn ReplicatedLog>>, mut batches: mpsc::Receiver<Batch>) {
+    pub(super) async fn run(
+        &self,
+        log: Option<Arc<dyn ReplicatedLog>>,
+        mut batches: mpsc::Receiver<Batch>,
+    ) {
         while let Some(first) = batches.recv().await {
             simulation::blocking_time().await;
             let mut count = first.jobs.len();
@@ -66,7 +77,11 @@ impl Appender {
             Ok(()) | Err(_) => self.append(&frames),
         };
         for (((job, at), frame), result) in jobs.iter_mut().zip(&frames).zip(&results) {
-            if job.stamped && result.as_ref().is_err_and(|error| error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN) {
+            if job.stamped
+                && result
+                    .as_ref()
+                    .is_err_and(|error| error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN)
+            {
                 self.doubts.add(job.doubt(*at, frame));
             }
         }
@@ -85,7 +100,13 @@ impl Appender {
         let mut results = Vec::with_capacity(frames.len());
         for frame in frames {
             let newest = newest_in(&frame);
-            results.push((newest, self.admit(log, frame, has_room).await.map(|frame| proposed.push(frame)).map_err(Report::from)));
+            results.push((
+                newest,
+                self.admit(log, frame, has_room)
+                    .await
+                    .map(|frame| proposed.push(frame))
+                    .map_err(Report::from),
+            ));
         }
         let _timer = Timer::start(&METRICS.raft_commits);
         if let Err(error) = log.append(proposed).await {
@@ -95,7 +116,12 @@ impl Appender {
     }
 
     /// The frame, once this replica has room for it. Nothing can refuse it after it is proposed.
-    async fn admit(&self, log: &dyn ReplicatedLog, frame: Frame, has_room: bool) -> Result<Frame, WorkerError> {
+    async fn admit(
+        &self,
+        log: &dyn ReplicatedLog,
+        frame: Frame,
+        has_room: bool,
+    ) -> Result<Frame, WorkerError> {
         let (bytes, limit) = (storage::body_bound(&frame), log.frame_bytes_max());
         if bytes > limit {
             return Err(StorageError::FrameTooLarge { bytes, limit }.into());
@@ -105,12 +131,20 @@ impl Appender {
         }
         let engine = Arc::clone(&self.engine);
         let wait = move || engine.wait_for_room(std::slice::from_ref(&frame)).map(|()| frame);
-        Ok(common::tasks::blocking(wait).await.map_err(|error| WorkerError::Background(error.to_string()))??)
+        Ok(common::tasks::blocking(wait)
+            .await
+            .map_err(|error| WorkerError::Background(error.to_string()))??)
     }
 
     /// Ends jobs. Each result comes with the highest timestamp that its frame has made visible.
-    fn end(&self, jobs: Vec<(Job, Timestamp)>, results: Vec<(Timestamp, Result<(), Report>)>, flights: Vec<Flight>) {
-        let applied = results.iter().filter(|(_, result)| result.is_ok()).map(|(newest, _)| *newest);
+    fn end(
+        &self,
+        jobs: Vec<(Job, Timestamp)>,
+        results: Vec<(Timestamp, Result<(), Report>)>,
+        flights: Vec<Flight>,
+    ) {
+        let applied =
+            results.iter().filter(|(_, result)| result.is_ok()).map(|(newest, _)| *newest);
         self.flights.advance(applied.max().unwrap_or(Timestamp::MIN));
         // Readers may go on before the writers hear of it, never the other way round.
         drop(flights);
@@ -123,20 +157,32 @@ impl Appender {
     fn append(&self, frames: &[Frame]) -> Vec<Result<(), Report>> {
         match self.engine.append(frames) {
             Ok(_) => vec![Ok(()); frames.len()],
-            // Nothing was written, and the reason may lie in one frame: it is too large, or it adds rows to a full disk.
-            Err(error) if frames.len() > 1 && error.sqlstate() != SqlState::STATEMENT_COMPLETION_UNKNOWN => {
+            // Nothing was written, and the reason may lie in one frame: it is too large, or it adds
+            // rows to a full disk.
+            Err(error)
+                if frames.len() > 1
+                    && error.sqlstate() != SqlState::STATEMENT_COMPLETION_UNKNOWN =>
+            {
                 frames.chunks(1).flat_map(|frame| self.append(frame)).collect()
             }
             Err(error) => {
                 tracing::error!(%error, "the log could not be written");
-                let report = if simulation::has_bug(InjectedBug::FailedSyncAborts) { certain(&error) } else { error.report() };
+                let report = if simulation::has_bug(InjectedBug::FailedSyncAborts) {
+                    certain(&error)
+                } else {
+                    error.report()
+                };
                 vec![Err(report); frames.len()]
             }
         }
     }
 
     /// Appends a job without a sync if that takes no time; gives it back otherwise.
-    pub(super) fn write_at_once(&self, mut job: Job, at: Timestamp) -> Result<Result<Timestamp, Report>, Box<Job>> {
+    pub(super) fn write_at_once(
+        &self,
+        mut job: Job,
+        at: Timestamp,
+    ) -> Result<Result<Timestamp, Report>, Box<Job>> {
         if self.has_deferred() {
             return Err(Box::new(job));
         }
@@ -159,7 +205,10 @@ impl Appender {
 
     /// Makes durable all that was appended or deferred before.
     pub(super) fn sync(&self) -> Result<(), Report> {
-        self.write_deferred().and_then(|()| self.engine.append(&[])).map(drop).map_err(|error| certain(&error))
+        self.write_deferred()
+            .and_then(|()| self.engine.append(&[]))
+            .map(drop)
+            .map_err(|error| certain(&error))
     }
 
     pub(super) fn defer(&self, decision: Frame) {
@@ -197,7 +246,11 @@ fn take_apart(batches: Vec<Batch>) -> (Vec<Frame>, Vec<(Job, Timestamp)>, Vec<Fl
 }
 
 /// Ends a job that nobody waits for at its channel.
-fn end_buffered(job: Job, at: Timestamp, appended: Result<(), StorageError>) -> Result<Timestamp, Report> {
+fn end_buffered(
+    job: Job,
+    at: Timestamp,
+    appended: Result<(), StorageError>,
+) -> Result<Timestamp, Report> {
     let result = appended.map(|()| at).map_err(|error| certain(&error));
     job.end(result.as_ref().copied());
     result
@@ -206,7 +259,11 @@ fn end_buffered(job: Job, at: Timestamp, appended: Result<(), StorageError>) -> 
 /// The error of an append that commits nothing, whether or not its frames reappear.
 fn certain(error: &StorageError) -> Report {
     let report = error.report();
-    if report.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN { Report { sqlstate: SqlState::IO_ERROR, ..report } } else { report }
+    if report.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN {
+        Report { sqlstate: SqlState::IO_ERROR, ..report }
+    } else {
+        report
+    }
 }
 
 /// The highest timestamp at which the frame commits or prepares anything.
@@ -214,7 +271,11 @@ fn newest_in(frame: &Frame) -> Timestamp {
     let timestamps = frame.iter().filter_map(|(_, record)| match record {
         Record::Write { at, .. } | Record::Prepare { at, .. } => Some(*at),
         Record::Decide { outcome, .. } => *outcome,
-        Record::Provisional { .. } | Record::Undo { .. } | Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => None,
+        Record::Provisional { .. }
+        | Record::Undo { .. }
+        | Record::Metadata { .. }
+        | Record::DropRange { .. }
+        | Record::Opaque(_) => None,
     });
     timestamps.max().unwrap_or(Timestamp::MIN)
 }

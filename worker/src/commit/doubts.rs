@@ -1,7 +1,9 @@
-//! Commits and prepares whose append failed in a way that leaves their frames on the disk, or not (40003).
+//! Commits and prepares whose append failed in a way that leaves their frames on the disk, or not
+//! (40003).
 //!
-//! Such a frame is not applied, but recovery may find it, and the storage takes no further frames until then. So until the restart the commit is
-//! neither committed nor aborted: it keeps its locks, nobody is told that it has no prepare here, and the relations that it writes are refused
+//! Such a frame is not applied, but recovery may find it, and the storage takes no further frames
+//! until then. So until the restart the commit is neither committed nor aborted: it keeps its
+//! locks, nobody is told that it has no prepare here, and the relations that it writes are refused
 //! to readers who would have to see it. Other relations can be read.
 
 use std::collections::BTreeSet;
@@ -18,7 +20,8 @@ use crate::locks::writers::Writing;
 pub(super) struct Doubt {
     pub(super) at: Timestamp,
     pub(super) relations: BTreeSet<RelationId>,
-    /// The locks of a statement that commits by itself; those of a transaction stay with its participant.
+    /// The locks of a statement that commits by itself; those of a transaction stay with its
+    /// participant.
     pub(super) _held: Option<(Held, Writing)>,
 }
 

@@ -1,10 +1,13 @@
-//! The batches that are in flight: they have asked for timestamps, or are about to, and are not yet fully applied.
+//! The batches that are in flight: they have asked for timestamps, or are about to, and are not yet
+//! fully applied.
 //!
-//! A reader at timestamp T must see every commit at or below T, whole. It waits for the batches that were in flight when it came and that may be
-//! stamped at or below T. A batch that begins later asks the oracle after T was issued, and gets more than T.
+//! A reader at timestamp T must see every commit at or below T, whole. It waits for the batches
+//! that were in flight when it came and that may be stamped at or below T. A batch that begins
+//! later asks the oracle after T was issued, and gets more than T.
 //!
-//! The *newest* timestamp is the highest one of any commit or prepare that has become visible here. It is raised only after a batch is applied,
-//! so a read at it normally finds every batch in flight above it and waits for nothing.
+//! The *newest* timestamp is the highest one of any commit or prepare that has become visible here.
+//! It is raised only after a batch is applied, so a read at it normally finds every batch in flight
+//! above it and waits for nothing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,7 +30,8 @@ struct State {
 #[derive(Debug)]
 pub(super) struct Flights {
     state: Mutex<State>,
-    /// The lowest timestamp in `state.batches`, for readers, who take no lock when it is above theirs.
+    /// The lowest timestamp in `state.batches`, for readers, who take no lock when it is above
+    /// theirs.
     lowest: AtomicU64,
     newest: AtomicU64,
     /// Signals that a batch was stamped or has ended.
@@ -43,7 +47,12 @@ pub(super) struct Flight {
 impl Flights {
     /// `newest` is the highest timestamp in the log.
     pub(super) fn new(newest: Timestamp) -> Self {
-        Self { state: Mutex::default(), lowest: AtomicU64::new(u64::MAX), newest: AtomicU64::new(newest.0), changed: Notify::new() }
+        Self {
+            state: Mutex::default(),
+            lowest: AtomicU64::new(u64::MAX),
+            newest: AtomicU64::new(newest.0),
+            changed: Notify::new(),
+        }
     }
 
     pub(super) fn newest(&self) -> Timestamp {
@@ -66,7 +75,8 @@ impl Flights {
         Flight { all: Arc::clone(self), number }
     }
 
-    /// Waits until every commit at or below `at` is applied; the oracle has passed `at` before the call.
+    /// Waits until every commit at or below `at` is applied; the oracle has passed `at` before the
+    /// call.
     pub(super) async fn settle(&self, at: Timestamp) {
         if at.0 < self.lowest.load(Ordering::SeqCst) {
             return;
@@ -74,7 +84,13 @@ impl Flights {
         let last = self.state.lock().last_number;
         loop {
             let changed = self.changed.notified();
-            if !self.state.lock().batches.iter().any(|(number, lowest)| *number <= last && *lowest <= at) {
+            if !self
+                .state
+                .lock()
+                .batches
+                .iter()
+                .any(|(number, lowest)| *number <= last && *lowest <= at)
+            {
                 return;
             }
             changed.await;
@@ -84,7 +100,10 @@ impl Flights {
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state);
-        self.lowest.store(state.batches.iter().map(|(_, lowest)| lowest.0).min().unwrap_or(u64::MAX), Ordering::SeqCst);
+        self.lowest.store(
+            state.batches.iter().map(|(_, lowest)| lowest.0).min().unwrap_or(u64::MAX),
+            Ordering::SeqCst,
+        );
         result
     }
 }
@@ -94,7 +113,9 @@ impl Flight {
     pub(super) fn stamped(&self, first: Timestamp, last: Timestamp) {
         self.all.change(|state| {
             state.issued = state.issued.max(last);
-            if let Some((_, lowest)) = state.batches.iter_mut().find(|(number, _)| *number == self.number) {
+            if let Some((_, lowest)) =
+                state.batches.iter_mut().find(|(number, _)| *number == self.number)
+            {
                 *lowest = first;
             }
         });

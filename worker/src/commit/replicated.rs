@@ -1,9 +1,11 @@
 //! The end of the pipeline in a replicated group.
 //!
-//! Every frame is a Raft proposal, and is applied when a majority has it. A proposal that is not answered may still commit, so the log *ends* before it
-//! reports that: from then on this leader confirms nothing, and the next one finds out what became of the frame.
+//! Every frame is a Raft proposal, and is applied when a majority has it. A proposal that is not
+//! answered may still commit, so the log *ends* before it reports that: from then on this leader
+//! confirms nothing, and the next one finds out what became of the frame.
 //!
-//! A decision does not wait for the log. It is [deferred](super::appender), and travels with the next proposal.
+//! A decision does not wait for the log. It is [deferred](super::appender), and travels with the
+//! next proposal.
 
 use async_trait::async_trait;
 use storage::Frame;
@@ -13,10 +15,12 @@ use crate::error::WorkerError;
 /// A group's Raft log during one term of this replica's leadership.
 #[async_trait]
 pub trait ReplicatedLog: Send + Sync {
-    /// Proposes frames, in order, and waits until they and all earlier ones are applied to the engine. An error means that the term has ended.
+    /// Proposes frames, in order, and waits until they and all earlier ones are applied to the
+    /// engine. An error means that the term has ended.
     async fn append(&self, frames: Vec<Frame>) -> Result<(), WorkerError>;
 
-    /// Succeeds if no other replica has led the group at any moment up to this call, and no proposal has failed.
+    /// Succeeds if no other replica has led the group at any moment up to this call, and no
+    /// proposal has failed.
     async fn confirm(&self) -> Result<(), WorkerError>;
 
     /// The largest frame, in bytes.

@@ -1,7 +1,9 @@
-//! What requests do at a [seal](super::fence): they wait until its attempt has ended, and then find out whether the partition is still here.
+//! What requests do at a [seal](super::fence): they wait until its attempt has ended, and then find
+//! out whether the partition is still here.
 //!
-//! A transaction notes each partition that it locks, writes or validates *before* it looks for a gate, and a source closes the gate before it looks for
-//! such transactions. So one of both sees the other. A statement without an id is found among the writers of its table.
+//! A transaction notes each partition that it locks, writes or validates *before* it looks for a
+//! gate, and a source closes the gate before it looks for such transactions. So one of both sees
+//! the other. A statement without an id is found among the writers of its table.
 
 use std::time::Duration;
 
@@ -27,7 +29,8 @@ impl Core {
             return Ok(());
         }
         let passing = async {
-            let (mut versions, mut opened) = (self.cache.subscribe(), self.fence.opened.subscribe());
+            let (mut versions, mut opened) =
+                (self.cache.subscribe(), self.fence.opened.subscribe());
             while self.is_stopped(&stops) {
                 // Both senders live as long as this worker.
                 tokio::select! {
@@ -40,12 +43,21 @@ impl Core {
         Box::pin(tokio::time::timeout(GATE_WAIT, passing)).await.map_err(|_| WorkerError::StaleMap)
     }
 
-    /// Keeps partitions here until a transaction ends, unless they are being sealed. One that a seal waits for goes on.
+    /// Keeps partitions here until a transaction ends, unless they are being sealed. One that a
+    /// seal waits for goes on.
     pub(crate) fn try_use(&self, owner: Owner, partitions: &[PartitionId]) -> bool {
-        let participant = if let Owner::Transaction(id) = owner { self.participants.get(id) } else { None };
-        let fresh = participant.as_ref().map(|participant| participant.add_partitions(partitions)).unwrap_or_default();
-        let is_awaited = |sealed: &PartitionId| !fresh.contains(sealed) && participant.as_ref().is_some_and(|own| own.uses(*sealed));
-        if !self.is_stopped(|gate| has_any(gate, partitions) && !gate.seal.partitions.iter().any(is_awaited)) {
+        let participant =
+            if let Owner::Transaction(id) = owner { self.participants.get(id) } else { None };
+        let fresh = participant
+            .as_ref()
+            .map(|participant| participant.add_partitions(partitions))
+            .unwrap_or_default();
+        let is_awaited = |sealed: &PartitionId| {
+            !fresh.contains(sealed) && participant.as_ref().is_some_and(|own| own.uses(*sealed))
+        };
+        if !self.is_stopped(|gate| {
+            has_any(gate, partitions) && !gate.seal.partitions.iter().any(is_awaited)
+        }) {
             return true;
         }
         participant.inspect(|participant| participant.remove_partitions(&fresh));
@@ -58,7 +70,11 @@ impl Core {
     }
 
     /// Both, until the partitions are kept.
-    pub(crate) async fn use_partitions(&self, owner: Owner, partitions: &[PartitionId]) -> Result<()> {
+    pub(crate) async fn use_partitions(
+        &self,
+        owner: Owner,
+        partitions: &[PartitionId],
+    ) -> Result<()> {
         while !self.try_use(owner, partitions) {
             self.await_use(partitions).await?;
         }
@@ -66,7 +82,11 @@ impl Core {
     }
 
     /// Enters something that concerns a whole relation, at a moment when no seal does.
-    pub(crate) async fn enter_unsealed<T>(&self, relation: RelationId, enter: impl Fn() -> T) -> Result<T> {
+    pub(crate) async fn enter_unsealed<T>(
+        &self,
+        relation: RelationId,
+        enter: impl Fn() -> T,
+    ) -> Result<T> {
         let stops = |gate: &Gate| gate.seal.relations.contains(&relation);
         loop {
             let entered = enter();

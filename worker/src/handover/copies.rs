@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 
 use super::copier::Copier;
 
-/// A call takes the copier out and puts it back when the target has all that it has read, so a call that fails or is dropped loses the copy.
+/// A call takes the copier out and puts it back when the target has all that it has read, so a call
+/// that fails or is dropped loses the copy.
 pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Copier>>>;
 
 /// By handover, each with the position from which it needs the log.

@@ -1,8 +1,10 @@
 //! What keeps a group from serving partitions that may be another group's already.
 //!
-//! The catalog decides who owns a partition, but a group hears of that late. So before the catalog may switch, the source stores a [`Seal`], which is in
-//! force until the group's own catalog state shows that the attempt has ended. With it goes a *floor*, the newest version that the group has acted on: a
-//! later leader serves nothing with an older state, and takes each seal that is still in force for complete.
+//! The catalog decides who owns a partition, but a group hears of that late. So before the catalog
+//! may switch, the source stores a [`Seal`], which is in force until the group's own catalog state
+//! shows that the attempt has ended. With it goes a *floor*, the newest version that the group has
+//! acted on: a later leader serves nothing with an older state, and takes each seal that is still
+//! in force for complete.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,7 +35,10 @@ pub(crate) struct Seal {
 
 impl Seal {
     fn is_in_force(&self, state: &CatalogState) -> bool {
-        state.version() < self.attempt || state.handover(self.handover).is_some_and(|handover| handover.attempt == self.attempt)
+        state.version() < self.attempt
+            || state
+                .handover(self.handover)
+                .is_some_and(|handover| handover.attempt == self.attempt)
     }
 }
 
@@ -47,7 +52,9 @@ pub(crate) struct Stored {
 impl Stored {
     pub(crate) fn load(engine: &Engine) -> Result<Self> {
         let Some(bytes) = engine.metadata(SHARD, KEY) else { return Ok(Self::default()) };
-        rmp_serde::from_slice(&bytes).map_err(|error| WorkerError::Background(format!("the seals of handovers cannot be read: {error}")))
+        rmp_serde::from_slice(&bytes).map_err(|error| {
+            WorkerError::Background(format!("the seals of handovers cannot be read: {error}"))
+        })
     }
 
     /// Whether a replica with this state knows who owns its partitions.
@@ -56,11 +63,16 @@ impl Stored {
     }
 
     /// The record that raises the floor to a state, which is not below it, and adds a seal.
-    pub(crate) fn raised(mut self, state: &CatalogState, seal: Option<&Seal>) -> Result<(ShardId, Record)> {
+    pub(crate) fn raised(
+        mut self,
+        state: &CatalogState,
+        seal: Option<&Seal>,
+    ) -> Result<(ShardId, Record)> {
         self.seals.retain(|known| known.is_in_force(state) && Some(known) != seal);
         self.seals.extend(seal.cloned());
         self.floor = state.version();
-        let value = rmp_serde::to_vec_named(&self).map_err(|error| WorkerError::Background(error.to_string()))?;
+        let value = rmp_serde::to_vec_named(&self)
+            .map_err(|error| WorkerError::Background(error.to_string()))?;
         Ok((SHARD, Record::Metadata { key: Bytes::from_static(KEY), value: Some(value.into()) }))
     }
 }
@@ -69,7 +81,8 @@ impl Stored {
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) seal: Seal,
-    /// The catalog may switch at any moment, so readers wait too. Until then the gate can open again.
+    /// The catalog may switch at any moment, so readers wait too. Until then the gate can open
+    /// again.
     pub(crate) is_complete: bool,
 }
 
@@ -92,15 +105,22 @@ impl Fence {
     pub(crate) fn new(stored: Stored) -> Self {
         let gates = stored.seals.into_iter().map(|seal| Gate { seal, is_complete: true }).collect();
         let (opened, writing, cleaned) = Default::default();
-        Self { is_up: AtomicBool::new(true), floor: stored.floor, gates: Mutex::new(gates), opened, writing, cleaned }
+        Self {
+            is_up: AtomicBool::new(true),
+            floor: stored.floor,
+            gates: Mutex::new(gates),
+            opened,
+            writing,
+            cleaned,
+        }
     }
 
     pub(crate) fn is_up(&self) -> bool {
         self.is_up.load(Ordering::SeqCst)
     }
 
-    /// Whether a request must wait, because the state is too old or for a gate that `stops` it. One that need not must check its partitions
-    /// against a state that it loads *afterwards*.
+    /// Whether a request must wait, because the state is too old or for a gate that `stops` it. One
+    /// that need not must check its partitions against a state that it loads *afterwards*.
     pub(crate) fn blocks(&self, state: &CatalogState, stops: impl Fn(&Gate) -> bool) -> bool {
         if state.version() < self.floor {
             return true;
@@ -140,13 +160,21 @@ pub(crate) struct Closed<'a> {
 
 impl Closed<'_> {
     pub(crate) fn complete(self) {
-        self.fence.gates.lock().iter_mut().filter(|gate| gate.seal.attempt == self.attempt).for_each(|gate| gate.is_complete = true);
+        self.fence
+            .gates
+            .lock()
+            .iter_mut()
+            .filter(|gate| gate.seal.attempt == self.attempt)
+            .for_each(|gate| gate.is_complete = true);
     }
 }
 
 impl Drop for Closed<'_> {
     fn drop(&mut self) {
-        self.fence.gates.lock().retain(|gate| gate.seal.attempt != self.attempt || gate.is_complete);
+        self.fence
+            .gates
+            .lock()
+            .retain(|gate| gate.seal.attempt != self.attempt || gate.is_complete);
         self.fence.opened.send_replace(());
     }
 }

@@ -28,7 +28,8 @@ const CAUGHT_UP_BYTES: usize = 256 << 10;
 const LOG_BYTES_MAX: u64 = 32 << 20;
 /// How long one call waits, holding nobody back, for the transactions that use the sources.
 const QUIET_WAIT: Duration = Duration::from_millis(500);
-/// How long the rest of the copy may take while the gate is closed, beside the wait for transactions.
+/// How long the rest of the copy may take while the gate is closed, beside the wait for
+/// transactions.
 const TAIL_WAIT: Duration = Duration::from_millis(100);
 /// Between looks at those transactions, without and with a closed gate.
 const QUIET_POLL: Duration = Duration::from_millis(5);
@@ -38,7 +39,10 @@ const TEND: Duration = Duration::from_secs(1);
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::handover`].
-    pub(crate) async fn handover(self: &Arc<Self>, request: HandoverRequest) -> Result<HandoverReply> {
+    pub(crate) async fn handover(
+        self: &Arc<Self>,
+        request: HandoverRequest,
+    ) -> Result<HandoverReply> {
         match request {
             HandoverRequest::Begin { handover } => self.begin_copy(handover).await,
             HandoverRequest::Copy { handover, bytes_max } => {
@@ -46,28 +50,44 @@ impl Core {
                 let Some(copier) = slot.take() else { return Ok(HandoverReply::Lost) };
                 let (copier, round) = self.copy_round(copier, bytes_max as usize).await?;
                 *slot = Some(copier);
-                let (is_caught_up, has_clients) =
-                    (round.is_complete && round.bytes < CAUGHT_UP_BYTES, self.activity.is_busy(self.clock.monotonic()));
+                let (is_caught_up, has_clients) = (
+                    round.is_complete && round.bytes < CAUGHT_UP_BYTES,
+                    self.activity.is_busy(self.clock.monotonic()),
+                );
                 Ok(HandoverReply::Copied { bytes: round.scanned as u64, is_caught_up, has_clients })
             }
             HandoverRequest::Seal { handover, attempt, patience_ms, evicts } => {
                 let mut slot = self.copies.slot(handover).lock_owned().await;
                 let Some(copier) = slot.take() else { return Ok(HandoverReply::Lost) };
-                let (copier, reply) = Box::pin(self.seal(copier, attempt, Duration::from_millis(patience_ms.into()), evicts)).await?;
+                let (copier, reply) = Box::pin(self.seal(
+                    copier,
+                    attempt,
+                    Duration::from_millis(patience_ms.into()),
+                    evicts,
+                ))
+                .await?;
                 *slot = Some(copier);
                 Ok(reply)
             }
             HandoverRequest::Import { handover, frame } => self.import(handover, &frame).await,
-            HandoverRequest::Accept { handover, attempt, marks } => self.accept(handover, attempt, marks).await,
+            HandoverRequest::Accept { handover, attempt, marks } => {
+                self.accept(handover, attempt, marks).await
+            }
             HandoverRequest::Clean { version } => self.clean(version).await,
-            HandoverRequest::Sample { version, relation, partition } => self.sample(version, relation, partition).await,
-            HandoverRequest::Activity => Ok(HandoverReply::Activity(self.activity.report(&self.cache.current(), self.clock.monotonic()))),
+            HandoverRequest::Sample { version, relation, partition } => {
+                self.sample(version, relation, partition).await
+            }
+            HandoverRequest::Activity => Ok(HandoverReply::Activity(
+                self.activity.report(&self.cache.current(), self.clock.monotonic()),
+            )),
         }
     }
 
     async fn begin_copy(self: &Arc<Self>, id: CatalogVersion) -> Result<HandoverReply> {
         let state = self.state(id).await?;
-        let Some(handover) = state.handover(id).filter(|handover| handover.from == self.id) else { return Ok(HandoverReply::Lost) };
+        let Some(handover) = state.handover(id).filter(|handover| handover.from == self.id) else {
+            return Ok(HandoverReply::Lost);
+        };
         let position = self.engine.log_end();
         self.copies.0.lock().entry(id).or_insert_with(|| {
             common::tasks::spawn("handover", tend(Arc::downgrade(self), id));
@@ -78,7 +98,11 @@ impl Core {
     }
 
     /// Sends what the log has got since the last round, and scans about `bytes_max`.
-    async fn copy_round(self: &Arc<Self>, mut copier: Copier, bytes_max: usize) -> Result<(Copier, Round)> {
+    async fn copy_round(
+        self: &Arc<Self>,
+        mut copier: Copier,
+        bytes_max: usize,
+    ) -> Result<(Copier, Round)> {
         let end = self.engine.log_end();
         if copier.is_empty() {
             copier.position = end;
@@ -87,9 +111,13 @@ impl Core {
             self.pipeline.sync().await?;
         }
         let core = Arc::clone(self);
-        let (copier, frame, round) = read(copier.is_empty(), move || core.gather(copier, end, bytes_max)).await?;
+        let (copier, frame, round) =
+            read(copier.is_empty(), move || core.gather(copier, end, bytes_max)).await?;
         let Handover { id, to, .. } = *copier.handover;
-        if round.bytes > 0 && self.call_group(to, HandoverRequest::Import { handover: id, frame }).await? != HandoverReply::Done {
+        if round.bytes > 0
+            && self.call_group(to, HandoverRequest::Import { handover: id, frame }).await?
+                != HandoverReply::Done
+        {
             return Err(WorkerError::StaleMap);
         }
         telemetry::metrics::METRICS.moved_bytes.inc_by(round.bytes as u64);
@@ -97,8 +125,14 @@ impl Core {
         Ok((copier, round))
     }
 
-    fn gather(&self, mut copier: Copier, end: LogPosition, bytes_max: usize) -> Result<(Copier, Bytes, Round)> {
-        let (mut batch, limit) = (Batch::default(), end.min(LogPosition(copier.position.0 + LOG_BYTES_MAX)));
+    fn gather(
+        &self,
+        mut copier: Copier,
+        end: LogPosition,
+        bytes_max: usize,
+    ) -> Result<(Copier, Bytes, Round)> {
+        let (mut batch, limit) =
+            (Batch::default(), end.min(LogPosition(copier.position.0 + LOG_BYTES_MAX)));
         while copier.position < limit && batch.bytes < BATCH_BYTES_MAX {
             let frames = self.engine.read_log(copier.position, READ_BYTES)?;
             if frames.is_empty() {
@@ -108,7 +142,11 @@ impl Core {
         }
         copier.release(|id| self.participants.get(id).is_none());
         let scanned = copier.read(&self.engine, &mut batch, bytes_max, BATCH_BYTES_MAX)?;
-        let round = Round { scanned, bytes: batch.bytes, is_complete: copier.position >= end && !copier.has_tasks() };
+        let round = Round {
+            scanned,
+            bytes: batch.bytes,
+            is_complete: copier.position >= end && !copier.has_tasks(),
+        };
         let mut body = Vec::with_capacity(batch.bytes);
         storage::encode_body(&batch.frame(), &mut body);
         Ok((copier, body.into(), round))
@@ -129,9 +167,18 @@ impl Core {
             return Ok((copier, HandoverReply::Done));
         }
         let handover = Arc::clone(&copier.handover);
-        let partitions = handover.parts.iter().flat_map(|part| &part.sources).map(|source| source.partition.id).collect();
-        let seal =
-            Seal { handover: handover.id, attempt, relations: handover.parts.iter().map(|part| part.relation).collect(), partitions };
+        let partitions = handover
+            .parts
+            .iter()
+            .flat_map(|part| &part.sources)
+            .map(|source| source.partition.id)
+            .collect();
+        let seal = Seal {
+            handover: handover.id,
+            attempt,
+            relations: handover.parts.iter().map(|part| part.relation).collect(),
+            partitions,
+        };
         // Nobody is held back for a transaction that is known to be long.
         let awaited = copier.awaited.take().unwrap_or_else(|| self.users(&seal.partitions));
         let quiet = async {
@@ -188,16 +235,29 @@ impl Core {
         Ok((copier, HandoverReply::Done))
     }
 
-    /// The transactions that hold something in these partitions. What a prepared one of an earlier term holds is not known.
+    /// The transactions that hold something in these partitions. What a prepared one of an earlier
+    /// term holds is not known.
     pub(crate) fn users(&self, partitions: &[PartitionId]) -> Vec<TransactionId> {
         let all = self.participants.all().into_iter();
-        all.filter(|user| user.is_recovered() || partitions.iter().any(|id| user.uses(*id))).map(|user| user.id).collect()
+        all.filter(|user| user.is_recovered() || partitions.iter().any(|id| user.uses(*id)))
+            .map(|user| user.id)
+            .collect()
     }
 
-    /// Waits for the statements that write the sealed relations now, for their table locks, and for the users of the partitions, or some of them.
-    pub(super) async fn drain(self: &Arc<Self>, seal: &Seal, among: Option<&[TransactionId]>, evicts: bool, poll: Duration) {
+    /// Waits for the statements that write the sealed relations now, for their table locks, and for
+    /// the users of the partitions, or some of them.
+    pub(super) async fn drain(
+        self: &Arc<Self>,
+        seal: &Seal,
+        among: Option<&[TransactionId]>,
+        evicts: bool,
+        poll: Duration,
+    ) {
         let before = self.writers.next_number();
-        let is_in_use = |relation: &RelationId| self.writers.has_statement(*relation, before) || self.locks.is_table_announced(*relation);
+        let is_in_use = |relation: &RelationId| {
+            self.writers.has_statement(*relation, before)
+                || self.locks.is_table_announced(*relation)
+        };
         loop {
             let mut users = self.users(&seal.partitions);
             users.retain(|id| among.is_none_or(|among| among.contains(id)));
@@ -205,8 +265,13 @@ impl Core {
                 return;
             }
             if evicts {
-                let lockers = seal.relations.iter().flat_map(|relation| self.locks.holders(&LockKey::Table(*relation)));
-                users.extend(lockers.filter_map(|(owner, _)| if let Owner::Transaction(id) = owner { Some(id) } else { None }));
+                let lockers = seal
+                    .relations
+                    .iter()
+                    .flat_map(|relation| self.locks.holders(&LockKey::Table(*relation)));
+                users.extend(lockers.filter_map(|(owner, _)| {
+                    if let Owner::Transaction(id) = owner { Some(id) } else { None }
+                }));
                 self.evict(users).await;
             }
             sleep(poll).await;
@@ -214,7 +279,10 @@ impl Core {
     }
 
     async fn evict(self: &Arc<Self>, users: Vec<TransactionId>) {
-        let open = users.into_iter().filter_map(|id| self.participants.get(id)).filter(|user| user.phase() == Phase::Open);
+        let open = users
+            .into_iter()
+            .filter_map(|id| self.participants.get(id))
+            .filter(|user| user.phase() == Phase::Open);
         let aborts = open.map(|user| {
             tracing::warn!(id = %user.id, "a transaction is aborted: it has held up a drain beyond its deadline");
             let core = Arc::clone(self);
@@ -223,16 +291,29 @@ impl Core {
         join_all(aborts.collect::<Vec<_>>()).await;
     }
 
-    /// Whether the target is ready for what asynchronous indexes need, and all their changes have left this group.
-    async fn hand_over_feeds(self: &Arc<Self>, handover: &Handover, attempt: CatalogVersion) -> Result<bool> {
+    /// Whether the target is ready for what asynchronous indexes need, and all their changes have
+    /// left this group.
+    async fn hand_over_feeds(
+        self: &Arc<Self>,
+        handover: &Handover,
+        attempt: CatalogVersion,
+    ) -> Result<bool> {
         let state = self.cache.current();
-        let marks: Vec<_> = handover.parts.iter().flat_map(|part| self.marks_of(&state, part.relation)).collect();
+        let marks: Vec<_> =
+            handover.parts.iter().flat_map(|part| self.marks_of(&state, part.relation)).collect();
         if handover.from == handover.to || (marks.is_empty() && self.fed_by(handover).is_empty()) {
             return Ok(true);
         }
-        let delivered = async { self.note_delivered(&self.fed_by(handover), self.deliver_feeds(handover).await?).await };
-        let ((), reply) =
-            tokio::try_join!(delivered, self.call_group(handover.to, HandoverRequest::Accept { handover: handover.id, attempt, marks }))?;
+        let delivered = async {
+            self.note_delivered(&self.fed_by(handover), self.deliver_feeds(handover).await?).await
+        };
+        let ((), reply) = tokio::try_join!(
+            delivered,
+            self.call_group(
+                handover.to,
+                HandoverRequest::Accept { handover: handover.id, attempt, marks }
+            )
+        )?;
         Ok(reply == HandoverReply::Done)
     }
 }
@@ -246,13 +327,18 @@ struct Round {
     is_complete: bool,
 }
 
-/// Lets go of the log behind a copy, and of the copy when its handover has ended or it holds too much.
+/// Lets go of the log behind a copy, and of the copy when its handover has ended or it holds too
+/// much.
 async fn tend(core: Weak<Core>, id: CatalogVersion) {
     loop {
         sleep(TEND).await;
         let Some(core) = core.upgrade().filter(|core| !core.pipeline.is_closed()) else { return };
-        let behind = core.copies.0.lock().get(&id).map_or(u64::MAX, |(position, _)| core.engine.log_end().0.saturating_sub(position.0));
-        let is_wanted = core.cache.current().handover(id).is_some() && behind <= core.feeds.backlog_bytes_max.max(LOG_BYTES_MAX);
+        let behind =
+            core.copies.0.lock().get(&id).map_or(u64::MAX, |(position, _)| {
+                core.engine.log_end().0.saturating_sub(position.0)
+            });
+        let is_wanted = core.cache.current().handover(id).is_some()
+            && behind <= core.feeds.backlog_bytes_max.max(LOG_BYTES_MAX);
         if !is_wanted {
             core.copies.0.lock().remove(&id);
         }

@@ -1,7 +1,9 @@
-//! The target of a handover, and what follows a handover: imports versions, and removes the rows of former partitions.
+//! The target of a handover, and what follows a handover: imports versions, and removes the rows of
+//! former partitions.
 //!
-//! Both are decided on a catalog state that is at the [floor](super::fence) or above, and raise it. So a call that comes late, also to a later leader,
-//! neither writes into a range that was cleaned nor cleans one that is being written.
+//! Both are decided on a catalog state that is at the [floor](super::fence) or above, and raise it.
+//! So a call that comes late, also to a later leader, neither writes into a range that was cleaned
+//! nor cleans one that is being written.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +30,8 @@ const FEEDS_POLL: Duration = Duration::from_millis(1);
 const SAMPLE_KEYS: usize = 128;
 
 impl Core {
-    /// Appends what `work` finds for the newest state, with the floor and a seal; answers whether it has found anything.
+    /// Appends what `work` finds for the newest state, with the floor and a seal; answers whether
+    /// it has found anything.
     pub(crate) async fn append_fenced(
         self: &Arc<Self>,
         version: CatalogVersion,
@@ -46,30 +49,42 @@ impl Core {
 
     /// Makes a seal durable, unless its attempt has ended.
     pub(super) async fn store_seal(self: &Arc<Self>, seal: &Seal) -> Result<bool> {
-        let is_current = |state: &CatalogState| state.handover(seal.handover).is_some_and(|handover| handover.attempt == seal.attempt);
-        self.append_fenced(seal.attempt, Some(seal), |state| is_current(state).then(Frame::new)).await
+        let is_current = |state: &CatalogState| {
+            state.handover(seal.handover).is_some_and(|handover| handover.attempt == seal.attempt)
+        };
+        self.append_fenced(seal.attempt, Some(seal), |state| is_current(state).then(Frame::new))
+            .await
     }
 
-    pub(super) async fn import(self: &Arc<Self>, id: CatalogVersion, body: &Bytes) -> Result<HandoverReply> {
-        let frame = storage::decode_body(body).filter(|frame| frame.iter().all(|(_, record)| matches!(record, Record::Write { .. })));
-        let mut frame = frame.ok_or_else(|| WorkerError::Background("the rows of a handover cannot be read".to_owned()))?;
+    pub(super) async fn import(
+        self: &Arc<Self>,
+        id: CatalogVersion,
+        body: &Bytes,
+    ) -> Result<HandoverReply> {
+        let frame = storage::decode_body(body)
+            .filter(|frame| frame.iter().all(|(_, record)| matches!(record, Record::Write { .. })));
+        let mut frame = frame.ok_or_else(|| {
+            WorkerError::Background("the rows of a handover cannot be read".to_owned())
+        })?;
         // The record of the floor ends the import.
         frame.insert(0, import_marker());
         let is_wanted = |state: &CatalogState| {
             let handover = state.handover(id).filter(|handover| handover.to == self.id);
             handover.is_some_and(|handover| {
-                handover
-                    .parts
-                    .iter()
-                    .all(|part| state.partition_map(part.relation).is_some() && state.local_indexes(part.relation) == part.indexes)
+                handover.parts.iter().all(|part| {
+                    state.partition_map(part.relation).is_some()
+                        && state.local_indexes(part.relation) == part.indexes
+                })
             })
         };
-        let is_done = self.append_fenced(id, None, |state| is_wanted(state).then_some(frame)).await?;
+        let is_done =
+            self.append_fenced(id, None, |state| is_wanted(state).then_some(frame)).await?;
         fail_point::reached("handover.imported");
         Ok(if is_done { HandoverReply::Done } else { HandoverReply::Lost })
     }
 
-    /// Gets ready to feed the asynchronous indexes of the tables that come, or to be fed the entries of the index that comes.
+    /// Gets ready to feed the asynchronous indexes of the tables that come, or to be fed the
+    /// entries of the index that comes.
     pub(super) async fn accept(
         self: &Arc<Self>,
         id: CatalogVersion,
@@ -77,9 +92,18 @@ impl Core {
         marks: Vec<FeedMark>,
     ) -> Result<HandoverReply> {
         let state = self.state(attempt).await?;
-        let Some(handover) = state.handover(id).filter(|handover| handover.to == self.id) else { return Ok(HandoverReply::Lost) };
-        let seal = Seal { handover: id, attempt, relations: marks.iter().map(|mark| mark.index).collect(), partitions: Vec::new() };
-        if !self.fed_by(handover).into_iter().all(|index| self.feeds.is_built(index)) || !self.store_seal(&seal).await? {
+        let Some(handover) = state.handover(id).filter(|handover| handover.to == self.id) else {
+            return Ok(HandoverReply::Lost);
+        };
+        let seal = Seal {
+            handover: id,
+            attempt,
+            relations: marks.iter().map(|mark| mark.index).collect(),
+            partitions: Vec::new(),
+        };
+        if !self.fed_by(handover).into_iter().all(|index| self.feeds.is_built(index))
+            || !self.store_seal(&seal).await?
+        {
             return Ok(HandoverReply::Late);
         }
         self.fence.close(seal.clone()).complete();
@@ -90,7 +114,9 @@ impl Core {
 
     pub(super) async fn clean(self: &Arc<Self>, version: CatalogVersion) -> Result<HandoverReply> {
         let drops = |state: &CatalogState| {
-            let expired = state.formers().filter(|former| former.is_expired && former.placed.partition.group == self.id);
+            let expired = state
+                .formers()
+                .filter(|former| former.is_expired && former.placed.partition.group == self.id);
             Some(expired.flat_map(|former| self.drops(state, former)).collect())
         };
         self.append_fenced(version, None, drops).await?;
@@ -98,7 +124,8 @@ impl Core {
         Ok(HandoverReply::Done)
     }
 
-    /// The records that remove a former partition's index entries, and those of its rows that nothing else in the shard has.
+    /// The records that remove a former partition's index entries, and those of its rows that
+    /// nothing else in the shard has.
     fn drops(&self, state: &CatalogState, former: &Former) -> Frame {
         self.fence.note_cleaning(former.until);
         let Former { relation, placed, .. } = former;
@@ -106,20 +133,48 @@ impl Core {
         if state.partition_map(*relation).is_none() {
             return Frame::new();
         }
-        let owned = self.owned(state, *relation).into_iter().filter(|owned| owned.shard == placed.partition.shard).map(|owned| owned.range);
-        let read = state.formers_of(*relation).filter(|other| !other.is_expired).map(|other| &other.placed);
-        let parts = state.handovers().flat_map(|handover| &handover.parts).filter(|part| part.relation == *relation);
-        let others = read.chain(parts.flat_map(|part| &part.targets)).filter(|other| other.is_beside(&placed.partition));
-        let rows = without(placed.range(), owned.chain(others.map(|other| other.range())).collect());
-        let entries =
-            state.local_indexes(*relation).into_iter().map(|index| (index, KeyRange::prefix(&partition_prefix(placed.partition.id))));
+        let owned = self
+            .owned(state, *relation)
+            .into_iter()
+            .filter(|owned| owned.shard == placed.partition.shard)
+            .map(|owned| owned.range);
+        let read = state
+            .formers_of(*relation)
+            .filter(|other| !other.is_expired)
+            .map(|other| &other.placed);
+        let parts = state
+            .handovers()
+            .flat_map(|handover| &handover.parts)
+            .filter(|part| part.relation == *relation);
+        let others = read
+            .chain(parts.flat_map(|part| &part.targets))
+            .filter(|other| other.is_beside(&placed.partition));
+        let rows =
+            without(placed.range(), owned.chain(others.map(|other| other.range())).collect());
+        let entries = state
+            .local_indexes(*relation)
+            .into_iter()
+            .map(|index| (index, KeyRange::prefix(&partition_prefix(placed.partition.id))));
         let ranges = rows.into_iter().map(|range| (*relation, range)).chain(entries);
-        ranges.map(|(relation, KeyRange { lo, hi })| (placed.partition.shard, Record::DropRange { relation, lo, hi })).collect()
+        ranges
+            .map(|(relation, KeyRange { lo, hi })| {
+                (placed.partition.shard, Record::DropRange { relation, lo, hi })
+            })
+            .collect()
     }
 
-    pub(super) async fn sample(self: &Arc<Self>, version: CatalogVersion, relation: RelationId, id: PartitionId) -> Result<HandoverReply> {
+    pub(super) async fn sample(
+        self: &Arc<Self>,
+        version: CatalogVersion,
+        relation: RelationId,
+        id: PartitionId,
+    ) -> Result<HandoverReply> {
         let state = self.state(version).await?;
-        let partition = self.owned(&state, relation).into_iter().find(|owned| owned.id == id).ok_or(WorkerError::StaleMap)?;
+        let partition = self
+            .owned(&state, relation)
+            .into_iter()
+            .find(|owned| owned.id == id)
+            .ok_or(WorkerError::StaleMap)?;
         // Each key with the bytes before it.
         let (mut keys, mut bytes, mut step) = (Vec::<(usize, Bytes)>::new(), 0, 1);
         let mut from = Some(partition.range.lo.clone());

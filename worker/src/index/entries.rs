@@ -52,24 +52,43 @@ pub(crate) struct EntryMaker {
     value_types: Vec<SqlType>,
     row_types: Vec<SqlType>,
     missing: Vec<Datum>,
-    /// For each place of the stored row up to the last one that is read: whether it is read, and its width.
+    /// For each place of the stored row up to the last one that is read: whether it is read, and
+    /// its width.
     read: Vec<(bool, Option<u8>)>,
 }
 
-/// The local indexes that a writer of a table maintains. Indexes that an open transaction has created or dropped count for that transaction alone.
-pub(crate) fn local_makers(state: &CatalogState, table: &Table, writer: Option<TransactionId>) -> Result<Vec<EntryMaker>> {
+/// The local indexes that a writer of a table maintains. Indexes that an open transaction has
+/// created or dropped count for that transaction alone.
+pub(crate) fn local_makers(
+    state: &CatalogState,
+    table: &Table,
+    writer: Option<TransactionId>,
+) -> Result<Vec<EntryMaker>> {
     let is_maintained = |index: &Index| {
-        let is_retired = state.pending_tables(table.oid).any(|own| Some(own.transaction) == writer && own.retired.contains(&index.oid));
+        let is_retired = state
+            .pending_tables(table.oid)
+            .any(|own| Some(own.transaction) == writer && own.retired.contains(&index.oid));
         state.creator_of(index.storage).map_or(!is_retired, |creator| Some(creator) == writer)
     };
-    let local = state.indexes_of(table).filter(|index| (index.has_entries() || is_inverted(index)) && index.scope == IndexScope::Local);
-    local.filter(|index| is_maintained(index)).map(|index| EntryMaker::with_pending_columns(state, table, index)).collect()
+    let local = state.indexes_of(table).filter(|index| {
+        (index.has_entries() || is_inverted(index)) && index.scope == IndexScope::Local
+    });
+    local
+        .filter(|index| is_maintained(index))
+        .map(|index| EntryMaker::with_pending_columns(state, table, index))
+        .collect()
 }
 
 impl EntryMaker {
     /// For an index that may read columns which its transaction has added and not yet committed.
-    pub(crate) fn with_pending_columns(state: &CatalogState, table: &Table, index: &Index) -> Result<Self> {
-        let pending = state.pending_tables(table.oid).find(|own| Some(own.transaction) == state.creator_of(index.storage));
+    pub(crate) fn with_pending_columns(
+        state: &CatalogState,
+        table: &Table,
+        index: &Index,
+    ) -> Result<Self> {
+        let pending = state
+            .pending_tables(table.oid)
+            .find(|own| Some(own.transaction) == state.creator_of(index.storage));
         match pending.and_then(|own| own.columns.as_ref()) {
             Some(columns) => Self::new(&Table { columns: columns.clone(), ..table.clone() }, index),
             None => Self::new(table, index),
@@ -80,15 +99,21 @@ impl EntryMaker {
         let place = |attnum: i16| usize::try_from(attnum - 1).unwrap_or(0);
         let indexed = IndexedValues::new(table, index)?;
         let include: Vec<usize> = index.include.iter().map(|attnum| place(*attnum)).collect();
-        // The feed of an asynchronous index begins again until the transaction that adds such a column has committed.
-        if indexed.places().chain(include.iter().copied()).any(|place| place >= table.columns.len()) {
+        // The feed of an asynchronous index begins again until the transaction that adds such a
+        // column has committed.
+        if indexed.places().chain(include.iter().copied()).any(|place| place >= table.columns.len())
+        {
             return Err(WorkerError::UnknownIndex(index.oid));
         }
         let row_types = table.row_types();
-        let value_types = std::iter::once(Scalar::Bytea.into()).chain(include.iter().map(|&place| row_types[place])).collect();
+        let value_types = std::iter::once(Scalar::Bytea.into())
+            .chain(include.iter().map(|&place| row_types[place]))
+            .collect();
         let mut read = Vec::new();
         for place in indexed.places().chain(include.iter().copied()) {
-            read.extend(row_types[..=place].iter().skip(read.len()).map(|ty| (false, width_of(*ty))));
+            read.extend(
+                row_types[..=place].iter().skip(read.len()).map(|ty| (false, width_of(*ty))),
+            );
             read[place].0 = true;
         }
         let (key, local) = match &index.scope {
@@ -97,13 +122,32 @@ impl EntryMaker {
         };
         let missing = table.missing_values();
         let with_tokens = |(at, column)| Some((at, searched_type(table, column)?));
-        let searched = is_inverted(index).then(|| index.columns.iter().enumerate().filter_map(with_tokens).collect());
+        let searched = is_inverted(index)
+            .then(|| index.columns.iter().enumerate().filter_map(with_tokens).collect());
         let (oid, storage, is_of_mirror) = (index.oid, index.storage, table.is_mirror());
-        Ok(Self { oid, storage, is_of_mirror, key, local, indexed, searched, include, value_types, row_types, missing, read })
+        Ok(Self {
+            oid,
+            storage,
+            is_of_mirror,
+            key,
+            local,
+            indexed,
+            searched,
+            include,
+            value_types,
+            row_types,
+            missing,
+            read,
+        })
     }
 
     /// The entry of a stored row; `None` for a row that a partial index does not have.
-    pub(crate) fn entry(&self, partition: PartitionId, table_key: &[u8], row: &[u8]) -> Result<Option<Entry>> {
+    pub(crate) fn entry(
+        &self,
+        partition: PartitionId,
+        table_key: &[u8],
+        row: &[u8],
+    ) -> Result<Option<Entry>> {
         let values = self.read(row)?;
         if !self.indexed.covers(&values)? {
             return Ok(None);
@@ -116,19 +160,37 @@ impl EntryMaker {
     }
 
     /// All entries of a stored row, in the order of their keys. Only an inverted index has several.
-    pub(crate) fn entries(&self, partition: PartitionId, table_key: &[u8], row: &[u8]) -> Result<Vec<Entry>> {
-        let Some(searched) = &self.searched else { return Ok(self.entry(partition, table_key, row)?.into_iter().collect()) };
+    pub(crate) fn entries(
+        &self,
+        partition: PartitionId,
+        table_key: &[u8],
+        row: &[u8],
+    ) -> Result<Vec<Entry>> {
+        let Some(searched) = &self.searched else {
+            return Ok(self.entry(partition, table_key, row)?.into_iter().collect());
+        };
         let (values, mut tokens) = (self.read(row)?, Vec::new());
         if self.indexed.covers(&values)? {
             let indexed = self.indexed.of(&values)?;
-            searched.iter().try_for_each(|(at, ty)| add_tokens(*at, *ty, &indexed[*at], &mut tokens))?;
+            searched
+                .iter()
+                .try_for_each(|(at, ty)| add_tokens(*at, *ty, &indexed[*at], &mut tokens))?;
         }
         tokens.sort_unstable();
         tokens.dedup();
-        tokens.into_iter().map(|token| self.entry_of(partition, table_key, &values, &[Datum::Int8(token)])).collect()
+        tokens
+            .into_iter()
+            .map(|token| self.entry_of(partition, table_key, &values, &[Datum::Int8(token)]))
+            .collect()
     }
 
-    fn entry_of(&self, partition: PartitionId, table_key: &[u8], values: &[Datum], indexed: &[Datum]) -> Result<Entry> {
+    fn entry_of(
+        &self,
+        partition: PartitionId,
+        table_key: &[u8],
+        values: &[Datum],
+        indexed: &[Datum],
+    ) -> Result<Entry> {
         let unique = self.indexed.are_unique(indexed);
         let mut key = Vec::with_capacity(PARTITION_PREFIX + 12 * indexed.len() + table_key.len());
         if self.local {
@@ -139,7 +201,9 @@ impl EntryMaker {
             key.extend_from_slice(table_key);
         }
         let included = self.include.iter().map(|&place| values[place].clone());
-        let fields: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key))).chain(included).collect();
+        let fields: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key)))
+            .chain(included)
+            .collect();
         let mut value = Vec::with_capacity(table_key.len() + 8 * fields.len());
         encode_row(&self.value_types, &fields, &mut value)?;
         Ok(Entry { key: key.into(), value: value.into(), unique })

@@ -12,7 +12,8 @@ use crate::index::feed_log::LogReader;
 use crate::index::feed_source::READ_BYTES;
 use crate::read::read;
 
-/// Changes are counted in so much of the log; the lag of an index that is further behind is larger than what is told.
+/// Changes are counted in so much of the log; the lag of an index that is further behind is larger
+/// than what is told.
 const COUNTED_BYTES_MAX: u64 = 64 << 20;
 
 impl Core {
@@ -23,7 +24,11 @@ impl Core {
         for index in state.asynchronous_indexes() {
             let Some(reached) = self.feeds.reached(index.storage) else { continue };
             let Some(table) = state.table(index.table) else { continue };
-            let Some((map, bounds)) = state.partition_map(table.storage).zip(state.bounds(table.storage)) else { continue };
+            let Some((map, bounds)) =
+                state.partition_map(table.storage).zip(state.bounds(table.storage))
+            else {
+                continue;
+            };
             let mut changes = vec![0; map.partitions.len()];
             // A feed that waits for its rebuild has let go of the log.
             let start = reached.position.max(self.engine.log_start());
@@ -31,7 +36,8 @@ impl Core {
             let end = self.engine.log_end().min(LogPosition(start.0 + COUNTED_BYTES_MAX));
             while log.position() < end {
                 let (engine, from) = (Arc::clone(&self.engine), log.position());
-                let frames = match read(false, move || Ok(engine.read_log(from, READ_BYTES)?)).await {
+                let frames = match read(false, move || Ok(engine.read_log(from, READ_BYTES)?)).await
+                {
                     Err(WorkerError::Storage(StorageError::LogRemoved { .. })) => break,
                     frames => frames?,
                 };
@@ -43,9 +49,14 @@ impl Core {
                     Ok(())
                 })?;
             }
-            let late = self.clock.unix_micros() - catalog::oracle::physical_micros(reached.watermark);
+            let late =
+                self.clock.unix_micros() - catalog::oracle::physical_micros(reached.watermark);
             let lag_ms = u64::try_from(late).unwrap_or(0) / 1_000;
-            let own = map.partitions.iter().zip(changes).filter(|(partition, _)| partition.group == self.id);
+            let own = map
+                .partitions
+                .iter()
+                .zip(changes)
+                .filter(|(partition, _)| partition.group == self.id);
             lags.extend(own.map(|(partition, changes)| IndexLag {
                 index: index.oid,
                 source: partition.id,

@@ -1,4 +1,5 @@
-//! What the log says to an asynchronous index: committed changes, in the order in which they were decided.
+//! What the log says to an asynchronous index: committed changes, in the order in which they were
+//! decided.
 
 use std::collections::HashMap;
 
@@ -10,11 +11,13 @@ use crate::error::Result;
 /// Who is told of a committed change, with its commit's timestamp.
 pub(crate) type Listener<'a> = dyn FnMut(Timestamp, &Change) -> Result<()> + Send + 'a;
 
-/// Changes of open transactions that are kept in memory; more are read from the log again when they are decided.
+/// Changes of open transactions that are kept in memory; more are read from the log again when they
+/// are decided.
 const OPEN_BYTES_MAX: usize = 64 << 20;
 
-/// Precedes versions that come from another partition, and are no changes. They end at the first record that is no write, and not with the frame:
-/// a replicated group joins the frames of one Raft entry.
+/// Precedes versions that come from another partition, and are no changes. They end at the first
+/// record that is no write, and not with the frame: a replicated group joins the frames of one Raft
+/// entry.
 pub(crate) fn import_marker() -> (ShardId, Record) {
     (ShardId(0), Record::Opaque(bytes::Bytes::from_static(b"import")))
 }
@@ -45,7 +48,12 @@ pub(crate) struct Reread {
 
 impl Reread {
     /// Takes the transaction's changes from one frame.
-    pub(crate) fn take(&self, table: RelationId, frame: Frame, listener: &mut Listener<'_>) -> Result<()> {
+    pub(crate) fn take(
+        &self,
+        table: RelationId,
+        frame: Frame,
+        listener: &mut Listener<'_>,
+    ) -> Result<()> {
         for (_, record) in frame {
             if let Record::Provisional { transaction, at, changes } = record
                 && transaction == self.transaction
@@ -105,7 +113,8 @@ impl LogReader {
         for (next, frame) in frames {
             let mut is_import = false;
             for (_, record) in frame {
-                is_import = record == marker || (is_import && matches!(record, Record::Write { .. }));
+                is_import =
+                    record == marker || (is_import && matches!(record, Record::Write { .. }));
                 if !is_import {
                     self.take_record(table, record, next, listener, &mut rereads)?;
                 }
@@ -124,8 +133,12 @@ impl LogReader {
         rereads: &mut Vec<Reread>,
     ) -> Result<()> {
         match record {
-            Record::Write { at, changes } if at > self.snapshot => tell(table, at, &changes, listener)?,
-            Record::Provisional { transaction, at, changes } => self.keep(table, transaction, at, changes),
+            Record::Write { at, changes } if at > self.snapshot => {
+                tell(table, at, &changes, listener)?
+            }
+            Record::Provisional { transaction, at, changes } => {
+                self.keep(table, transaction, at, changes)
+            }
             Record::Undo { transaction, after, at } => {
                 if let Some(open) = self.open.get_mut(&transaction) {
                     open.writes.retain(|(written, _)| *written <= after);
@@ -142,30 +155,58 @@ impl LogReader {
                 self.bytes -= open.bytes;
                 match outcome.filter(|at| *at > self.snapshot) {
                     Some(at) if open.spilled => {
-                        rereads.push(Reread { transaction, at, undone: open.undone, from: open.first, to: next });
+                        rereads.push(Reread {
+                            transaction,
+                            at,
+                            undone: open.undone,
+                            from: open.first,
+                            to: next,
+                        });
                     }
-                    Some(at) => open.writes.iter().try_for_each(|(_, changes)| tell(table, at, changes, listener))?,
+                    Some(at) => open
+                        .writes
+                        .iter()
+                        .try_for_each(|(_, changes)| tell(table, at, changes, listener))?,
                     None => {}
                 }
             }
-            Record::Write { .. } | Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => {}
+            Record::Write { .. }
+            | Record::Metadata { .. }
+            | Record::DropRange { .. }
+            | Record::Opaque(_) => {}
         }
         Ok(())
     }
 
-    fn keep(&mut self, table: RelationId, transaction: TransactionId, at: Timestamp, mut changes: Vec<Change>) {
+    fn keep(
+        &mut self,
+        table: RelationId,
+        transaction: TransactionId,
+        at: Timestamp,
+        mut changes: Vec<Change>,
+    ) {
         changes.retain(|change| change.relation == table);
         if changes.is_empty() {
             return;
         }
         let first = self.position;
-        let new = || Open { first, writes: Vec::new(), undone: Vec::new(), bytes: 0, spilled: false, vote: None };
+        let new = || Open {
+            first,
+            writes: Vec::new(),
+            undone: Vec::new(),
+            bytes: 0,
+            spilled: false,
+            vote: None,
+        };
         let open = self.open.entry(transaction).or_insert_with(new);
         if open.spilled {
             return;
         }
         let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
-        let bytes: usize = changes.iter().map(|c| size_of::<Change>() + c.key.len() + size(&c.value) + size(&c.before)).sum();
+        let bytes: usize = changes
+            .iter()
+            .map(|c| size_of::<Change>() + c.key.len() + size(&c.value) + size(&c.before))
+            .sum();
         open.bytes += bytes;
         open.writes.push((at, changes));
         self.bytes += bytes;
@@ -179,8 +220,16 @@ impl LogReader {
     }
 }
 
-fn tell(table: RelationId, at: Timestamp, changes: &[Change], listener: &mut Listener<'_>) -> Result<()> {
-    changes.iter().filter(|change| change.relation == table).try_for_each(|change| listener(at, change))
+fn tell(
+    table: RelationId,
+    at: Timestamp,
+    changes: &[Change],
+    listener: &mut Listener<'_>,
+) -> Result<()> {
+    changes
+        .iter()
+        .filter(|change| change.relation == table)
+        .try_for_each(|change| listener(at, change))
 }
 
 #[cfg(test)]
@@ -192,16 +241,23 @@ mod tests {
     const TABLE: RelationId = RelationId(7);
 
     fn write(at: u64) -> (ShardId, Record) {
-        let change = Change { relation: TABLE, key: Bytes::from_static(b"key"), value: Some(Bytes::new()), before: None };
+        let change = Change {
+            relation: TABLE,
+            key: Bytes::from_static(b"key"),
+            value: Some(Bytes::new()),
+            before: None,
+        };
         (ShardId(0), Record::Write { at: Timestamp(at), changes: vec![change] })
     }
 
     #[test]
     fn commits_are_kept_beside_imports_in_the_same_frame() {
-        let floor = || (ShardId(0), Record::Metadata { key: Bytes::from_static(b"floor"), value: None });
+        let floor =
+            || (ShardId(0), Record::Metadata { key: Bytes::from_static(b"floor"), value: None });
         let import_first = vec![import_marker(), write(1), write(2), floor(), write(10)];
         let commit_first = vec![write(11), import_marker(), write(3), floor(), write(12)];
-        let (frames, mut stamps) = (vec![(LogPosition(1), import_first), (LogPosition(2), commit_first)], Vec::new());
+        let (frames, mut stamps) =
+            (vec![(LogPosition(1), import_first), (LogPosition(2), commit_first)], Vec::new());
         let mut listener = |at: Timestamp, _: &Change| {
             stamps.push(at.0);
             Ok(())

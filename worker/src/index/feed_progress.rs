@@ -1,4 +1,5 @@
-//! The progress of this worker's index feeds: the log position and snapshot that each one holds, and the watermark that it has reached.
+//! The progress of this worker's index feeds: the log position and snapshot that each one holds,
+//! and the watermark that it has reached.
 //!
 //! [`super::feed_source`] updates it.
 
@@ -36,7 +37,8 @@ impl Saved {
     }
 }
 
-/// What the feeds of this worker need to be kept, by the index's key space: an index that gets a new one is built anew.
+/// What the feeds of this worker need to be kept, by the index's key space: an index that gets a
+/// new one is built anew.
 #[derive(Debug)]
 pub(crate) struct Feeds {
     pub(crate) backlog_bytes_max: u64,
@@ -52,7 +54,13 @@ impl Feeds {
     /// For a log with segments of this size.
     pub(crate) fn new(segment_bytes: u64) -> Self {
         let (kept, reached, progress, wakers) = Default::default();
-        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept, reached, progress, wakers }
+        Self {
+            backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS),
+            kept,
+            reached,
+            progress,
+            wakers,
+        }
     }
 
     /// Makes a feed take its next step at once.
@@ -65,9 +73,13 @@ impl Feeds {
         self.get(storage).is_some_and(|saved| saved.built)
     }
 
-    /// Whether the feed of an index holds more of the log, which ends at `end`, than one that fails may.
+    /// Whether the feed of an index holds more of the log, which ends at `end`, than one that fails
+    /// may.
     pub(crate) fn is_far_behind(&self, storage: RelationId, end: LogPosition) -> bool {
-        self.kept.lock().get(&storage).is_some_and(|saved| end.0.saturating_sub(saved.position.0) > self.backlog_bytes_max)
+        self.kept
+            .lock()
+            .get(&storage)
+            .is_some_and(|saved| end.0.saturating_sub(saved.position.0) > self.backlog_bytes_max)
     }
 
     /// The oldest snapshot that a feed still has to scan.
@@ -75,7 +87,8 @@ impl Feeds {
         self.kept.lock().values().filter(|saved| !saved.built).map(|saved| saved.snapshot).min()
     }
 
-    /// How far the feed of an index is; unknown before the owners of its entries have answered once.
+    /// How far the feed of an index is; unknown before the owners of its entries have answered
+    /// once.
     pub(crate) fn reached(&self, storage: RelationId) -> Option<Reached> {
         self.reached.lock().get(&storage).copied()
     }

@@ -62,17 +62,30 @@ impl Sender {
     /// The index as the catalog has it.
     pub(crate) fn target(&self, state: &CatalogState) -> Result<Target> {
         let unknown = || WorkerError::UnknownIndex(self.index);
-        let index = state.index(self.index).filter(|index| index.storage == self.storage).ok_or_else(unknown)?;
+        let index = state
+            .index(self.index)
+            .filter(|index| index.storage == self.storage)
+            .ok_or_else(unknown)?;
         let table = state.table(index.table).ok_or_else(unknown)?;
-        let (map, bounds) = state.partition_map(self.storage).zip(state.bounds(self.storage)).ok_or_else(unknown)?;
+        let (map, bounds) = state
+            .partition_map(self.storage)
+            .zip(state.bounds(self.storage))
+            .ok_or_else(unknown)?;
         self.require_unmoved(state)?;
         Ok(Target { table: table.storage, maker: EntryMaker::new(&table, &index)?, map, bounds })
     }
 
-    /// Refuses a state in which the entries have other owners than the receivers, or other watermarks.
+    /// Refuses a state in which the entries have other owners than the receivers, or other
+    /// watermarks.
     fn require_unmoved(&self, state: &CatalogState) -> Result<()> {
-        let has_moved = || state.partition_map(self.storage).is_some_and(|map| map.has_moved_since(self.opened));
-        if state.last_switch().0 > self.opened && has_moved() { Err(WorkerError::StaleMap) } else { Ok(()) }
+        let has_moved = || {
+            state.partition_map(self.storage).is_some_and(|map| map.has_moved_since(self.opened))
+        };
+        if state.last_switch().0 > self.opened && has_moved() {
+            Err(WorkerError::StaleMap)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the receivers' watermarks are known.
@@ -101,7 +114,12 @@ impl Sender {
     }
 
     /// Adds a committed change of a row.
-    pub(crate) fn add_change(&mut self, target: &Target, at: Timestamp, change: &Change) -> Result<()> {
+    pub(crate) fn add_change(
+        &mut self,
+        target: &Target,
+        at: Timestamp,
+        change: &Change,
+    ) -> Result<()> {
         self.add(target, at, &change.key, change.before.as_deref(), change.value.as_deref())
     }
 
@@ -115,7 +133,9 @@ impl Sender {
         after: Option<&[u8]>,
     ) -> Result<()> {
         // The partition is part of a local index's entries only.
-        let entry = |row: Option<&[u8]>| row.map(|row| target.maker.entry(PartitionId(0), row_key, row)).transpose();
+        let entry = |row: Option<&[u8]>| {
+            row.map(|row| target.maker.entry(PartitionId(0), row_key, row)).transpose()
+        };
         let (old, new) = (entry(before)?.flatten(), entry(after)?.flatten());
         if old == new {
             return Ok(());
@@ -134,7 +154,8 @@ impl Sender {
         // A new owner: begin again with its watermark.
         let receiver = self.receivers.get_mut(&partition.group).ok_or(WorkerError::StaleMap)?;
         if at > receiver.watermark {
-            let partition = PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard };
+            let partition =
+                PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard };
             let value = comes.then_some(entry.value);
             receiver.changes.push(IndexFeedChange { partition, at, key: entry.key, value });
         }
@@ -143,13 +164,22 @@ impl Sender {
 
     /// Sends what was added; with it, or alone, the receivers' new watermark.
     pub(crate) async fn send(&mut self, up_to: Option<Timestamp>) -> Result<()> {
-        let taken = self.receivers.iter_mut().map(|(owner, receiver)| (*owner, receiver.watermark, std::mem::take(&mut receiver.changes)));
+        let taken = self.receivers.iter_mut().map(|(owner, receiver)| {
+            (*owner, receiver.watermark, std::mem::take(&mut receiver.changes))
+        });
         let (taken, this): (Vec<_>, _) = (taken.collect(), &*self);
         let sent = taken.into_iter().map(|(owner, mut watermark, mut rest)| async move {
             while !rest.is_empty() {
                 let message = cut(&mut rest);
-                let reached = up_to.filter(|_| rest.is_empty()).map_or(watermark, |up_to| up_to.max(watermark));
-                watermark = this.deliver(owner, IndexFeedRequest { changes: message, ..this.request(watermark, reached) }).await?;
+                let reached = up_to
+                    .filter(|_| rest.is_empty())
+                    .map_or(watermark, |up_to| up_to.max(watermark));
+                watermark = this
+                    .deliver(
+                        owner,
+                        IndexFeedRequest { changes: message, ..this.request(watermark, reached) },
+                    )
+                    .await?;
             }
             if let Some(up_to) = up_to.filter(|up_to| *up_to > watermark) {
                 watermark = this.deliver(owner, this.request(watermark, up_to)).await?;
@@ -157,23 +187,32 @@ impl Sender {
             Ok::<_, WorkerError>(watermark)
         });
         let watermarks = futures::future::try_join_all(sent).await?;
-        self.receivers.values_mut().zip(watermarks).for_each(|(receiver, watermark)| receiver.watermark = watermark);
+        self.receivers
+            .values_mut()
+            .zip(watermarks)
+            .for_each(|(receiver, watermark)| receiver.watermark = watermark);
         Ok(())
     }
 
-    /// Tells the owners that they have been sent all entries of the snapshot, which becomes their watermark.
+    /// Tells the owners that they have been sent all entries of the snapshot, which becomes their
+    /// watermark.
     pub(crate) async fn end_rebuild(&mut self, snapshot: Timestamp) -> Result<()> {
         let behind = self.receivers.iter().filter(|(_, receiver)| receiver.watermark < snapshot);
         let behind: Vec<_> = behind.map(|(owner, receiver)| (*owner, receiver.watermark)).collect();
         for (owner, watermark) in behind {
-            let watermark = self.deliver(owner, IndexFeedRequest { ends_rebuild: true, ..self.request(watermark, snapshot) }).await?;
+            let watermark = self
+                .deliver(
+                    owner,
+                    IndexFeedRequest { ends_rebuild: true, ..self.request(watermark, snapshot) },
+                )
+                .await?;
             self.receivers.insert(owner, Receiver { watermark, changes: Vec::new() });
         }
         Ok(())
     }
 
-    /// Sends until the receiver has taken it: a receiver that was restarted may have fallen back to an older watermark, between which and the
-    /// newer one there is nothing that it does not have.
+    /// Sends until the receiver has taken it: a receiver that was restarted may have fallen back to
+    /// an older watermark, between which and the newer one there is nothing that it does not have.
     async fn deliver(&self, owner: GroupId, mut request: IndexFeedRequest) -> Result<Timestamp> {
         let keep_place = request.up_to == request.after;
         for _ in 0..ATTEMPTS {
@@ -186,7 +225,10 @@ impl Sender {
                 request.up_to = answer;
             }
         }
-        Err(WorkerError::Background(format!("worker {owner} does not keep its watermark of index {}", self.index)))
+        Err(WorkerError::Background(format!(
+            "worker {owner} does not keep its watermark of index {}",
+            self.index
+        )))
     }
 
     /// A request without changes.
@@ -216,7 +258,9 @@ impl Sender {
         loop {
             match tokio::time::timeout(patience, &mut answer).await {
                 Ok(answer) => return Ok(answer?),
-                Err(_) if self.core.feeds.is_far_behind(self.storage, self.core.engine.log_end()) => {
+                Err(_)
+                    if self.core.feeds.is_far_behind(self.storage, self.core.engine.log_end()) =>
+                {
                     return Err(WorkerError::FeedStalled(owner));
                 }
                 Err(_) => {}

@@ -1,29 +1,36 @@
-//! Asynchronous indexes, at the owner of the rows: reads this worker's log and sends the entries' changes to their owners.
+//! Asynchronous indexes, at the owner of the rows: reads this worker's log and sends the entries'
+//! changes to their owners.
 //!
 //! # How
 //!
-//! One task for each index reads the log from where it was. Committed changes go to the owners of the entries as they are read, and count as sent when
-//! they are durable there. A transaction's changes wait in memory until the log has its decision. Then the *closed timestamp* goes out: a
-//! timestamp from the oracle, lowered below every vote that the log has no decision for, once the log has been read as far as it was when the
-//! timestamp's commits were all applied. Every commit at or below it has been sent, so it is the receivers' new watermark.
+//! One task for each index reads the log from where it was. Committed changes go to the owners of
+//! the entries as they are read, and count as sent when they are durable there. A transaction's
+//! changes wait in memory until the log has its decision. Then the *closed timestamp* goes out: a
+//! timestamp from the oracle, lowered below every vote that the log has no decision for, once the
+//! log has been read as far as it was when the timestamp's commits were all applied. Every commit
+//! at or below it has been sent, so it is the receivers' new watermark.
 //!
 //! # A new index
 //!
-//! First every writer that does not know the index must end (only then do all changes in the log tell what a row was before), and every
-//! transaction that is open. Then a snapshot is taken, made durable, and scanned; the log is read from before the snapshot on. While that
-//! goes on the snapshot is pinned: a worker that dies half-way scans the same snapshot again, so that it never sends an entry that
-//! the log's changes would not take back.
+//! First every writer that does not know the index must end (only then do all changes in the log
+//! tell what a row was before), and every transaction that is open. Then a snapshot is taken, made
+//! durable, and scanned; the log is read from before the snapshot on. While that goes on the
+//! snapshot is pinned: a worker that dies half-way scans the same snapshot again, so that it never
+//! sends an entry that the log's changes would not take back.
 //!
 //! # An owner that stays away
 //!
-//! A feed that fails while it holds more than [`BACKLOG_SEGMENTS`] of the log lets go of it. When all owners answer again it *rebuilds*: it takes
-//! a new snapshot as for a new index, sends every entry with the snapshot's timestamp, and then has the owners remove its older entries
-//! ([`crate::index::feed_target`]). Their watermarks stay where they were until then, so nobody who asks for a fresh index is given this one.
+//! A feed that fails while it holds more than [`BACKLOG_SEGMENTS`] of the log lets go of it. When
+//! all owners answer again it *rebuilds*: it takes a new snapshot as for a new index, sends every
+//! entry with the snapshot's timestamp, and then has the owners remove its older entries
+//! ([`crate::index::feed_target`]). Their watermarks stay where they were until then, so nobody who
+//! asks for a fresh index is given this one.
 //!
 //! # Invariants
 //!
-//! - The log is held from the position from which a restarted task would read; that position is durable before anything older is let go.
-//!   A saved position that the log no longer has means a rebuild.
+//! - The log is held from the position from which a restarted task would read; that position is
+//!   durable before anything older is let go. A saved position that the log no longer has means a
+//!   rebuild.
 //! - Sending twice is harmless: entries carry their rows' commit timestamps.
 
 use std::collections::HashMap;
@@ -47,7 +54,8 @@ use crate::index::feed_progress::{BACKLOG_SEGMENTS, Reached, Saved};
 use crate::index::feed_send::{Sender, Target};
 use crate::read::read;
 
-/// From one look at the log to the next, unless a reader waits. Each costs the owners a sync, so writers gain from large batches.
+/// From one look at the log to the next, unless a reader waits. Each costs the owners a sync, so
+/// writers gain from large batches.
 const PERIOD: Duration = Duration::from_millis(20);
 /// After a failure.
 const RETRY: Duration = Duration::from_millis(500);
@@ -69,7 +77,8 @@ pub(crate) fn load(core: &Core) {
     for index in state.asynchronous_indexes() {
         let stored = core.engine.metadata(FEEDS_SHARD, &saved_key(index.storage));
         if let Some(saved) = stored.and_then(|bytes| rmp_serde::from_slice::<Saved>(&bytes).ok()) {
-            let saved = if saved.position < core.engine.log_start() { Saved::idle(true) } else { saved };
+            let saved =
+                if saved.position < core.engine.log_start() { Saved::idle(true) } else { saved };
             core.feeds.kept.lock().insert(index.storage, saved);
         }
     }
@@ -86,26 +95,45 @@ pub(crate) fn hold(core: &Core) {
 
 /// Keeps a task for each index whose table has rows here, until `stop`.
 pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
-    // By key space and index: a table that is written anew hands its key spaces on, with what their feeds have reached.
-    let mut running: HashMap<(RelationId, Oid), (CancellationToken, tokio::task::JoinHandle<()>)> = HashMap::new();
+    // By key space and index: a table that is written anew hands its key spaces on, with what their
+    // feeds have reached.
+    let mut running: HashMap<(RelationId, Oid), (CancellationToken, tokio::task::JoinHandle<()>)> =
+        HashMap::new();
     let mut versions = core.cache.subscribe();
     // An older state may not know of rows that have come.
     stop.run_until_cancelled(versions.wait_for(|version| *version >= core.fence.floor)).await;
     loop {
         let state = core.cache.current();
-        let coming = || state.handovers().filter(|handover| handover.to == core.id).flat_map(|handover| &handover.parts);
-        let is_here = |rows| !core.owned(&state, rows).is_empty() || coming().any(|part| part.relation == rows);
+        let coming = || {
+            state
+                .handovers()
+                .filter(|handover| handover.to == core.id)
+                .flat_map(|handover| &handover.parts)
+        };
+        let is_here = |rows| {
+            !core.owned(&state, rows).is_empty() || coming().any(|part| part.relation == rows)
+        };
         let has_rows = |table: Oid| state.table(table).is_some_and(|table| is_here(table.storage));
         let wanted = state.asynchronous_indexes().filter(|index| has_rows(index.table));
-        let wanted: HashMap<RelationId, Oid> = wanted.map(|index| (index.storage, index.oid)).collect();
-        let gone: Vec<_> = running.keys().filter(|(storage, index)| wanted.get(storage) != Some(index)).copied().collect();
+        let wanted: HashMap<RelationId, Oid> =
+            wanted.map(|index| (index.storage, index.oid)).collect();
+        let gone: Vec<_> = running
+            .keys()
+            .filter(|(storage, index)| wanted.get(storage) != Some(index))
+            .copied()
+            .collect();
         for (storage, index) in gone {
             if let Some((stop, task)) = running.remove(&(storage, index)) {
                 stop.cancel();
                 let _ended = task.await;
             }
         }
-        let unwanted: Vec<_> = core.feeds.kept.lock().extract_if(.., |storage, _| !wanted.contains_key(storage)).collect();
+        let unwanted: Vec<_> = core
+            .feeds
+            .kept
+            .lock()
+            .extract_if(.., |storage, _| !wanted.contains_key(storage))
+            .collect();
         core.feeds.reached.lock().retain(|storage, _| wanted.contains_key(storage));
         core.feeds.wakers.lock().retain(|storage, _| wanted.contains_key(storage));
         if !unwanted.is_empty() && !stop.is_cancelled() {
@@ -132,7 +160,9 @@ async fn follow(feed: Feed, stop: CancellationToken) {
     loop {
         let Some(Err(error)) = stop.run_until_cancelled(feed.run()).await else { return };
         tracing::debug!(index = %feed.index, %error, state = %error.sqlstate(), "an index feed starts again");
-        if error.sqlstate() == SqlState::SNAPSHOT_TOO_OLD || feed.core.feeds.is_far_behind(feed.storage, feed.core.engine.log_end()) {
+        if error.sqlstate() == SqlState::SNAPSHOT_TOO_OLD
+            || feed.core.feeds.is_far_behind(feed.storage, feed.core.engine.log_end())
+        {
             stop.run_until_cancelled(feed.give_up_log(&error)).await;
         }
         if stop.run_until_cancelled(tokio::time::sleep(RETRY)).await.is_none() {
@@ -159,13 +189,17 @@ impl Feed {
             }
         };
         let saved = if saved.built { saved } else { self.build(saved, &mut sender).await? };
-        let mut log = LogReader::new(saved.position, saved.snapshot.max(self.core.delivered(self.storage)));
-        let (mut saved, waker) = (saved, Arc::clone(self.core.feeds.wakers.lock().entry(self.storage).or_default()));
+        let mut log =
+            LogReader::new(saved.position, saved.snapshot.max(self.core.delivered(self.storage)));
+        let (mut saved, waker) =
+            (saved, Arc::clone(self.core.feeds.wakers.lock().entry(self.storage).or_default()));
         loop {
             let next = tokio::time::Instant::now() + PERIOD;
             self.step(&mut log, &mut sender).await?;
             let position = log.restart_position();
-            if position.0.saturating_sub(saved.position.0) >= SAVE_BYTES.min(self.core.feeds.backlog_bytes_max / BACKLOG_SEGMENTS) {
+            if position.0.saturating_sub(saved.position.0)
+                >= SAVE_BYTES.min(self.core.feeds.backlog_bytes_max / BACKLOG_SEGMENTS)
+            {
                 saved.position = position;
                 self.save(saved).await?;
                 hold(&self.core);
@@ -177,7 +211,8 @@ impl Feed {
     /// Lets go of the log and of the snapshot, for a rebuild.
     async fn give_up_log(&self, cause: &WorkerError) {
         tracing::warn!(index = %self.index, %cause, "an asynchronous index is too far behind; its entries from this worker will be rebuilt");
-        // The disk may be full because of this very log. After a restart the missing log says the same.
+        // The disk may be full because of this very log. After a restart the missing log says the
+        // same.
         if let Err(error) = self.save(Saved::idle(true)).await {
             tracing::debug!(index = %self.index, %error, "the need for a rebuild could not be saved");
             self.core.feeds.kept.lock().insert(self.storage, Saved::idle(true));
@@ -190,7 +225,9 @@ impl Feed {
         let core = &self.core;
         let state = core.cache.current();
         let index = state.index(self.index).filter(|index| index.storage == self.storage);
-        let table = index.and_then(|index| state.table(index.table)).ok_or(WorkerError::UnknownIndex(self.index))?;
+        let table = index
+            .and_then(|index| state.table(index.table))
+            .ok_or(WorkerError::UnknownIndex(self.index))?;
         let (position, is_rebuild) = {
             let mut kept = core.feeds.kept.lock();
             let saved = kept.entry(self.storage).or_insert(Saved::idle(false));
@@ -199,7 +236,9 @@ impl Feed {
         };
         hold(core);
         let begun = async {
-            core.writers.wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT).await?;
+            core.writers
+                .wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT)
+                .await?;
             core.writers.wait_for_present(table.storage, OLD_WRITERS_LIMIT).await?;
             let snapshot = core.timestamp().await?;
             let saved = Saved { snapshot, built: false, position, is_rebuild };
@@ -213,7 +252,8 @@ impl Feed {
     }
 
     async fn save(&self, saved: Saved) -> Result<()> {
-        let value = rmp_serde::to_vec_named(&saved).map_err(|error| WorkerError::Background(error.to_string()))?;
+        let value = rmp_serde::to_vec_named(&saved)
+            .map_err(|error| WorkerError::Background(error.to_string()))?;
         let record = Record::Metadata { key: saved_key(self.storage), value: Some(value.into()) };
         self.core.pipeline.submit(Job::plain(vec![(FEEDS_SHARD, record)])).await?;
         self.core.feeds.kept.lock().insert(self.storage, saved);
@@ -222,11 +262,16 @@ impl Feed {
 
     /// Sends the entries of all rows of the snapshot.
     async fn build(&self, saved: Saved, sender: &mut Sender) -> Result<Saved> {
-        // The rows that have come before the snapshot belong to it. An empty proposal answers the newest version.
-        let newest = self.core.catalog.propose(CatalogVersion(u64::MAX), changes::serialize(&[])).await?;
+        // The rows that have come before the snapshot belong to it. An empty proposal answers the
+        // newest version.
+        let newest =
+            self.core.catalog.propose(CatalogVersion(u64::MAX), changes::serialize(&[])).await?;
         let state = self.core.state(newest).await?;
         sender.open().await?;
-        let table = state.index(self.index).and_then(|index| state.table(index.table)).ok_or(WorkerError::UnknownIndex(self.index))?;
+        let table = state
+            .index(self.index)
+            .and_then(|index| state.table(index.table))
+            .ok_or(WorkerError::UnknownIndex(self.index))?;
         self.core.settle(table.storage, ReadAt::Snapshot(saved.snapshot)).await?;
         let target = sender.target(&self.core.cache.current())?;
         for partition in self.core.owned(&state, table.storage) {
@@ -234,7 +279,13 @@ impl Feed {
             while let Some(lo) = from {
                 let rows = self.core.rows(table.storage, &partition, lo, saved.snapshot).await?;
                 for (key, version, row) in &rows.rows {
-                    sender.add(&target, if saved.is_rebuild { saved.snapshot } else { *version }, key, None, Some(row))?;
+                    sender.add(
+                        &target,
+                        if saved.is_rebuild { saved.snapshot } else { *version },
+                        key,
+                        None,
+                        Some(row),
+                    )?;
                 }
                 sender.send(None).await?;
                 from = rows.next;
@@ -264,7 +315,8 @@ impl Feed {
         // A commit in doubt may yet appear in the log, below the closed timestamp.
         core.refuse_in_doubt(self.storage, closing)?;
         if log.has_votes() {
-            // A decision may be in the log without having been synced; only what is durable can be read.
+            // A decision may be in the log without having been synced; only what is durable can be
+            // read.
             core.pipeline.sync().await?;
         }
         let end = core.engine.log_end();
@@ -273,10 +325,13 @@ impl Feed {
             if frames.is_empty() {
                 break;
             }
-            // Loaded after the frames were written: it knows every relation in them that still exists.
+            // Loaded after the frames were written: it knows every relation in them that still
+            // exists.
             let state = core.cache.current();
             let target = sender.target(&state)?;
-            let rereads = log.take(target.table, frames, &mut |at, change| sender.add_change(&target, at, change))?;
+            let rereads = log.take(target.table, frames, &mut |at, change| {
+                sender.add_change(&target, at, change)
+            })?;
             for reread in rereads {
                 self.read_again(&reread, &target, sender).await?;
             }
@@ -301,14 +356,21 @@ impl Feed {
     }
 
     /// Sends the changes of a transaction that was too large to be kept until its decision.
-    async fn read_again(&self, reread: &Reread, target: &Target, sender: &mut Sender) -> Result<()> {
+    async fn read_again(
+        &self,
+        reread: &Reread,
+        target: &Target,
+        sender: &mut Sender,
+    ) -> Result<()> {
         let mut position = reread.from;
         while position < reread.to {
             let frames = self.read_log(position).await?;
             let Some((next, _)) = frames.last() else { break };
             position = *next;
             for (_, frame) in frames {
-                reread.take(target.table, frame, &mut |at, change| sender.add_change(target, at, change))?;
+                reread.take(target.table, frame, &mut |at, change| {
+                    sender.add_change(target, at, change)
+                })?;
             }
             sender.send(None).await?;
         }

@@ -1,13 +1,17 @@
-//! Asynchronous indexes, at the owner of the entries: takes batches of changes, and knows how far each source has come.
+//! Asynchronous indexes, at the owner of the entries: takes batches of changes, and knows how far
+//! each source has come.
 //!
-//! A worker's log is one for all of its shards, so a source is a worker, named by its shard 0. The watermark of an index and a source says: every
-//! commit of that source at or below it has its entries here. Changes become durable in one frame with the watermark that they reach. A batch without changes
-//! moves the watermark in memory alone: after a restart an older one is answered, and the source goes on from there, as nothing lies between.
+//! A worker's log is one for all of its shards, so a source is a worker, named by its shard 0. The
+//! watermark of an index and a source says: every commit of that source at or below it has its
+//! entries here. Changes become durable in one frame with the watermark that they reach. A batch
+//! without changes moves the watermark in memory alone: after a restart an older one is answered,
+//! and the source goes on from there, as nothing lies between.
 //!
 //! Entries carry the commit timestamps of their rows, so taking a change twice changes nothing.
 //!
-//! A source that has let go of its log rebuilds: it sends all its entries as of one snapshot, and this worker then removes the source's older
-//! entries. The changes between the old watermark and that snapshot never arrive, so the index is not fresh for any timestamp in this [`Gap`].
+//! A source that has let go of its log rebuilds: it sends all its entries as of one snapshot, and
+//! this worker then removes the source's older entries. The changes between the old watermark and
+//! that snapshot never arrive, so the index is not fresh for any timestamp in this [`Gap`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,56 +47,93 @@ const MARK_PREFIX: &[u8] = b"index_mark/";
 const GAP_PREFIX: &[u8] = b"index_gap/";
 
 fn metadata_key(prefix: &[u8], storage: RelationId, (group, shard): Source) -> Bytes {
-    [prefix, &storage.0.to_be_bytes(), &group.0.to_be_bytes(), &shard.0.to_be_bytes()].concat().into()
+    [prefix, &storage.0.to_be_bytes(), &group.0.to_be_bytes(), &shard.0.to_be_bytes()]
+        .concat()
+        .into()
 }
 
 /// The records that store a watermark, and a gap if it has changed.
-pub(super) fn mark_records(storage: RelationId, source: Source, watermark: Timestamp, gap: Option<Gap>) -> Frame {
-    let values =
-        gap.map(|gap| (GAP_PREFIX, gap.encode())).into_iter().chain([(MARK_PREFIX, Bytes::copy_from_slice(&watermark.0.to_be_bytes()))]);
+pub(super) fn mark_records(
+    storage: RelationId,
+    source: Source,
+    watermark: Timestamp,
+    gap: Option<Gap>,
+) -> Frame {
+    let values = gap
+        .map(|gap| (GAP_PREFIX, gap.encode()))
+        .into_iter()
+        .chain([(MARK_PREFIX, Bytes::copy_from_slice(&watermark.0.to_be_bytes()))]);
     values
-        .map(|(prefix, value)| (MARKS_SHARD, Record::Metadata { key: metadata_key(prefix, storage, source), value: Some(value) }))
+        .map(|(prefix, value)| {
+            (
+                MARKS_SHARD,
+                Record::Metadata { key: metadata_key(prefix, storage, source), value: Some(value) },
+            )
+        })
         .collect()
 }
 
 /// Whether a partition of an index has moved, split or merged after that version.
 fn has_moved(state: &CatalogState, storage: RelationId, version: CatalogVersion) -> bool {
-    state.last_switch().0 > version && state.partition_map(storage).is_some_and(|map| map.has_moved_since(version))
+    state.last_switch().0 > version
+        && state.partition_map(storage).is_some_and(|map| map.has_moved_since(version))
 }
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::index_feed`].
-    pub(crate) async fn take_feed(self: &Arc<Self>, request: IndexFeedRequest) -> Result<Timestamp> {
+    pub(crate) async fn take_feed(
+        self: &Arc<Self>,
+        request: IndexFeedRequest,
+    ) -> Result<Timestamp> {
         self.state(request.catalog_version).await?;
         let held = Held::for_statement(&self.locks, 0);
-        let enter = || self.writers.enter(&self.cache, std::iter::once(request.storage), held.owner()).1;
+        let enter =
+            || self.writers.enter(&self.cache, std::iter::once(request.storage), held.owner()).1;
         let writing = self.enter_unsealed(request.storage, enter).await?;
         let state = self.cache.current();
         if has_moved(&state, request.storage, request.catalog_version) {
             return Err(WorkerError::StaleMap);
         }
-        let index =
-            state.index(request.index).filter(|index| index.storage == request.storage).ok_or(WorkerError::UnknownIndex(request.index))?;
+        let index = state
+            .index(request.index)
+            .filter(|index| index.storage == request.storage)
+            .ok_or(WorkerError::UnknownIndex(request.index))?;
         let turn = self.mark(index.storage, request.source).turn;
         let _turn = turn.lock().await;
         let mut mark = self.mark(index.storage, request.source);
         if mark.watermark != request.after {
             return Ok(mark.watermark);
         }
-        let (up_to, source, ends_rebuild) = (request.up_to.max(mark.watermark), request.source, request.ends_rebuild);
+        let (up_to, source, ends_rebuild) =
+            (request.up_to.max(mark.watermark), request.source, request.ends_rebuild);
         let mut frame = self.entries_frame(&state, &index, request)?;
         if ends_rebuild {
             self.remove_older_entries(&state, &index, source.0, up_to).await?;
             // Before its first watermark the index was not in use.
             if mark.watermark > Timestamp::MIN {
-                let from = if self.engine.oldest_snapshot() < mark.gap.to { mark.gap.from } else { mark.watermark };
+                let from = if self.engine.oldest_snapshot() < mark.gap.to {
+                    mark.gap.from
+                } else {
+                    mark.watermark
+                };
                 mark.gap = Gap { from, to: up_to };
             }
         }
         if ends_rebuild || !frame.is_empty() {
-            frame.extend(mark_records(index.storage, source, up_to, ends_rebuild.then_some(mark.gap)));
-            // A seal waits for the frame even if this call is dropped, and for the watermark in memory too.
-            self.pipeline.submit(Job::plain(frame).holding(Held::new(&self.locks, held.owner()), writing.again())).await?;
+            frame.extend(mark_records(
+                index.storage,
+                source,
+                up_to,
+                ends_rebuild.then_some(mark.gap),
+            ));
+            // A seal waits for the frame even if this call is dropped, and for the watermark in
+            // memory too.
+            self.pipeline
+                .submit(
+                    Job::plain(frame)
+                        .holding(Held::new(&self.locks, held.owner()), writing.again()),
+                )
+                .await?;
         }
         self.marks.known.lock().insert((index.storage, source), Mark { watermark: up_to, ..mark });
         self.marks.moved.send_replace(());
@@ -108,9 +149,14 @@ impl Core {
         snapshot: Timestamp,
     ) -> Result<()> {
         let table = state.table(index.table).ok_or(WorkerError::UnknownIndex(index.oid))?;
-        let (map, bounds) = state.partition_map(table.storage).zip(state.bounds(table.storage)).ok_or(WorkerError::StaleMap)?;
+        let (map, bounds) = state
+            .partition_map(table.storage)
+            .zip(state.bounds(table.storage))
+            .ok_or(WorkerError::StaleMap)?;
         // The snapshot lacks the rows that the source has got since.
-        if map.partitions.iter().any(|rows| rows.group == source && rows.arrival.is_some_and(|arrival| arrival.at > snapshot)) {
+        if map.partitions.iter().any(|rows| {
+            rows.group == source && rows.arrival.is_some_and(|arrival| arrival.at > snapshot)
+        }) {
             return Err(WorkerError::SnapshotTooOld);
         }
         for partition in self.owned(state, index.storage) {
@@ -119,13 +165,28 @@ impl Core {
                 let entries = self.rows(index.storage, &partition, lo, Timestamp::MAX).await?;
                 let mut changes = Vec::new();
                 for (key, version, entry) in entries.rows {
-                    if version < snapshot && map.partitions[bounds.route(stored_key(&entry)?)].group == source {
-                        changes.push(Change { relation: index.storage, key, value: None, before: None });
+                    if version < snapshot
+                        && map.partitions[bounds.route(stored_key(&entry)?)].group == source
+                    {
+                        changes.push(Change {
+                            relation: index.storage,
+                            key,
+                            value: None,
+                            before: None,
+                        });
                     }
                 }
                 if !changes.is_empty() {
                     // The frame with the watermark syncs it.
-                    self.pipeline.submit(Job::plain(vec![(partition.shard, Record::Write { at: snapshot, changes })]).buffered()).await?;
+                    self.pipeline
+                        .submit(
+                            Job::plain(vec![(
+                                partition.shard,
+                                Record::Write { at: snapshot, changes },
+                            )])
+                            .buffered(),
+                        )
+                        .await?;
                 }
                 from = entries.next;
             }
@@ -133,25 +194,41 @@ impl Core {
         Ok(())
     }
 
-    fn entries_frame(&self, state: &CatalogState, index: &Index, request: IndexFeedRequest) -> Result<Frame> {
+    fn entries_frame(
+        &self,
+        state: &CatalogState,
+        index: &Index,
+        request: IndexFeedRequest,
+    ) -> Result<Frame> {
         let mut checked = BTreeSet::new();
         let mut records: BTreeMap<(ShardId, Timestamp), Vec<Change>> = BTreeMap::new();
         for change in request.changes {
             if checked.insert(change.partition.id) {
                 self.check(state, index.storage, change.partition)?;
             }
-            let entry = Change { relation: index.storage, key: change.key, value: change.value, before: None };
+            let entry = Change {
+                relation: index.storage,
+                key: change.key,
+                value: change.value,
+                before: None,
+            };
             records.entry((change.partition.shard, change.at)).or_default().push(entry);
         }
-        Ok(records.into_iter().map(|((shard, at), changes)| (shard, Record::Write { at, changes })).collect())
+        Ok(records
+            .into_iter()
+            .map(|((shard, at), changes)| (shard, Record::Write { at, changes }))
+            .collect())
     }
 
     /// The watermark of an index and a source, read from disk the first time.
     pub(super) fn mark(&self, storage: RelationId, source: Source) -> Mark {
         let mut known = self.marks.known.lock();
         let mark = known.entry((storage, source)).or_insert_with(|| {
-            let stored = |prefix| self.engine.metadata(MARKS_SHARD, &metadata_key(prefix, storage, source));
-            let at = stored(MARK_PREFIX).and_then(|bytes| bytes.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes);
+            let stored =
+                |prefix| self.engine.metadata(MARKS_SHARD, &metadata_key(prefix, storage, source));
+            let at = stored(MARK_PREFIX)
+                .and_then(|bytes| bytes.as_ref().try_into().ok())
+                .map_or(0, u64::from_be_bytes);
             let gap = stored(GAP_PREFIX).and_then(|bytes| Gap::decode(&bytes)).unwrap_or_default();
             Mark { watermark: Timestamp(at), gap, turn: Turn::default() }
         });
@@ -181,10 +258,14 @@ impl Core {
                 if index.storage != storage || has_moved(&state, storage, version) {
                     return Ok(false);
                 }
-                let is_ready = |source| self.mark(storage, source).watermark >= at || vouched.borrow().contains(&source);
+                let is_ready = |source| {
+                    self.mark(storage, source).watermark >= at || vouched.borrow().contains(&source)
+                };
                 if self.sources(&state, &index).into_iter().all(is_ready) {
                     // A group whose rows have left may have fed this snapshot.
-                    let mut gaps = state.groups().map(|group| self.mark(storage, (group.id, SOURCE_SHARD)).gap);
+                    let mut gaps = state
+                        .groups()
+                        .map(|group| self.mark(storage, (group.id, SOURCE_SHARD)).gap);
                     return Ok(!gaps.any(|gap| gap.has(at, self.engine.oldest_snapshot())));
                 }
                 // Both senders outlive this loop.
@@ -198,23 +279,40 @@ impl Core {
         tokio::time::timeout(limit, fresh).await.unwrap_or(Ok(false))
     }
 
-    /// Ends the pauses of the feeds that have not reached a timestamp, unless they vouch for the keys. One that does not hear of it goes on by itself.
-    async fn hurry_sources(&self, index: Oid, at: Timestamp, keys: Option<Vec<Span>>, vouch: &watch::Sender<BTreeSet<Source>>) {
+    /// Ends the pauses of the feeds that have not reached a timestamp, unless they vouch for the
+    /// keys. One that does not hear of it goes on by itself.
+    async fn hurry_sources(
+        &self,
+        index: Oid,
+        at: Timestamp,
+        keys: Option<Vec<Span>>,
+        vouch: &watch::Sender<BTreeSet<Source>>,
+    ) {
         let state = self.cache.current();
         let Some(known) = state.index(index) else { return };
         let (storage, keys) = (known.storage, &keys);
-        let marks = self.sources(&state, &known).into_iter().map(|source| (source, self.mark(storage, source).watermark));
-        let hurried = marks.filter(|(_, after)| *after < at).map(|(source, after)| async move {
-            // Before its first watermark the index is not complete.
-            let unless = keys.clone().filter(|_| after > Timestamp::MIN).map(|keys| FeedProbe { index, after, at, keys });
-            if let UpkeepReply::Untouched(version) =
-                self.directory.leader(source.0)?.upkeep(UpkeepRequest::Hurry { storage, unless }).await?
-            {
-                self.state(version).await?;
-                vouch.send_modify(|vouched| _ = vouched.insert(source));
-            }
-            Ok::<_, WorkerError>(())
-        });
+        let marks = self
+            .sources(&state, &known)
+            .into_iter()
+            .map(|source| (source, self.mark(storage, source).watermark));
+        let hurried =
+            marks.filter(|(_, after)| *after < at).map(|(source, after)| async move {
+                // Before its first watermark the index is not complete.
+                let unless = keys
+                    .clone()
+                    .filter(|_| after > Timestamp::MIN)
+                    .map(|keys| FeedProbe { index, after, at, keys });
+                if let UpkeepReply::Untouched(version) = self
+                    .directory
+                    .leader(source.0)?
+                    .upkeep(UpkeepRequest::Hurry { storage, unless })
+                    .await?
+                {
+                    self.state(version).await?;
+                    vouch.send_modify(|vouched| _ = vouched.insert(source));
+                }
+                Ok::<_, WorkerError>(())
+            });
         join_all(hurried).await;
     }
 

@@ -1,4 +1,5 @@
-//! The watermarks of the asynchronous indexes that have entries at this worker, one for each index and source.
+//! The watermarks of the asynchronous indexes that have entries at this worker, one for each index
+//! and source.
 //!
 //! [`super::feed_target`] advances and stores them.
 
@@ -31,7 +32,8 @@ pub(super) struct Gap {
 }
 
 impl Gap {
-    /// Whether a reader that needs the commits up to `at` may be in it. None is once the oldest snapshot has passed it.
+    /// Whether a reader that needs the commits up to `at` may be in it. None is once the oldest
+    /// snapshot has passed it.
     pub(super) fn has(self, at: Timestamp, oldest: Timestamp) -> bool {
         self.from < at && at < self.to && oldest < self.to
     }
@@ -42,7 +44,10 @@ impl Gap {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (from, to) = bytes.split_first_chunk()?;
-        Some(Self { from: Timestamp(u64::from_be_bytes(*from)), to: Timestamp(u64::from_be_bytes(to.try_into().ok()?)) })
+        Some(Self {
+            from: Timestamp(u64::from_be_bytes(*from)),
+            to: Timestamp(u64::from_be_bytes(to.try_into().ok()?)),
+        })
     }
 }
 

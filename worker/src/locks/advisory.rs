@@ -1,9 +1,12 @@
-//! Advisory locks: they belong to sessions, not to transactions; the coordinator counts how often and for how long a session wants one.
+//! Advisory locks: they belong to sessions, not to transactions; the coordinator counts how often
+//! and for how long a session wants one.
 //!
-//! A session's locks go when its coordinator says that it has ended, or when the coordinator has not spoken of the session for
-//! [`SILENCE_MAX`]; a coordinator that cannot speak ends the session before that.
+//! A session's locks go when its coordinator says that it has ended, or when the coordinator has
+//! not spoken of the session for [`SILENCE_MAX`]; a coordinator that cannot speak ends the session
+//! before that.
 //!
-//! The locks are in memory only. After a restart or a failover the worker grants none until it has collected from the coordinators those that are held.
+//! The locks are in memory only. After a restart or a failover the worker grants none until it has
+//! collected from the coordinators those that are held.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -34,12 +37,17 @@ async fn locks_of(coordinator: &CoordinatorClient) -> Vec<SessionLock> {
 }
 
 impl Core {
-    /// Waits until the locks that sessions held before this worker started are theirs again. Every call about advisory locks begins with it.
-    /// One that grants nothing names the `sessions` that it is about, all of one coordinator, and waits only for the locks of that coordinator.
+    /// Waits until the locks that sessions held before this worker started are theirs again. Every
+    /// call about advisory locks begins with it. One that grants nothing names the `sessions` that
+    /// it is about, all of one coordinator, and waits only for the locks of that coordinator.
     pub(crate) async fn recover_advisory_locks(self: &Arc<Self>, sessions: &[i32]) {
-        self.advisory.collecting.call_once(|| _ = common::tasks::spawn("advisory_locks", Arc::clone(self).collect_advisory_locks()));
-        let is_enough =
-            |collected: &Collected| collected.is_complete || sessions.iter().any(|session| collected.sessions.contains(session));
+        self.advisory.collecting.call_once(|| {
+            _ = common::tasks::spawn("advisory_locks", Arc::clone(self).collect_advisory_locks())
+        });
+        let is_enough = |collected: &Collected| {
+            collected.is_complete
+                || sessions.iter().any(|session| collected.sessions.contains(session))
+        };
         // The sender is `self`: it cannot be gone.
         _ = self.advisory.collected.subscribe().wait_for(is_enough).await;
     }
@@ -47,9 +55,17 @@ impl Core {
     /// A coordinator that does not answer within [`SILENCE_MAX`] has ended its holders by then.
     async fn collect_advisory_locks(self: Arc<Self>) {
         let state = self.cache.current();
-        let coordinators = self.coordinators.clients(state.coordinators().map(|known| (known.name.as_str(), known.address.as_str())));
-        _ = tokio::time::timeout(SILENCE_MAX, join_all(coordinators.iter().map(|coordinator| self.collect_from(coordinator)))).await;
-        self.advisory.collected.send_replace(Collected { is_complete: true, sessions: HashSet::new() });
+        let coordinators = self.coordinators.clients(
+            state.coordinators().map(|known| (known.name.as_str(), known.address.as_str())),
+        );
+        _ = tokio::time::timeout(
+            SILENCE_MAX,
+            join_all(coordinators.iter().map(|coordinator| self.collect_from(coordinator))),
+        )
+        .await;
+        self.advisory
+            .collected
+            .send_replace(Collected { is_complete: true, sessions: HashSet::new() });
     }
 
     async fn collect_from(self: &Arc<Self>, coordinator: &CoordinatorClient) {
@@ -65,18 +81,28 @@ impl Core {
     }
 
     /// See [`rpc::worker_api::WorkerApi::advisory_lock`].
-    pub(crate) async fn advisory_lock(self: &Arc<Self>, key: AdvisoryKey, mode: LockMode, wait: LockWait) -> Result<bool> {
+    pub(crate) async fn advisory_lock(
+        self: &Arc<Self>,
+        key: AdvisoryKey,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<bool> {
         let owner = Owner::Session(wait.session);
         let mut held = Held::new(&self.locks, owner);
         match held.take(LockKey::Advisory(key), mode, wait).await {
             Ok(()) => {}
-            Err(WorkerError::LockNotAvailable(_)) if wait.limit == WaitLimit::No => return Ok(false),
+            Err(WorkerError::LockNotAvailable(_)) if wait.limit == WaitLimit::No => {
+                return Ok(false);
+            }
             Err(error) => return Err(error),
         }
         let now = self.clock.monotonic();
         let mut all = self.advisory.sessions.lock();
-        let locked =
-            all.entry(wait.session).or_insert_with(|| Locked { held: Held::new(&self.locks, owner), keys: HashSet::new(), heard: now });
+        let locked = all.entry(wait.session).or_insert_with(|| Locked {
+            held: Held::new(&self.locks, owner),
+            keys: HashSet::new(),
+            heard: now,
+        });
         locked.held.absorb(held);
         locked.keys.insert(key);
         locked.heard = now;

@@ -1,4 +1,5 @@
-//! The sessions that hold advisory locks at this worker, and when each was last heard of. [`super::advisory`] serves their requests.
+//! The sessions that hold advisory locks at this worker, and when each was last heard of.
+//! [`super::advisory`] serves their requests.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -62,7 +63,10 @@ impl Advisory {
     /// The sessions that were not spoken of for so long.
     pub(crate) fn silent(&self, now: Duration, limit: Duration) -> Vec<i32> {
         let all = self.sessions.lock();
-        all.iter().filter(|(_, locked)| now.saturating_sub(locked.heard) > limit).map(|(session, _)| *session).collect()
+        all.iter()
+            .filter(|(_, locked)| now.saturating_sub(locked.heard) > limit)
+            .map(|(session, _)| *session)
+            .collect()
     }
 
     /// Lets go of what sessions have that nobody speaks of, or that are `gone`.
@@ -71,10 +75,17 @@ impl Advisory {
             let silence = now.saturating_sub(locked.heard);
             silence > SILENCE_MAX || (silence > DOUBTFUL && gone.contains(session))
         };
-        let silent: Vec<Locked> =
-            self.sessions.lock().extract_if(|session, locked| is_silent(session, locked)).map(|(_, locked)| locked).collect();
+        let silent: Vec<Locked> = self
+            .sessions
+            .lock()
+            .extract_if(|session, locked| is_silent(session, locked))
+            .map(|(_, locked)| locked)
+            .collect();
         if !silent.is_empty() {
-            tracing::info!(sessions = silent.len(), "advisory locks go: the coordinator of their sessions is silent");
+            tracing::info!(
+                sessions = silent.len(),
+                "advisory locks go: the coordinator of their sessions is silent"
+            );
         }
     }
 }

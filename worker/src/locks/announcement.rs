@@ -1,4 +1,5 @@
-//! The guard that announces a LOCK TABLE, so that writers take table locks while it exists. See [`super::tables`].
+//! The guard that announces a LOCK TABLE, so that writers take table locks while it exists. See
+//! [`super::tables`].
 
 use std::sync::Arc;
 

@@ -1,12 +1,15 @@
 //! Deadlocks, over all workers.
 //!
-//! A session that waits for a lock is in the list of its worker, with those who are in its way ([`LockWaiter`]). When a wait has lasted for the
-//! session's `deadlock_timeout`, the worker where it waits asks all workers for their lists. A cycle through that session is looked at twice: a
-//! wait that ended between two workers' answers can make a cycle that never was, but not the same one again with the same tickets. Then one
-//! wait of the cycle is ended, wherever it is: the youngest transaction's, so that two workers that find a cycle at the same time choose the
-//! same victim, and the one that has done most goes on.
+//! A session that waits for a lock is in the list of its worker, with those who are in its way
+//! ([`LockWaiter`]). When a wait has lasted for the session's `deadlock_timeout`, the worker where
+//! it waits asks all workers for their lists. A cycle through that session is looked at twice: a
+//! wait that ended between two workers' answers can make a cycle that never was, but not the same
+//! one again with the same tickets. Then one wait of the cycle is ended, wherever it is: the
+//! youngest transaction's, so that two workers that find a cycle at the same time choose the same
+//! victim, and the one that has done most goes on.
 //!
-//! A session that waits at several workers at once needs all of these locks, so any cycle is a deadlock.
+//! A session that waits at several workers at once needs all of these locks, so any cycle is a
+//! deadlock.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -22,7 +25,8 @@ use crate::locks::{LockKey, Owner};
 
 /// Between the two looks at a cycle.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(20);
-/// A worker that does not answer in this time is left out: a session that waits there is found later.
+/// A worker that does not answer in this time is left out: a session that waits there is found
+/// later.
 const ASK_LIMIT: Duration = Duration::from_millis(500);
 
 /// A wait, and the worker where it is.
@@ -39,7 +43,8 @@ pub(crate) async fn watch(core: Arc<Core>, stop: CancellationToken) {
 
 async fn look(core: &Arc<Core>, due: &[WaitTicket]) {
     let first = all_waits(core).await;
-    let starts = first.iter().filter(|(group, wait)| *group == core.id && due.contains(&wait.ticket));
+    let starts =
+        first.iter().filter(|(group, wait)| *group == core.id && due.contains(&wait.ticket));
     let cycles = cycles(&first, starts.map(|(_, wait)| Session::of(wait.owner)));
     if cycles.is_empty() {
         return;
@@ -47,8 +52,14 @@ async fn look(core: &Arc<Core>, due: &[WaitTicket]) {
     tokio::time::sleep(CONFIRM_PAUSE).await;
     let second = all_waits(core).await;
     for cycle in cycles.into_iter().filter(|cycle| is_still_there(cycle, &second)) {
-        let Some((group, victim)) = cycle.iter().max_by_key(|(_, wait)| age(wait.owner)) else { continue };
-        tracing::info!(session = victim.owner.session, waiting = cycle.len(), "a deadlock is ended");
+        let Some((group, victim)) = cycle.iter().max_by_key(|(_, wait)| age(wait.owner)) else {
+            continue;
+        };
+        tracing::info!(
+            session = victim.owner.session,
+            waiting = cycle.len(),
+            "a deadlock is ended"
+        );
         let why = EndOfWait::Deadlock(describe(&cycle));
         if *group == core.id {
             core.locks.end_wait(victim.ticket, why);
@@ -67,7 +78,11 @@ async fn all_waits(core: &Arc<Core>) -> Vec<Wait> {
         let api: Result<Arc<dyn WorkerApi>, _> = core.directory.leader(id);
         async move {
             let waits = async { api?.lock_waits().await };
-            let waits = tokio::time::timeout(ASK_LIMIT, waits).await.ok().and_then(Result::ok).unwrap_or_default();
+            let waits = tokio::time::timeout(ASK_LIMIT, waits)
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or_default();
             waits.into_iter().map(|wait| (id, wait)).collect::<Vec<_>>()
         }
     });
@@ -179,7 +194,10 @@ fn describe(cycle: &[Wait]) -> String {
                 format!("{} on advisory lock [{high},{low},{kind}]", wait.mode.name())
             }
         };
-        format!("Process {} waits for {what}; blocked by process {}.", wait.owner.session, blocker.session)
+        format!(
+            "Process {} waits for {what}; blocked by process {}.",
+            wait.owner.session, blocker.session
+        )
     });
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -203,15 +221,19 @@ impl Core {
     pub(crate) fn lock_owner(&self, owner: Owner) -> LockOwner {
         match owner {
             Owner::Transaction(id) => {
-                let session = self.participants.get(id).map_or(0, |participant| participant.session());
+                let session =
+                    self.participants.get(id).map_or(0, |participant| participant.session());
                 LockOwner { session, transaction: Some(id) }
             }
-            Owner::Statement { session, .. } => LockOwner { session: session.cast_signed(), transaction: None },
+            Owner::Statement { session, .. } => {
+                LockOwner { session: session.cast_signed(), transaction: None }
+            }
             Owner::Session(session) => LockOwner { session, transaction: None },
         }
     }
 
-    /// The tables and advisory keys that are locked here; a table that is written counts as locked by its writers.
+    /// The tables and advisory keys that are locked here; a table that is written counts as locked
+    /// by its writers.
     pub(crate) fn held_locks(&self) -> Vec<HeldLock> {
         let keys = self.advisory.keys().into_iter().map(LockKey::Advisory);
         let tables = self.locks.strong_tables().into_iter().map(LockKey::Table);
@@ -222,9 +244,13 @@ impl Core {
                 .map(move |(owner, mode)| (owner, key.target(), mode))
         });
         let written =
-            self.writers.written().into_iter().map(|(owner, relation)| (owner, LockTarget::Table(relation), LockMode::RowExclusive));
-        let mut all: Vec<HeldLock> =
-            held.chain(written).map(|(owner, target, mode)| HeldLock { owner: self.lock_owner(owner), target, mode }).collect();
+            self.writers.written().into_iter().map(|(owner, relation)| {
+                (owner, LockTarget::Table(relation), LockMode::RowExclusive)
+            });
+        let mut all: Vec<HeldLock> = held
+            .chain(written)
+            .map(|(owner, target, mode)| HeldLock { owner: self.lock_owner(owner), target, mode })
+            .collect();
         all.sort_unstable_by_key(|lock| (lock.owner, lock.target, lock.mode));
         all.dedup();
         all
@@ -244,7 +270,10 @@ mod tests {
     fn wait(group: u32, ticket: WaitTicket, who: i32, blockers: &[i32]) -> Wait {
         let blockers = blockers.iter().map(|n| owner(*n)).collect();
         let (target, mode) = (LockTarget::Row(RelationId(1)), LockMode::ForUpdate);
-        (GroupId(group), LockWaiter { ticket, owner: owner(who), target, mode, waited_ms: 0, blockers })
+        (
+            GroupId(group),
+            LockWaiter { ticket, owner: owner(who), target, mode, waited_ms: 0, blockers },
+        )
     }
 
     fn sessions(cycle: &[Wait]) -> Vec<i32> {
@@ -253,7 +282,13 @@ mod tests {
 
     #[test]
     fn a_cycle_over_workers_is_found_and_a_queue_is_none() {
-        let waits = [wait(1, 1, 1, &[2]), wait(2, 1, 2, &[4, 3]), wait(3, 1, 3, &[1]), wait(3, 2, 5, &[3, 1]), wait(1, 9, 6, &[7])];
+        let waits = [
+            wait(1, 1, 1, &[2]),
+            wait(2, 1, 2, &[4, 3]),
+            wait(3, 1, 3, &[1]),
+            wait(3, 2, 5, &[3, 1]),
+            wait(1, 9, 6, &[7]),
+        ];
         let start = |n| std::iter::once(Session::Number(n));
         assert_eq!(sessions(&cycles(&waits, start(1))[0]), [1, 2, 3]);
         assert_eq!(sessions(&cycles(&waits, start(3))[0]), [3, 1, 2]);
@@ -271,8 +306,8 @@ mod tests {
         assert!(!is_still_there(&found[0], &later), "another wait is another ticket");
         assert_eq!(
             describe(&found[0]),
-            "Process 1 waits for ShareLock on transaction 2; blocked by process 2.\n\
-             Process 2 waits for ShareLock on transaction 1; blocked by process 1."
+            "Process 1 waits for ShareLock on transaction 2; blocked by process 2.\nProcess 2 \
+             waits for ShareLock on transaction 1; blocked by process 1."
         );
     }
 }

@@ -1,12 +1,16 @@
 //! One lock: who holds it, who waits for it. Pure: what happens is told by the answers.
 //!
-//! - A request is granted when its mode conflicts with no other holder's and, for tables and advisory keys, with nobody's who waits already: nobody
-//!   overtakes a queue that is in his way. Rows can be shared past those who wait, as in PostgreSQL: a transaction that references a row which somebody
-//!   else waits to delete would be in a deadlock otherwise, as soon as it has another row that the first holder wants.
-//! - Who holds the lock and wants a stronger mode waits before those who hold nothing: they wait for him anyway.
+//! - A request is granted when its mode conflicts with no other holder's and, for tables and
+//!   advisory keys, with nobody's who waits already: nobody overtakes a queue that is in his way.
+//!   Rows can be shared past those who wait, as in PostgreSQL: a transaction that references a row
+//!   which somebody else waits to delete would be in a deadlock otherwise, as soon as it has
+//!   another row that the first holder wants.
+//! - Who holds the lock and wants a stronger mode waits before those who hold nothing: they wait
+//!   for him anyway.
 //! - After each release the queue is gone through from its head, by the same rule.
 //!
-//! A lock with one holder and nobody who waits takes 24 bytes in the table: a transaction may hold millions of them.
+//! A lock with one holder and nobody who waits takes 24 bytes in the table: a transaction may hold
+//! millions of them.
 
 use std::collections::VecDeque;
 
@@ -43,7 +47,9 @@ enum OwnerKind {
 fn packed(owner: Owner) -> (OwnerKind, u64) {
     match owner {
         Owner::Transaction(id) => (OwnerKind::Transaction, id.0),
-        Owner::Statement { session, number } => (OwnerKind::Statement, u64::from(session) << 32 | u64::from(number)),
+        Owner::Statement { session, number } => {
+            (OwnerKind::Statement, u64::from(session) << 32 | u64::from(number))
+        }
         Owner::Session(session) => (OwnerKind::Session, u64::from(session.cast_unsigned())),
     }
 }
@@ -125,7 +131,9 @@ impl Entry {
     fn first(&self) -> Holder {
         let owner = match self.kind {
             OwnerKind::Transaction => Owner::Transaction(TransactionId(self.id)),
-            OwnerKind::Statement => Owner::Statement { session: (self.id >> 32) as u32, number: self.id as u32 },
+            OwnerKind::Statement => {
+                Owner::Statement { session: (self.id >> 32) as u32, number: self.id as u32 }
+            }
             OwnerKind::Session => Owner::Session((self.id as u32).cast_signed()),
         };
         Holder { owner, modes: self.modes }
@@ -137,7 +145,8 @@ impl Entry {
     }
 
     fn holders(&self) -> impl Iterator<Item = Holder> {
-        std::iter::once(self.first()).chain(self.more.iter().flat_map(|more| more.holders.iter().copied()))
+        std::iter::once(self.first())
+            .chain(self.more.iter().flat_map(|more| more.holders.iter().copied()))
     }
 
     /// Everybody who holds it, and how.
@@ -150,7 +159,9 @@ impl Entry {
     }
 
     fn modes_of(&self, owner: Owner) -> ModeSet {
-        self.holders().find(|holder| holder.owner == owner).map_or(ModeSet::EMPTY, |holder| holder.modes)
+        self.holders()
+            .find(|holder| holder.owner == owner)
+            .map_or(ModeSet::EMPTY, |holder| holder.modes)
     }
 
     fn is_free_for(&self, owner: Owner, mode: LockMode) -> bool {
@@ -163,7 +174,9 @@ impl Entry {
         if held.covers(mode) {
             return Request::Already;
         }
-        let in_queue = queues(mode) && held.is_empty() && self.waiters().any(|waiter| ModeSet::of(&[waiter.mode]).conflicts_with(mode));
+        let in_queue = queues(mode)
+            && held.is_empty()
+            && self.waiters().any(|waiter| ModeSet::of(&[waiter.mode]).conflicts_with(mode));
         if in_queue || !self.is_free_for(owner, mode) {
             return Request::Busy;
         }
@@ -174,7 +187,14 @@ impl Entry {
     fn grant(&mut self, owner: Owner, mode: LockMode) {
         let first = self.first();
         if first.owner == owner || first.modes.is_empty() {
-            self.set_first(Holder { owner, modes: if first.owner == owner { first.modes.with(mode) } else { ModeSet::of(&[mode]) } });
+            self.set_first(Holder {
+                owner,
+                modes: if first.owner == owner {
+                    first.modes.with(mode)
+                } else {
+                    ModeSet::of(&[mode])
+                },
+            });
             return;
         }
         let more = self.more.get_or_insert_default();
@@ -189,7 +209,11 @@ impl Entry {
         let holders: Vec<Owner> = self.holders().map(|holder| holder.owner).collect();
         let holds = |owner: &Owner| holders.contains(owner);
         let more = self.more.get_or_insert_default();
-        let at = if holds(&waiter.owner) { more.waiters.iter().take_while(|w| holds(&w.owner)).count() } else { more.waiters.len() };
+        let at = if holds(&waiter.owner) {
+            more.waiters.iter().take_while(|w| holds(&w.owner)).count()
+        } else {
+            more.waiters.len()
+        };
         more.waiters.insert(at, waiter);
     }
 
@@ -218,15 +242,22 @@ impl Entry {
         }
     }
 
-    /// Grants what has become free, from the head of the queue. Answers whether nobody holds the lock.
+    /// Grants what has become free, from the head of the queue. Answers whether nobody holds the
+    /// lock.
     fn wake(&mut self) -> bool {
         let (mut at, mut before) = (0, ModeSet::EMPTY);
         loop {
-            let Some((owner, mode)) = self.waiters().nth(at).map(|waiter| (waiter.owner, waiter.mode)) else { break };
+            let Some((owner, mode)) =
+                self.waiters().nth(at).map(|waiter| (waiter.owner, waiter.mode))
+            else {
+                break;
+            };
             if (queues(mode) && before.conflicts_with(mode)) || !self.is_free_for(owner, mode) {
                 before = before.with(mode);
                 // Beside or behind one that conflicts with everything nobody is granted.
-                if mode == LockMode::AccessExclusive || self.holders().any(|holder| holder.modes.contains(LockMode::ForUpdate)) {
+                if mode == LockMode::AccessExclusive
+                    || self.holders().any(|holder| holder.modes.contains(LockMode::ForUpdate))
+                {
                     break;
                 }
                 at += 1;
@@ -237,10 +268,13 @@ impl Entry {
             let Some(more) = &mut self.more else { break };
             let Some(waiter) = more.waiters.remove(at) else { break };
             more.granted.push(Granted { ticket: waiter.ticket, owner, before: held });
-            // A receiver that is gone is inside its drop, which comes for this lock next and gives back what was granted.
+            // A receiver that is gone is inside its drop, which comes for this lock next and gives
+            // back what was granted.
             let _gone = waiter.wake.send(Ok(()));
         }
-        self.more.take_if(|more| more.holders.is_empty() && more.waiters.is_empty() && more.granted.is_empty());
+        self.more.take_if(|more| {
+            more.holders.is_empty() && more.waiters.is_empty() && more.granted.is_empty()
+        });
         self.modes.is_empty()
     }
 
@@ -249,10 +283,13 @@ impl Entry {
         if let Some(more) = &mut self.more {
             more.granted.retain(|granted| granted.ticket != ticket);
         }
-        self.more.take_if(|more| more.holders.is_empty() && more.waiters.is_empty() && more.granted.is_empty());
+        self.more.take_if(|more| {
+            more.holders.is_empty() && more.waiters.is_empty() && more.granted.is_empty()
+        });
     }
 
-    /// Takes somebody out of the queue, or takes back what was granted meanwhile. Answers whether nobody holds the lock any more.
+    /// Takes somebody out of the queue, or takes back what was granted meanwhile. Answers whether
+    /// nobody holds the lock any more.
     pub(crate) fn leave(&mut self, ticket: WaitTicket) -> bool {
         let Some(more) = &mut self.more else { return false };
         match more.granted.iter().position(|granted| granted.ticket == ticket) {
@@ -268,20 +305,27 @@ impl Entry {
     /// Ends somebody's wait, unless it has been granted. Who waited finds itself out of the queue.
     pub(crate) fn refuse(&mut self, ticket: WaitTicket, why: EndOfWait) {
         let Some(more) = &mut self.more else { return };
-        let Some(at) = more.waiters.iter().position(|waiter| waiter.ticket == ticket) else { return };
+        let Some(at) = more.waiters.iter().position(|waiter| waiter.ticket == ticket) else {
+            return;
+        };
         if let Some(waiter) = more.waiters.remove(at) {
             let _gone = waiter.wake.send(Err(why));
         }
         self.wake();
     }
 
-    /// Who is in the way of somebody in the queue: holders, and those who come before, in a mode that conflicts. Of these, nobody before one
-    /// who waits for all of them itself.
+    /// Who is in the way of somebody in the queue: holders, and those who come before, in a mode
+    /// that conflicts. Of these, nobody before one who waits for all of them itself.
     pub(crate) fn blockers(&self, ticket: WaitTicket) -> Vec<Owner> {
         let Some(more) = &self.more else { return Vec::new() };
-        let Some(at) = more.waiters.iter().position(|waiter| waiter.ticket == ticket) else { return Vec::new() };
+        let Some(at) = more.waiters.iter().position(|waiter| waiter.ticket == ticket) else {
+            return Vec::new();
+        };
         let waiter = &more.waiters[at];
-        let holders = self.holders().filter(|holder| holder.modes.conflicts_with(waiter.mode)).map(|holder| holder.owner);
+        let holders = self
+            .holders()
+            .filter(|holder| holder.modes.conflicts_with(waiter.mode))
+            .map(|holder| holder.owner);
         let mut before = Vec::new();
         for earlier in more.waiters.range(..at).rev().take_while(|_| queues(waiter.mode)) {
             if earlier.mode.conflicts().contains(waiter.mode) {
@@ -294,7 +338,8 @@ impl Entry {
         holders.chain(before).filter(|owner| *owner != waiter.owner).collect()
     }
 
-    /// Leaves an owner nothing but `keep` of what it holds. Answers whether nobody holds the lock any more.
+    /// Leaves an owner nothing but `keep` of what it holds. Answers whether nobody holds the lock
+    /// any more.
     pub(crate) fn reduce(&mut self, owner: Owner, keep: ModeSet) -> bool {
         if !self.modes_of(owner).is_empty() {
             self.set_modes(owner, keep);

@@ -1,7 +1,8 @@
 //! One part of the table of locks.
 //!
-//! A lock takes 33 bytes. A transaction that changes ten million rows holds as many locks, nearly all of them alone and in one mode: these are kept as
-//! a set of ids, a crowd, of 9 bytes each. A lock leaves its crowd as soon as somebody else asks for it.
+//! A lock takes 33 bytes. A transaction that changes ten million rows holds as many locks, nearly
+//! all of them alone and in one mode: these are kept as a set of ids, a crowd, of 9 bytes each. A
+//! lock leaves its crowd as soon as somebody else asks for it.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -10,11 +11,13 @@ use rpc::locks::{LockMode, ModeSet, WaitTicket};
 
 use super::entry::{Entry, Owner, Request};
 
-/// Owners whose locks are crowds, at most: each lock that is asked for is looked for in all of them.
+/// Owners whose locks are crowds, at most: each lock that is asked for is looked for in all of
+/// them.
 const CROWDS_MAX: usize = 8;
 
-/// Stands for a key in the table: its hash. A transaction may lock millions of rows, and keys would take several times the memory. Two keys of
-/// one hash (there are 2^64) are one lock: who wants the second waits for the first, and nothing else goes wrong.
+/// Stands for a key in the table: its hash. A transaction may lock millions of rows, and keys would
+/// take several times the memory. Two keys of one hash (there are 2^64) are one lock: who wants the
+/// second waits for the first, and nothing else goes wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct LockId(pub(super) u64);
 
@@ -92,7 +95,9 @@ impl Shard {
 
     /// Takes the lock if nobody is in the way.
     pub(super) fn request(&mut self, id: LockId, owner: Owner, mode: LockMode) -> Request {
-        let is_covered = |crowd: &Crowd| crowd.owner == owner && crowd.modes.covers(mode) && crowd.ids.contains(&id);
+        let is_covered = |crowd: &Crowd| {
+            crowd.owner == owner && crowd.modes.covers(mode) && crowd.ids.contains(&id)
+        };
         if self.crowds.iter().any(is_covered) {
             return Request::Already;
         }
@@ -135,15 +140,19 @@ impl Shard {
 
     /// Puts a lock in its owner's crowd, if nobody else has to do with it.
     pub(super) fn crowd(&mut self, id: LockId, owner: Owner) {
-        let Some(modes) = self.entries.get(&id).and_then(|entry| entry.held_alone_by(owner)) else { return };
-        let at = match self.crowds.iter().position(|crowd| crowd.owner == owner && crowd.modes == modes) {
-            Some(at) => at,
-            None if self.crowds.len() < CROWDS_MAX => {
-                self.crowds.push(Crowd { owner, modes, ids: HashSet::default() });
-                self.crowds.len() - 1
-            }
-            None => return,
+        let Some(modes) = self.entries.get(&id).and_then(|entry| entry.held_alone_by(owner)) else {
+            return;
         };
+        let at =
+            match self.crowds.iter().position(|crowd| crowd.owner == owner && crowd.modes == modes)
+            {
+                Some(at) => at,
+                None if self.crowds.len() < CROWDS_MAX => {
+                    self.crowds.push(Crowd { owner, modes, ids: HashSet::default() });
+                    self.crowds.len() - 1
+                }
+                None => return,
+            };
         self.entries.remove(&id);
         self.crowds[at].ids.insert(id);
     }

@@ -1,16 +1,21 @@
 //! LOCK TABLE. Ordinary statements pay nothing for it while nobody uses it.
 //!
-//! A table is locked at each worker that has partitions of it, one worker after the other. Only the modes that LOCK TABLE asks for are in the
-//! lock table; that somebody writes the table is known from [`crate::locks::writers`] already. So at one worker:
+//! A table is locked at each worker that has partitions of it, one worker after the other. Only the
+//! modes that LOCK TABLE asks for are in the lock table; that somebody writes the table is known
+//! from [`crate::locks::writers`] already. So at one worker:
 //!
-//! 1. Who locks the table announces it ([`super::LockTable::announce_table`]). From now on every writer, and everybody who locks rows, takes ROW
-//!    EXCLUSIVE or ROW SHARE on the table too ([`Core::enter_table`]), and so waits in the same queue as everybody else.
+//! 1. Who locks the table announces it ([`super::LockTable::announce_table`]). From now on every
+//!    writer, and everybody who locks rows, takes ROW EXCLUSIVE or ROW SHARE on the table too
+//!    ([`Core::enter_table`]), and so waits in the same queue as everybody else.
 //! 2. It takes its mode in the lock table.
-//! 3. A mode that no writer may be beside waits for the writers that were there before the announcement; they are entered before they look
-//!    for announcements, so that one of both sees the other.
+//! 3. A mode that no writer may be beside waits for the writers that were there before the
+//!    announcement; they are entered before they look for announcements, so that one of both sees
+//!    the other.
 //!
-//! Readers hold nothing: with versions of rows they disturb nobody, and who locks a table does not wait for those that have begun. LOCK TABLE in the mode
-//! ACCESS EXCLUSIVE keeps later ones out ([`Core::enter_to_read`]): they wait in the same queue, and then begin again, to see what was done meanwhile.
+//! Readers hold nothing: with versions of rows they disturb nobody, and who locks a table does not
+//! wait for those that have begun. LOCK TABLE in the mode ACCESS EXCLUSIVE keeps later ones out
+//! ([`Core::enter_to_read`]): they wait in the same queue, and then begin again, to see what was
+//! done meanwhile.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,20 +37,28 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::lock_table`].
     pub(crate) async fn lock_table(self: &Arc<Self>, request: LockTableRequest) -> Result<()> {
         let state = self.state(request.catalog_version).await?;
-        let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        let (participant, _turn) =
+            self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
         let owner = Owner::Transaction(request.transaction);
         let announce = || AnnouncedTable::new(&self.locks, request.relation, request.stops_readers);
         let announced = self.enter_unsealed(request.relation, announce).await?;
         // The sender does not know all the groups that it must ask.
-        if self.cache.current().partition_map(request.relation).is_some_and(|map| map.has_moved_since(request.catalog_version)) {
+        if self
+            .cache
+            .current()
+            .partition_map(request.relation)
+            .is_some_and(|map| map.has_moved_since(request.catalog_version))
+        {
             return Err(WorkerError::StaleMap);
         }
         let before = self.writers.next_number();
         let mut held = Held::new(&self.locks, owner);
         let locked = unless_aborted(&participant, async {
             let key = LockKey::Table(request.relation);
-            if request.wait.limit != WaitLimit::No || !self.take_now(&mut held, &key, request.mode).await? {
+            if request.wait.limit != WaitLimit::No
+                || !self.take_now(&mut held, &key, request.mode).await?
+            {
                 held.take(key, request.mode, request.wait).await?;
             }
             if request.mode.conflicts().contains(LockMode::RowExclusive) {
@@ -56,15 +69,24 @@ impl Core {
         locked.await.map_err(|error| error.naming_relation(&state))?;
         participant.keep(request.stage, held);
         participant.keep_table(request.stage, announced);
-        participant.with_explicit_locks(|locks| locks.add_table(request.stage, request.relation, request.mode, request.stops_readers));
+        participant.with_explicit_locks(|locks| {
+            locks.add_table(request.stage, request.relation, request.mode, request.stops_readers)
+        });
         Ok(())
     }
 
     /// Waits until nobody else writes the table who began before it was announced.
-    async fn wait_for_writers(&self, owner: Owner, before: u64, request: LockTableRequest) -> Result<()> {
+    async fn wait_for_writers(
+        &self,
+        owner: Owner,
+        before: u64,
+        request: LockTableRequest,
+    ) -> Result<()> {
         let mut wait = None;
         let limit = match request.wait.limit {
-            WaitLimit::Millis(limit) => Some(Instant::now() + Duration::from_millis(u64::from(limit))),
+            WaitLimit::Millis(limit) => {
+                Some(Instant::now() + Duration::from_millis(u64::from(limit)))
+            }
             WaitLimit::Forever | WaitLimit::No | WaitLimit::Skip => None,
         };
         loop {
@@ -82,7 +104,9 @@ impl Core {
                 return Err(WorkerError::LockNotAvailable(LockTarget::Table(request.relation)));
             }
             let target = LockTarget::Table(request.relation);
-            let noted = wait.get_or_insert_with(|| self.locks.note_wait(owner, target, request.mode, request.wait));
+            let noted = wait.get_or_insert_with(|| {
+                self.locks.note_wait(owner, target, request.mode, request.wait)
+            });
             noted.set_blockers(present);
             let too_late = async {
                 match limit {
@@ -101,18 +125,34 @@ impl Core {
         }
     }
 
-    /// Takes what a statement holds of the tables that it writes or locks rows of, where somebody has announced to lock them.
-    pub(crate) async fn enter_table(&self, relation: RelationId, mode: LockMode, held: &mut Held, wait: LockWait) -> Result<()> {
+    /// Takes what a statement holds of the tables that it writes or locks rows of, where somebody
+    /// has announced to lock them.
+    pub(crate) async fn enter_table(
+        &self,
+        relation: RelationId,
+        mode: LockMode,
+        held: &mut Held,
+        wait: LockWait,
+    ) -> Result<()> {
         if !self.must_enter_table(relation, held.owner()) {
             return Ok(());
         }
         // SKIP LOCKED and NOWAIT are about rows.
-        let wait = if matches!(wait.limit, WaitLimit::No | WaitLimit::Skip) { wait.with_limit(WaitLimit::Forever) } else { wait };
+        let wait = if matches!(wait.limit, WaitLimit::No | WaitLimit::Skip) {
+            wait.with_limit(WaitLimit::Forever)
+        } else {
+            wait
+        };
         held.take(LockKey::Table(relation), mode, wait).await
     }
 
-    /// Waits for whoever keeps readers from a table. A snapshot from before that may be too old for what the reader expects to see.
-    pub(crate) async fn enter_to_read(&self, relation: RelationId, context: &ReadContext) -> Result<()> {
+    /// Waits for whoever keeps readers from a table. A snapshot from before that may be too old for
+    /// what the reader expects to see.
+    pub(crate) async fn enter_to_read(
+        &self,
+        relation: RelationId,
+        context: &ReadContext,
+    ) -> Result<()> {
         if !self.locks.is_table_closed(relation) {
             return Ok(());
         }
@@ -124,16 +164,20 @@ impl Core {
         if held.take_free(&key, LockMode::AccessShare) {
             return Ok(());
         }
-        held.take(key, LockMode::AccessShare, context.wait).await.map_err(|error| error.naming_relation(&self.cache.current()))?;
+        held.take(key, LockMode::AccessShare, context.wait)
+            .await
+            .map_err(|error| error.naming_relation(&self.cache.current()))?;
         if matches!(context.at, ReadAt::Snapshot(_)) { Err(WorkerError::StaleMap) } else { Ok(()) }
     }
 
-    /// Whether a writer must take the table's lock: not one who has written the table before it was announced, for whom the other waits.
+    /// Whether a writer must take the table's lock: not one who has written the table before it was
+    /// announced, for whom the other waits.
     fn must_enter_table(&self, relation: RelationId, owner: Owner) -> bool {
         self.locks.is_table_announced(relation) && !self.writers.is_present(relation, owner)
     }
 
-    /// Enters a writer of these partitions, if they are this worker's, and into the queues of tables that somebody locks.
+    /// Enters a writer of these partitions, if they are this worker's, and into the queues of
+    /// tables that somebody locks.
     pub(crate) async fn admit_writes(
         &self,
         version: CatalogVersion,
@@ -150,11 +194,18 @@ impl Core {
             }
             let owner = held.owner();
             let was_present = |relation| self.writers.is_present(relation, owner);
-            let fresh: Vec<RelationId> = writes.iter().map(|part| part.relation).filter(|relation| !was_present(*relation)).collect();
-            let (state, writing) = self.writers.enter(&self.cache, writes.iter().map(|part| part.relation), owner);
-            // Announced between the look and the entering: once more, or each would wait for the other.
+            let fresh: Vec<RelationId> = writes
+                .iter()
+                .map(|part| part.relation)
+                .filter(|relation| !was_present(*relation))
+                .collect();
+            let (state, writing) =
+                self.writers.enter(&self.cache, writes.iter().map(|part| part.relation), owner);
+            // Announced between the look and the entering: once more, or each would wait for the
+            // other.
             let is_late = |relation: &RelationId| {
-                self.locks.is_table_announced(*relation) && !held.holds(&LockKey::Table(*relation), LockMode::RowExclusive)
+                self.locks.is_table_announced(*relation)
+                    && !held.holds(&LockKey::Table(*relation), LockMode::RowExclusive)
             };
             if fresh.iter().any(is_late) {
                 continue;

@@ -185,8 +185,11 @@ async fn an_upgrade_goes_before_those_who_hold_nothing_and_is_given_back_alone()
 async fn going_back_leaves_what_was_held_before() {
     let table = LockTable::new();
     let mut all = Held::new(&table, owner(1));
-    let modes = |n| table.holders(&key(n)).first().map(|(_, modes)| modes.modes().collect::<Vec<_>>());
-    for (stage, n, mode) in [(1, 0, LockMode::ForShare), (2, 1, UPDATE), (4, 0, UPDATE), (4, 2, UPDATE), (5, 1, UPDATE)] {
+    let modes =
+        |n| table.holders(&key(n)).first().map(|(_, modes)| modes.modes().collect::<Vec<_>>());
+    for (stage, n, mode) in
+        [(1, 0, LockMode::ForShare), (2, 1, UPDATE), (4, 0, UPDATE), (4, 2, UPDATE), (5, 1, UPDATE)]
+    {
         let mut held = Held::new(&table, owner(1));
         held.take(key(n), mode, LockWait::NO).await.unwrap();
         all.absorb_in(stage, held);
@@ -194,7 +197,10 @@ async fn going_back_leaves_what_was_held_before() {
     all.go_back(5);
     assert_eq!(table.len(), 3);
     all.go_back(3);
-    assert_eq!((modes(0), modes(1), modes(2)), (Some(vec![LockMode::ForShare]), Some(vec![UPDATE]), None));
+    assert_eq!(
+        (modes(0), modes(1), modes(2)),
+        (Some(vec![LockMode::ForShare]), Some(vec![UPDATE]), None)
+    );
     all.go_back(0);
     assert_eq!(table.len(), 0);
 }
@@ -209,7 +215,10 @@ async fn a_wait_is_ended_from_outside() {
     tokio::pin!(waiting);
     assert!(futures::poll!(waiting.as_mut()).is_pending());
     let seen = table.seen_waits();
-    assert_eq!((seen.len(), seen[0].owner, seen[0].blockers.as_slice()), (1, owner(2), [owner(1)].as_slice()));
+    assert_eq!(
+        (seen.len(), seen[0].owner, seen[0].blockers.as_slice()),
+        (1, owner(2), [owner(1)].as_slice())
+    );
     table.end_wait(seen[0].ticket, EndOfWait::Deadlock("x".to_owned()));
     assert!(matches!(waiting.await, Err(WorkerError::Deadlock { detail }) if detail == "x"));
     assert!(table.seen_waits().is_empty());

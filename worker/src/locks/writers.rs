@@ -1,8 +1,9 @@
-//! Which writers are at work, and with which catalog state: whoever begins something that every writer must know of (an index) waits for those
-//! that began before. An index build also learns here whether anybody has written its table ([`Watch`]).
+//! Which writers are at work, and with which catalog state: whoever begins something that every
+//! writer must know of (an index) waits for those that began before. An index build also learns
+//! here whether anybody has written its table ([`Watch`]).
 //!
-//! Invariant: a writer is entered in the same moment in which it loads its catalog state, so that a barrier set after a state has arrived sees
-//! every writer that works with an older one.
+//! Invariant: a writer is entered in the same moment in which it loads its catalog state, so that a
+//! barrier set after a state has arrived sees every writer that works with an older one.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -33,7 +34,8 @@ struct Active {
 enum Work {
     Rows,
     Entries,
-    /// Entries of rows that are not locked, because nobody was at work on the table. Who comes now waits.
+    /// Entries of rows that are not locked, because nobody was at work on the table. Who comes now
+    /// waits.
     UnlockedEntries,
 }
 
@@ -74,10 +76,17 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    /// Waits until no index build counts on its rows staying as they are: for one chunk of that, at most.
+    /// Waits until no index build counts on its rows staying as they are: for one chunk of that, at
+    /// most.
     pub(crate) async fn wait_for_builds(&self, limit: Duration) -> Result<()> {
-        let is_in_the_way = |_, active: &Active| active.work == Work::UnlockedEntries && self.relations.contains(&active.relations[0]);
-        if self.may_wait { Box::pin(self.writers.wait_until_gone(limit, is_in_the_way)).await } else { Ok(()) }
+        let is_in_the_way = |_, active: &Active| {
+            active.work == Work::UnlockedEntries && self.relations.contains(&active.relations[0])
+        };
+        if self.may_wait {
+            Box::pin(self.writers.wait_until_gone(limit, is_in_the_way)).await
+        } else {
+            Ok(())
+        }
     }
 
     /// What it writes.
@@ -87,13 +96,24 @@ impl Writing {
 
     /// One more of the same, which is waited for as this one is.
     pub(crate) fn again(&self) -> Self {
-        self.writers.entered.lock().active.entry(self.number).and_modify(|active| active.guards += 1);
-        Self { writers: Arc::clone(&self.writers), number: self.number, relations: self.relations.clone(), may_wait: self.may_wait }
+        self.writers
+            .entered
+            .lock()
+            .active
+            .entry(self.number)
+            .and_modify(|active| active.guards += 1);
+        Self {
+            writers: Arc::clone(&self.writers),
+            number: self.number,
+            relations: self.relations.clone(),
+            may_wait: self.may_wait,
+        }
     }
 
     /// Whether keeping this one makes keeping `later` needless.
     pub(crate) fn covers(&self, later: &Self) -> bool {
-        self.number < later.number && later.relations.iter().all(|relation| self.relations.contains(relation))
+        self.number < later.number
+            && later.relations.iter().all(|relation| self.relations.contains(relation))
     }
 }
 
@@ -116,11 +136,15 @@ impl Writers {
             seen => seen.is_some(),
         });
         let state = cache.current();
-        let writing = self.add(&mut entered, Active { version: state.version(), owner, relations, guards: 1, work: Work::Rows });
+        let writing = self.add(
+            &mut entered,
+            Active { version: state.version(), owner, relations, guards: 1, work: Work::Rows },
+        );
         (state, writing)
     }
 
-    /// Enters somebody who writes only index entries of a table. Answers true if the watch has seen nobody: writers then wait, and no row needs a lock.
+    /// Enters somebody who writes only index entries of a table. Answers true if the watch has seen
+    /// nobody: writers then wait, and no row needs a lock.
     pub(crate) fn enter_to_index(
         self: &Arc<Self>,
         cache: &CatalogCache,
@@ -132,13 +156,28 @@ impl Writers {
         let is_alone = watch.is_some_and(|watch| !watch.has_seen_writers());
         entered.unlocked += usize::from(is_alone);
         let work = if is_alone { Work::UnlockedEntries } else { Work::Entries };
-        (self.add(&mut entered, Active { version: cache.current().version(), owner, relations: vec![table], guards: 1, work }), is_alone)
+        (
+            self.add(
+                &mut entered,
+                Active {
+                    version: cache.current().version(),
+                    owner,
+                    relations: vec![table],
+                    guards: 1,
+                    work,
+                },
+            ),
+            is_alone,
+        )
     }
 
     /// Begins to watch a relation. Those who write it now count as seen.
     pub(crate) fn watch(&self, relation: RelationId) -> Watch {
         let mut entered = self.entered.lock();
-        let is_written = entered.active.values().any(|active| active.work == Work::Rows && active.relations.contains(&relation));
+        let is_written = entered
+            .active
+            .values()
+            .any(|active| active.work == Work::Rows && active.relations.contains(&relation));
         let seen = Arc::new(AtomicBool::new(is_written));
         entered.watches.retain(|(_, seen)| seen.strong_count() > 0);
         entered.watches.push((relation, Arc::downgrade(&seen)));
@@ -153,14 +192,29 @@ impl Writers {
     }
 
     /// Waits until nobody writes `relation` who entered with a state before `version`.
-    pub(crate) async fn wait_for_version(&self, relation: RelationId, version: CatalogVersion, limit: Duration) -> Result<()> {
-        self.wait_until_gone(limit, |_, active| active.version < version && active.relations.contains(&relation)).await
+    pub(crate) async fn wait_for_version(
+        &self,
+        relation: RelationId,
+        version: CatalogVersion,
+        limit: Duration,
+    ) -> Result<()> {
+        self.wait_until_gone(limit, |_, active| {
+            active.version < version && active.relations.contains(&relation)
+        })
+        .await
     }
 
     /// Waits until all who write `relation` now have ended.
-    pub(crate) async fn wait_for_present(&self, relation: RelationId, limit: Duration) -> Result<()> {
+    pub(crate) async fn wait_for_present(
+        &self,
+        relation: RelationId,
+        limit: Duration,
+    ) -> Result<()> {
         let next = self.entered.lock().next;
-        self.wait_until_gone(limit, |number, active| number < next && active.relations.contains(&relation)).await
+        self.wait_until_gone(limit, |number, active| {
+            number < next && active.relations.contains(&relation)
+        })
+        .await
     }
 
     /// The number that the next writer gets.
@@ -171,19 +225,29 @@ impl Writers {
     /// Who else writes `relation` now and has a number below `next`.
     pub(crate) fn present(&self, relation: RelationId, next: u64, own: Owner) -> Vec<Owner> {
         let entered = self.entered.lock();
-        let present = entered.active.range(..next).filter(|(_, active)| active.owner != own && active.relations.contains(&relation));
+        let present = entered
+            .active
+            .range(..next)
+            .filter(|(_, active)| active.owner != own && active.relations.contains(&relation));
         present.map(|(_, active)| active.owner).collect()
     }
 
-    /// Whether a statement without a transaction writes `relation` now, and has a number below `next`.
+    /// Whether a statement without a transaction writes `relation` now, and has a number below
+    /// `next`.
     pub(crate) fn has_statement(&self, relation: RelationId, next: u64) -> bool {
-        let is_it = |active: &Active| !matches!(active.owner, Owner::Transaction(_)) && active.relations.contains(&relation);
+        let is_it = |active: &Active| {
+            !matches!(active.owner, Owner::Transaction(_)) && active.relations.contains(&relation)
+        };
         self.entered.lock().active.range(..next).any(|(_, active)| is_it(active))
     }
 
     /// Whether somebody writes `relation` already.
     pub(crate) fn is_present(&self, relation: RelationId, owner: Owner) -> bool {
-        self.entered.lock().active.values().any(|active| active.owner == owner && active.relations.contains(&relation))
+        self.entered
+            .lock()
+            .active
+            .values()
+            .any(|active| active.owner == owner && active.relations.contains(&relation))
     }
 
     /// Comes back when a writer has left.
@@ -194,16 +258,30 @@ impl Writers {
     /// Who writes what.
     pub(crate) fn written(&self) -> Vec<(Owner, RelationId)> {
         let entered = self.entered.lock();
-        entered.active.values().flat_map(|active| active.relations.iter().map(|relation| (active.owner, *relation))).collect()
+        entered
+            .active
+            .values()
+            .flat_map(|active| active.relations.iter().map(|relation| (active.owner, *relation)))
+            .collect()
     }
 
-    async fn wait_until_gone(&self, limit: Duration, is_awaited: impl Fn(u64, &Active) -> bool) -> Result<()> {
+    async fn wait_until_gone(
+        &self,
+        limit: Duration,
+        is_awaited: impl Fn(u64, &Active) -> bool,
+    ) -> Result<()> {
         let gone = async {
             loop {
                 let left = self.left.notified();
                 tokio::pin!(left);
                 left.as_mut().enable();
-                if !self.entered.lock().active.iter().any(|(number, active)| is_awaited(*number, active)) {
+                if !self
+                    .entered
+                    .lock()
+                    .active
+                    .iter()
+                    .any(|(number, active)| is_awaited(*number, active))
+                {
                     return;
                 }
                 left.await;

@@ -1,4 +1,5 @@
-//! Fragments: the part of a plan that runs beside the partitions that it reads. Its scans check that these are still this worker's.
+//! Fragments: the part of a plan that runs beside the partitions that it reads. Its scans check
+//! that these are still this worker's.
 
 use std::sync::Arc;
 
@@ -10,7 +11,10 @@ use crate::read::scan::StorageScan;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::fragment`].
-    pub(crate) async fn fragment(self: &Arc<Self>, request: FragmentRequest) -> Result<BatchStream> {
+    pub(crate) async fn fragment(
+        self: &Arc<Self>,
+        request: FragmentRequest,
+    ) -> Result<BatchStream> {
         self.state(request.context.catalog_version).await?;
         // Its snapshot is older than any later seal.
         self.pass_gates(|gate| gate.is_complete).await?;

@@ -1,11 +1,14 @@
 //! Point reads and short scans.
 //!
-//! Every read is at a timestamp, so it sees each commit whole or not at all. It first waits until the commits at or below that are applied
-//! ([`Core::settle`]); one that meets a transaction that is prepared and not decided waits for its outcome and goes on.
+//! Every read is at a timestamp, so it sees each commit whole or not at all. It first waits until
+//! the commits at or below that are applied ([`Core::settle`]); one that meets a transaction that
+//! is prepared and not decided waits for its outcome and goes on.
 //!
-//! A read of the newest state asks no oracle. It reads at the highest timestamp that has become visible at this worker, which never decreases
-//! and is below a commit that is still being applied. A prepared transaction may already be acknowledged, or visible at another worker, with a
-//! higher commit timestamp: a read that meets one, or is overtaken by a decision, begins again. After [`NEWEST_ATTEMPTS`] it takes a snapshot.
+//! A read of the newest state asks no oracle. It reads at the highest timestamp that has become
+//! visible at this worker, which never decreases and is below a commit that is still being applied.
+//! A prepared transaction may already be acknowledged, or visible at another worker, with a higher
+//! commit timestamp: a read that meets one, or is overtaken by a decision, begins again. After
+//! [`NEWEST_ATTEMPTS`] it takes a snapshot.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -13,7 +16,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::{OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::{KeyRange, successor};
-use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockRequest, RangeRequest, RangeResponse, ReadAt};
+use rpc::worker_api::{
+    FoundRow, GetRequest, LockMode, LockRequest, RangeRequest, RangeResponse, ReadAt,
+};
 use storage::{Engine, ReadOutcome, ScanEnd, ScanRange};
 
 use crate::core::{Core, OwnedPartition, is_local_index};
@@ -28,7 +33,8 @@ const INLINE_ROWS: usize = 256;
 const RANGE_ROWS_MAX: usize = 65_536;
 /// Nor more bytes, but for its last row.
 const RANGE_BYTES_MAX: usize = 1 << 20;
-/// How often a read of the newest state begins before it asks the oracle for a snapshot, which nothing overtakes.
+/// How often a read of the newest state begins before it asks the oracle for a snapshot, which
+/// nothing overtakes.
 const NEWEST_ATTEMPTS: u32 = 3;
 
 /// A read that a prepared transaction can interrupt.
@@ -43,24 +49,43 @@ pub(super) trait Reader: Send + 'static {
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::get`].
-    pub(crate) async fn get(self: &Arc<Self>, request: GetRequest) -> Result<Vec<Option<FoundRow>>> {
+    pub(crate) async fn get(
+        self: &Arc<Self>,
+        request: GetRequest,
+    ) -> Result<Vec<Option<FoundRow>>> {
         let GetRequest { relation, partition, keys, .. } = &request;
-        self.activity.read(self.clock.as_ref(), (*relation, partition.id), keys.len(), |at| Touched::row(&keys[at], 0));
+        self.activity.read(self.clock.as_ref(), (*relation, partition.id), keys.len(), |at| {
+            Touched::row(&keys[at], 0)
+        });
         self.get_uncounted(request).await
     }
 
     /// The same without counting as load.
-    pub(crate) async fn get_uncounted(self: &Arc<Self>, request: GetRequest) -> Result<Vec<Option<FoundRow>>> {
+    pub(crate) async fn get_uncounted(
+        self: &Arc<Self>,
+        request: GetRequest,
+    ) -> Result<Vec<Option<FoundRow>>> {
         let GetRequest { context, relation, partition, keys } = request;
         self.admit_reads(&context, relation, partition).await?;
-        let reader = self.run(relation, context.at, KeyReader::new(partition.shard, relation, context.own, keys)).await?;
+        let reader = self
+            .run(relation, context.at, KeyReader::new(partition.shard, relation, context.own, keys))
+            .await?;
         self.require_known(&context)?;
         Ok(reader.rows)
     }
 
     /// The newest rows of those keys of a request that it has locked.
-    pub(crate) async fn get_locked(self: &Arc<Self>, request: &LockRequest, keys: Vec<Bytes>) -> Result<Vec<Option<FoundRow>>> {
-        let reader = KeyReader::new(request.partition.shard, request.relation, Some(OwnWrites::all(request.transaction)), keys);
+    pub(crate) async fn get_locked(
+        self: &Arc<Self>,
+        request: &LockRequest,
+        keys: Vec<Bytes>,
+    ) -> Result<Vec<Option<FoundRow>>> {
+        let reader = KeyReader::new(
+            request.partition.shard,
+            request.relation,
+            Some(OwnWrites::all(request.transaction)),
+            keys,
+        );
         let reader = match request.mode {
             // The one mode under which others commit to these rows.
             LockMode::ForKeyShare => self.run(request.relation, ReadAt::Newest, reader).await?,
@@ -70,23 +95,44 @@ impl Core {
     }
 
     /// See [`rpc::worker_api::WorkerApi::range`].
-    pub(crate) async fn range(self: &Arc<Self>, mut request: RangeRequest) -> Result<RangeResponse> {
+    pub(crate) async fn range(
+        self: &Arc<Self>,
+        mut request: RangeRequest,
+    ) -> Result<RangeResponse> {
         self.admit_reads(&request.context, request.relation, request.partition).await?;
-        let prefix = if is_local_index(&self.cache.current(), request.relation) { PARTITION_PREFIX } else { 0 };
+        let prefix = if is_local_index(&self.cache.current(), request.relation) {
+            PARTITION_PREFIX
+        } else {
+            0
+        };
         if prefix > 0 {
             let partition = request.partition.id;
             request.lo = with_prefix(partition, &request.lo);
-            request.hi = request.hi.map_or_else(|| successor(&partition_prefix(partition)), |hi| Some(with_prefix(partition, &hi)));
+            request.hi = request.hi.map_or_else(
+                || successor(&partition_prefix(partition)),
+                |hi| Some(with_prefix(partition, &hi)),
+            );
         }
         if prefix == 0 {
             self.clip(&mut request);
             let touched = |_| Touched::range(&request.lo, request.hi.as_ref());
-            self.activity.read(self.clock.as_ref(), (request.relation, request.partition.id), 1, touched);
+            self.activity.read(
+                self.clock.as_ref(),
+                (request.relation, request.partition.id),
+                1,
+                touched,
+            );
         }
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(RANGE_ROWS_MAX);
         let (relation, context) = (request.relation, request.context);
-        let mut response =
-            self.run(relation, context.at, RangeReader { request, limit, response: RangeResponse::default() }).await?.response;
+        let mut response = self
+            .run(
+                relation,
+                context.at,
+                RangeReader { request, limit, response: RangeResponse::default() },
+            )
+            .await?
+            .response;
         self.require_known(&context)?;
         if prefix > 0 {
             for (key, _) in &mut response.rows {
@@ -96,7 +142,12 @@ impl Core {
         Ok(response)
     }
 
-    pub(super) async fn run<R: Reader>(self: &Arc<Self>, relation: RelationId, at: ReadAt, mut reader: R) -> Result<R> {
+    pub(super) async fn run<R: Reader>(
+        self: &Arc<Self>,
+        relation: RelationId,
+        at: ReadAt,
+        mut reader: R,
+    ) -> Result<R> {
         if at == ReadAt::Newest {
             for _ in 0..NEWEST_ATTEMPTS {
                 let newest = self.pipeline.settle_newest().await;
@@ -115,7 +166,12 @@ impl Core {
         self.run_at(relation, at, reader).await
     }
 
-    async fn run_at<R: Reader>(self: &Arc<Self>, relation: RelationId, at: Timestamp, mut reader: R) -> Result<R> {
+    async fn run_at<R: Reader>(
+        self: &Arc<Self>,
+        relation: RelationId,
+        at: Timestamp,
+        mut reader: R,
+    ) -> Result<R> {
         loop {
             let undecided;
             (reader, undecided) = self.step(reader, at).await?;
@@ -128,14 +184,25 @@ impl Core {
         }
     }
 
-    async fn step<R: Reader>(&self, mut reader: R, at: Timestamp) -> Result<(R, Option<TransactionId>)> {
+    async fn step<R: Reader>(
+        &self,
+        mut reader: R,
+        at: Timestamp,
+    ) -> Result<(R, Option<TransactionId>)> {
         let engine = Arc::clone(&self.engine);
-        read(reader.is_short(), move || reader.go_on(&engine, at).map(|undecided| (reader, undecided))).await
+        read(reader.is_short(), move || {
+            reader.go_on(&engine, at).map(|undecided| (reader, undecided))
+        })
+        .await
     }
 
-    /// Keeps a request within its partition: other partitions of the relation may lie beside it in the same shard.
+    /// Keeps a request within its partition: other partitions of the relation may lie beside it in
+    /// the same shard.
     fn clip(&self, request: &mut RangeRequest) {
-        let Some(own) = self.cache.current().range_of(request.relation, request.partition.id) else { return };
+        let Some(own) = self.cache.current().range_of(request.relation, request.partition.id)
+        else {
+            return;
+        };
         let range = own.intersect(&KeyRange { lo: request.lo.clone(), hi: request.hi.clone() });
         (request.lo, request.hi) = (range.lo, range.hi);
     }
@@ -198,17 +265,31 @@ impl Reader for RangeReader {
             Some((last, _)) => (after(last), request.hi.clone()),
             None => (request.lo.clone(), request.hi.clone()),
         };
-        let range = ScanRange { relation: request.relation, lo: &lo, hi: hi.as_deref(), reverse: request.reverse };
-        let mut bytes = response.rows.iter().map(|(key, found)| key.len() + found.row.len()).sum::<usize>();
-        let end = engine.view(request.partition.shard).scan(range, at, request.context.own, &mut |key, version, value| {
-            if response.rows.len() >= *limit || bytes > RANGE_BYTES_MAX {
-                response.more = true;
-                return ControlFlow::Break(());
-            }
-            bytes += key.len() + value.len();
-            response.rows.push((Bytes::copy_from_slice(key), FoundRow { version, row: Bytes::copy_from_slice(value) }));
-            ControlFlow::Continue(())
-        })?;
+        let range = ScanRange {
+            relation: request.relation,
+            lo: &lo,
+            hi: hi.as_deref(),
+            reverse: request.reverse,
+        };
+        let mut bytes =
+            response.rows.iter().map(|(key, found)| key.len() + found.row.len()).sum::<usize>();
+        let end = engine.view(request.partition.shard).scan(
+            range,
+            at,
+            request.context.own,
+            &mut |key, version, value| {
+                if response.rows.len() >= *limit || bytes > RANGE_BYTES_MAX {
+                    response.more = true;
+                    return ControlFlow::Break(());
+                }
+                bytes += key.len() + value.len();
+                response.rows.push((
+                    Bytes::copy_from_slice(key),
+                    FoundRow { version, row: Bytes::copy_from_slice(value) },
+                ));
+                ControlFlow::Continue(())
+            },
+        )?;
         Ok(match end {
             ScanEnd::Undecided(transaction) => Some(transaction),
             ScanEnd::Done | ScanEnd::Stopped => None,
@@ -233,11 +314,19 @@ const CHUNK_ROWS: usize = 1_024;
 const CHUNK_BYTES: usize = 1 << 20;
 
 impl Core {
-    /// Some rows of a partition from `lo` on. At [`Timestamp::MAX`] each row is as new as it can be, and a commit may show in part.
-    pub(crate) async fn rows(self: &Arc<Self>, relation: RelationId, partition: &OwnedPartition, lo: Bytes, at: Timestamp) -> Result<Rows> {
+    /// Some rows of a partition from `lo` on. At [`Timestamp::MAX`] each row is as new as it can
+    /// be, and a commit may show in part.
+    pub(crate) async fn rows(
+        self: &Arc<Self>,
+        relation: RelationId,
+        partition: &OwnedPartition,
+        lo: Bytes,
+        at: Timestamp,
+    ) -> Result<Rows> {
         loop {
             let (engine, partition, lo) = (Arc::clone(&self.engine), partition.clone(), lo.clone());
-            let (rows, undecided) = read(false, move || rows_from(&engine, relation, &partition, &lo, at)).await?;
+            let (rows, undecided) =
+                read(false, move || rows_from(&engine, relation, &partition, &lo, at)).await?;
             self.refuse_old(at)?;
             self.refuse_removed(relation, at)?;
             match undecided {
@@ -261,10 +350,18 @@ fn rows_from(
     let end = engine.view(partition.shard).scan(range, at, None, &mut |key, version, row| {
         bytes += key.len() + row.len();
         rows.push((Bytes::copy_from_slice(key), version, Bytes::copy_from_slice(row)));
-        if rows.len() < CHUNK_ROWS && bytes < CHUNK_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if rows.len() < CHUNK_ROWS && bytes < CHUNK_BYTES {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
-    let next =
-        if end == ScanEnd::Done { None } else { Some(rows.last().map_or_else(|| Bytes::copy_from_slice(lo), |(key, ..)| after(key))) };
-    let undecided = if let ScanEnd::Undecided(transaction) = end { Some(transaction) } else { None };
+    let next = if end == ScanEnd::Done {
+        None
+    } else {
+        Some(rows.last().map_or_else(|| Bytes::copy_from_slice(lo), |(key, ..)| after(key)))
+    };
+    let undecided =
+        if let ScanEnd::Undecided(transaction) = end { Some(transaction) } else { None };
     Ok((Rows { rows, next }, undecided))
 }

@@ -25,18 +25,38 @@ struct TableCopy {
 pub(crate) struct ReferenceCopies(Mutex<Vec<TableCopy>>);
 
 impl ReferenceCopies {
-    pub(super) fn find(&self, scan: &(ScanSpec, SchemaRef)) -> Option<(Timestamp, Vec<RecordBatch>)> {
-        self.0.lock().iter().rev().find(|copy| copy.scan == *scan).map(|copy| (copy.at, copy.batches.clone()))
+    pub(super) fn find(
+        &self,
+        scan: &(ScanSpec, SchemaRef),
+    ) -> Option<(Timestamp, Vec<RecordBatch>)> {
+        self.0
+            .lock()
+            .iter()
+            .rev()
+            .find(|copy| copy.scan == *scan)
+            .map(|copy| (copy.at, copy.batches.clone()))
     }
 
-    pub(super) fn keep(&self, scan: (ScanSpec, SchemaRef), at: Timestamp, batches: Vec<RecordBatch>) {
+    pub(super) fn keep(
+        &self,
+        scan: (ScanSpec, SchemaRef),
+        at: Timestamp,
+        batches: Vec<RecordBatch>,
+    ) {
         let mut copies = self.0.lock();
         if copies.iter().any(|copy| copy.scan == scan && copy.at > at) {
             return;
         }
         copies.retain(|copy| copy.scan != scan);
-        copies.push(TableCopy { scan, at, bytes: batches.iter().map(RecordBatch::get_array_memory_size).sum(), batches });
-        while copies.len() > COPIES_MAX || copies.iter().map(|copy| copy.bytes).sum::<usize>() > BYTES_MAX {
+        copies.push(TableCopy {
+            scan,
+            at,
+            bytes: batches.iter().map(RecordBatch::get_array_memory_size).sum(),
+            batches,
+        });
+        while copies.len() > COPIES_MAX
+            || copies.iter().map(|copy| copy.bytes).sum::<usize>() > BYTES_MAX
+        {
             copies.remove(0);
         }
     }

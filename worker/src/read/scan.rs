@@ -1,11 +1,13 @@
 //! Scans of stored rows as column batches: what a plan's leaf reads on this worker.
 //!
-//! A scan of a table takes whole batches where the storage has columns ([`storage::View::scan_columns`]); everything else is collected row by row.
-//! Batches are made on threads that may block, one call for each batch, so that a long scan takes no thread of the runtime and ends as soon as
-//! nobody polls it. A scan that meets an undecided transaction gives the rows before it, waits for the outcome, and goes on after the last row.
+//! A scan of a table takes whole batches where the storage has columns
+//! ([`storage::View::scan_columns`]); everything else is collected row by row. Batches are made on
+//! threads that may block, one call for each batch, so that a long scan takes no thread of the
+//! runtime and ends as soon as nobody polls it. A scan that meets an undecided transaction gives
+//! the rows before it, waits for the outcome, and goes on after the last row.
 //!
-//! A batch ends at [`BATCH_ROWS`] rows or with the row that reaches [`BATCH_BYTES`], and so does reading ahead. A scan whose versions may have been
-//! removed while it ran fails with 72000.
+//! A batch ends at [`BATCH_ROWS`] rows or with the row that reaches [`BATCH_BYTES`], and so does
+//! reading ahead. A scan whose versions may have been removed while it ran fails with 72000.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -28,7 +30,9 @@ use futures::TryStreamExt;
 use partition::range::{KeyRange, successor};
 use query::scan::{AccessPath, ScanColumn, ScanPiece, ScanSource, ScanSpec};
 use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext};
-use storage::{Piece, Progress, ReadOutcome, RowColumn, RowColumns, RowLayout, ScanEnd, ScanRange, View};
+use storage::{
+    Piece, Progress, ReadOutcome, RowColumn, RowColumns, RowLayout, ScanEnd, ScanRange, View,
+};
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
@@ -42,13 +46,16 @@ const BATCH_ROWS: usize = 8_192;
 const MERGED_ROWS: usize = 1_024;
 /// Rows of the first batch of a piece that is merged with others.
 const MERGED_BATCH_ROWS: usize = 64;
-/// Bytes of a batch, counted as its stored rows and keys; also of the batches that are taken ahead, together.
+/// Bytes of a batch, counted as its stored rows and keys; also of the batches that are taken ahead,
+/// together.
 const BATCH_BYTES: usize = 4 << 20;
 /// Bytes of one batch of each piece that is merged, together.
 const MERGED_BYTES: usize = 2 * BATCH_BYTES;
-/// Pieces with wider rows than this are not merged from the storage's blocks of columns, which come in one size.
+/// Pieces with wider rows than this are not merged from the storage's blocks of columns, which come
+/// in one size.
 const MERGED_COLUMNS_ROW_BYTES: usize = 256;
-/// Batches that are taken ahead where the storage has their columns: most of them are the storage's own memory.
+/// Batches that are taken ahead where the storage has their columns: most of them are the storage's
+/// own memory.
 const READY_MAX: usize = 4;
 /// A scan that met so many single rows is slowed down by memtables.
 const SINGLE_ROWS_MANY: usize = 32_768;
@@ -66,7 +73,13 @@ impl StorageScan {
         Self { core: Arc::clone(core) }
     }
 
-    fn scan(&self, spec: &ScanSpec, pieces: &[ScanPiece], context: ReadContext, schema: &SchemaRef) -> Result<Scan> {
+    fn scan(
+        &self,
+        spec: &ScanSpec,
+        pieces: &[ScanPiece],
+        context: ReadContext,
+        schema: &SchemaRef,
+    ) -> Result<Scan> {
         let state = self.core.cache.current();
         let index = match spec.access {
             AccessPath::Table | AccessPath::Copy { .. } => None,
@@ -75,19 +88,35 @@ impl StorageScan {
         let bounds = state.bounds(spec.storage);
         let whole = |lo: &Bytes, hi: &Option<Bytes>| {
             let range = KeyRange { lo: lo.clone(), hi: hi.clone() };
-            bounds.as_ref().is_some_and(|bounds| bounds.overlapping(&range).all(|at| bounds.range(at) == range))
+            bounds.as_ref().is_some_and(|bounds| {
+                bounds.overlapping(&range).all(|at| bounds.range(at) == range)
+            })
         };
         let (mut places, mut is_whole) = (VecDeque::with_capacity(pieces.len()), index.is_none());
         for piece in pieces {
             self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
             let partition = piece.partition.id;
-            let touched = |_| if index.is_none() { Touched::range(&piece.lo, piece.hi.as_ref()) } else { Touched::default() };
-            self.core.activity.read(self.core.clock.as_ref(), (spec.storage, partition), 1, touched);
+            let touched = |_| {
+                if index.is_none() {
+                    Touched::range(&piece.lo, piece.hi.as_ref())
+                } else {
+                    Touched::default()
+                }
+            };
+            self.core.activity.read(
+                self.core.clock.as_ref(),
+                (spec.storage, partition),
+                1,
+                touched,
+            );
             let (lo, hi) = match index {
                 None => (piece.lo.clone(), piece.hi.clone()),
                 Some(_) => {
                     let end = || successor(&partition_prefix(partition));
-                    (with_prefix(partition, &piece.lo), piece.hi.as_ref().map_or_else(end, |hi| Some(with_prefix(partition, hi))))
+                    (
+                        with_prefix(partition, &piece.lo),
+                        piece.hi.as_ref().map_or_else(end, |hi| Some(with_prefix(partition, hi))),
+                    )
                 }
             };
             let progress = Progress::new(whole(&lo, &hi));
@@ -107,7 +136,10 @@ impl StorageScan {
             settled: None,
             reverse: spec.reverse,
             remaining: spec.limit.unwrap_or(usize::MAX),
-            by_columns: index.is_none() && !spec.reverse && spec.limit.is_none() && columns.padding * BATCH_ROWS <= BATCH_BYTES,
+            by_columns: index.is_none()
+                && !spec.reverse
+                && spec.limit.is_none()
+                && columns.padding * BATCH_ROWS <= BATCH_BYTES,
             batch_rows: BATCH_ROWS,
             batch_bytes: BATCH_BYTES,
             columns,
@@ -121,7 +153,10 @@ impl StorageScan {
 impl ScanSource for StorageScan {
     fn fetch(&self, group: GroupId, request: FragmentRequest) -> BatchStream {
         let directory = Arc::clone(&self.core.directory);
-        Box::pin(futures::stream::once(async move { directory.leader(group)?.fragment(request).await }).try_flatten())
+        Box::pin(
+            futures::stream::once(async move { directory.leader(group)?.fragment(request).await })
+                .try_flatten(),
+        )
     }
 
     fn open(
@@ -136,24 +171,47 @@ impl ScanSource for StorageScan {
         let pieces = spec.streams.get(stream).ok_or_else(missing)?;
         if let AccessPath::Copy { owner, is_known } = spec.access {
             let context = ReadContext { is_known, ..context };
-            let whole = ScanSpec { access: AccessPath::Table, streams: vec![pieces.clone()], ..spec.clone() };
+            let whole = ScanSpec {
+                access: AccessPath::Table,
+                streams: vec![pieces.clone()],
+                ..spec.clone()
+            };
             if owner == self.core.id {
                 return self.open(&whole, 0, context, schema, task);
             }
-            let (fetch, scan) = (query::distributed::reference::fetch(&schema, context, task), (whole, Arc::clone(&schema)));
-            let batches = futures::stream::once(Arc::clone(&self.core).reference_rows(owner, scan, context, fetch)).try_flatten();
-            return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches.map_err(query::errors::raise))));
+            let (fetch, scan) = (
+                query::distributed::reference::fetch(&schema, context, task),
+                (whole, Arc::clone(&schema)),
+            );
+            let batches = futures::stream::once(
+                Arc::clone(&self.core).reference_rows(owner, scan, context, fetch),
+            )
+            .try_flatten();
+            return Ok(Box::pin(RecordBatchStreamAdapter::new(
+                schema,
+                batches.map_err(query::errors::raise),
+            )));
         }
         let order = spec.merge_order(&schema).filter(|_| pieces.len() > 1);
-        let Some(order) = order else { return Ok(self.scan(spec, pieces, context, &schema).map_err(to_datafusion)?.stream(schema)) };
-        let scans = pieces.iter().map(|piece| self.scan(spec, std::slice::from_ref(piece), context, &schema));
+        let Some(order) = order else {
+            return Ok(self
+                .scan(spec, pieces, context, &schema)
+                .map_err(to_datafusion)?
+                .stream(schema));
+        };
+        let scans = pieces
+            .iter()
+            .map(|piece| self.scan(spec, std::slice::from_ref(piece), context, &schema));
         let scans = scans.collect::<Result<Vec<_>>>().map_err(to_datafusion)?;
-        let (limit, reservation) = (spec.limit, MemoryConsumer::new("merged scan").register(task.memory_pool()));
+        let (limit, reservation) =
+            (spec.limit, MemoryConsumer::new("merged scan").register(task.memory_pool()));
         let merged_schema = Arc::clone(&schema);
         let merged = async move {
-            let (sorted, row_bytes) = begin_merged(scans, &merged_schema).await.map_err(to_datafusion)?;
+            let (sorted, row_bytes) =
+                begin_merged(scans, &merged_schema).await.map_err(to_datafusion)?;
             if sorted.is_empty() {
-                return Ok(Box::pin(EmptyRecordBatchStream::new(merged_schema)) as SendableRecordBatchStream);
+                return Ok(Box::pin(EmptyRecordBatchStream::new(merged_schema))
+                    as SendableRecordBatchStream);
             }
             StreamingMergeBuilder::new()
                 .with_streams(sorted)
@@ -165,13 +223,19 @@ impl ScanSource for StorageScan {
                 .with_reservation(reservation)
                 .build()
         };
-        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::once(merged).try_flatten())))
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            schema,
+            futures::stream::once(merged).try_flatten(),
+        )))
     }
 }
 
-/// Reads the first rows of pieces that are to be merged. Answers the streams of those that have rows, and the greatest mean width of their rows: a
-/// merge limits its batches by rows only.
-async fn begin_merged(scans: Vec<Scan>, schema: &SchemaRef) -> Result<(Vec<SendableRecordBatchStream>, usize)> {
+/// Reads the first rows of pieces that are to be merged. Answers the streams of those that have
+/// rows, and the greatest mean width of their rows: a merge limits its batches by rows only.
+async fn begin_merged(
+    scans: Vec<Scan>,
+    schema: &SchemaRef,
+) -> Result<(Vec<SendableRecordBatchStream>, usize)> {
     let batch_bytes = (MERGED_BYTES / scans.len()).min(BATCH_BYTES);
     let (mut streams, mut widest) = (Vec::with_capacity(scans.len()), 1);
     for mut scan in scans {
@@ -189,7 +253,8 @@ async fn begin_merged(scans: Vec<Scan>, schema: &SchemaRef) -> Result<(Vec<Senda
 
 /// Whether so much is read ahead that no more may be.
 fn is_enough(ready: &VecDeque<RecordBatch>, bytes_max: usize) -> bool {
-    ready.len() >= READY_MAX || ready.iter().map(RecordBatch::get_array_memory_size).sum::<usize>() >= bytes_max
+    ready.len() >= READY_MAX
+        || ready.iter().map(RecordBatch::get_array_memory_size).sum::<usize>() >= bytes_max
 }
 
 fn to_datafusion(error: WorkerError) -> DataFusionError {
@@ -244,7 +309,9 @@ struct Scan {
 
 impl Scan {
     fn stream(self, schema: SchemaRef) -> SendableRecordBatchStream {
-        let batches = futures::stream::try_unfold(Box::new(self), |scan| async { Self::next(scan).await.map_err(to_datafusion) });
+        let batches = futures::stream::try_unfold(Box::new(self), |scan| async {
+            Self::next(scan).await.map_err(to_datafusion)
+        });
         Box::pin(RecordBatchStreamAdapter::new(schema, batches))
     }
 
@@ -276,7 +343,13 @@ impl Scan {
                 self.ready.push_back(batch);
             }
             let rows = self.ready.iter().map(RecordBatch::num_rows).sum::<usize>() as u64;
-            *self.core.activity.scanned.lock().entry((self.index.unwrap_or(self.table), self.is_whole)).or_default() += rows;
+            *self
+                .core
+                .activity
+                .scanned
+                .lock()
+                .entry((self.index.unwrap_or(self.table), self.is_whole))
+                .or_default() += rows;
             self.batch_rows = BATCH_ROWS.min(4 * self.batch_rows);
             if !self.ready.is_empty() {
                 // An undecided transaction is met again by the next call.
@@ -300,15 +373,21 @@ impl Scan {
     /// Collects rows until the batch is full.
     fn fill(&mut self) -> Result<Filled> {
         while !self.places.is_empty() {
-            if self.columns.rows() >= self.batch_rows || self.columns.bytes > self.batch_bytes || is_enough(&self.ready, self.batch_bytes) {
+            if self.columns.rows() >= self.batch_rows
+                || self.columns.bytes > self.batch_bytes
+                || is_enough(&self.ready, self.batch_bytes)
+            {
                 return Ok(Filled::Full);
             }
             match self.fill_from_first()? {
                 ScanEnd::Undecided(transaction) => return Ok(Filled::Undecided(transaction)),
                 ScanEnd::Stopped => return Ok(Filled::Full),
                 ScanEnd::Done => {
-                    let single_rows = self.places.pop_front().map_or(0, |place| place.progress.single_rows());
-                    if self.single_rows < SINGLE_ROWS_MANY && self.single_rows + single_rows >= SINGLE_ROWS_MANY {
+                    let single_rows =
+                        self.places.pop_front().map_or(0, |place| place.progress.single_rows());
+                    if self.single_rows < SINGLE_ROWS_MANY
+                        && self.single_rows + single_rows >= SINGLE_ROWS_MANY
+                    {
                         self.core.engine.fold_soon();
                     }
                     self.single_rows += single_rows;
@@ -344,14 +423,27 @@ impl Scan {
             undecided: None,
             failure: None,
         };
-        let range = ScanRange { relation: self.index.unwrap_or(self.table), lo: &place.lo, hi: place.hi.as_deref(), reverse: self.reverse };
+        let range = ScanRange {
+            relation: self.index.unwrap_or(self.table),
+            lo: &place.lo,
+            hi: place.hi.as_deref(),
+            reverse: self.reverse,
+        };
         let end = if self.by_columns {
             let layout = Arc::clone(&visit.columns.layout);
-            view.scan_columns(range, (at, self.context.own), &layout, &mut place.progress, &mut |piece| visit.piece(piece))?
+            view.scan_columns(
+                range,
+                (at, self.context.own),
+                &layout,
+                &mut place.progress,
+                &mut |piece| visit.piece(piece),
+            )?
         } else if self.index.is_some() {
             view.scan(range, at, self.context.own, &mut |key, _, value| visit.entry(key, value))?
         } else {
-            view.scan(range, at, self.context.own, &mut |key, version, value| visit.row(key, version, value))?
+            view.scan(range, at, self.context.own, &mut |key, version, value| {
+                visit.row(key, version, value)
+            })?
         };
         let Visit { next, visited, taken, undecided, failure, .. } = visit;
         if let Some(failure) = failure {
@@ -402,7 +494,11 @@ impl Visit<'_> {
                     self.next = Some(Bytes::copy_from_slice(next));
                     // The rows before are a batch of their own now.
                     self.limit = self.taken + BATCH_ROWS;
-                    if is_enough(self.ready, self.bytes_max) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                    if is_enough(self.ready, self.bytes_max) {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
+                    }
                 }
                 Err(error) => {
                     self.failure = Some(error);
@@ -437,12 +533,17 @@ impl Visit<'_> {
         self.visited += 1;
         self.last.clear();
         self.last.extend_from_slice(key);
-        if self.taken < self.limit && self.columns.bytes <= self.bytes_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if self.taken < self.limit && self.columns.bytes <= self.bytes_max {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     }
 
     /// An index entry: the row is read beside it.
     fn entry(&mut self, entry_key: &[u8], entry: &[u8]) -> ControlFlow<()> {
-        let found = stored_key(entry).and_then(|key| Ok((key, self.view.get(self.table, key, self.at, self.own)?)));
+        let found = stored_key(entry)
+            .and_then(|key| Ok((key, self.view.get(self.table, key, self.at, self.own)?)));
         match found {
             Err(error) => {
                 self.failure = Some(error);
@@ -470,7 +571,8 @@ struct Columns {
     schema: SchemaRef,
     layout: Arc<RowLayout>,
     rows: RowColumns,
-    /// What a row may take beside its stored bytes: the defaults of columns that were added after it was written.
+    /// What a row may take beside its stored bytes: the defaults of columns that were added after
+    /// it was written.
     padding: usize,
     /// Of the rows that are collected.
     bytes: usize,
@@ -487,21 +589,38 @@ impl Columns {
             ScanColumn::RowKey => Ok(RowColumn::Key),
             ScanColumn::RowVersion => Ok(RowColumn::Version),
             ScanColumn::RowXmin => Ok(RowColumn::Xmin),
-            ScanColumn::Stored(place) if place < spec.row_types.len() => Ok(RowColumn::Stored(place)),
-            ScanColumn::Stored(_) => Err(Report::internal("a scan wants a column that rows do not have")),
+            ScanColumn::Stored(place) if place < spec.row_types.len() => {
+                Ok(RowColumn::Stored(place))
+            }
+            ScanColumn::Stored(_) => {
+                Err(Report::internal("a scan wants a column that rows do not have"))
+            }
         };
         let columns = spec.columns.iter().map(column).collect::<std::result::Result<_, _>>()?;
-        let layout = RowLayout { types: spec.row_types.clone(), missing: spec.missing.clone(), columns };
+        let layout =
+            RowLayout { types: spec.row_types.clone(), missing: spec.missing.clone(), columns };
         let rows = RowColumns::new(&layout);
         let mut defaults = Vec::new();
         for column in &layout.columns {
             if let RowColumn::Stored(place) = *column
-                && let Some(default) = layout.missing.get(place).filter(|default| !default.is_null())
+                && let Some(default) =
+                    layout.missing.get(place).filter(|default| !default.is_null())
             {
-                encode_row(&layout.types[place..=place], std::slice::from_ref(default), &mut defaults)?;
+                encode_row(
+                    &layout.types[place..=place],
+                    std::slice::from_ref(default),
+                    &mut defaults,
+                )?;
             }
         }
-        Ok(Self { schema: Arc::clone(schema), layout: Arc::new(layout), rows, padding: defaults.len(), bytes: 0, row_bytes: 0 })
+        Ok(Self {
+            schema: Arc::clone(schema),
+            layout: Arc::new(layout),
+            rows,
+            padding: defaults.len(),
+            bytes: 0,
+            row_bytes: 0,
+        })
     }
 
     fn rows(&self) -> usize {
@@ -522,7 +641,8 @@ impl Columns {
 
     fn batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)
-            .map_err(|error| Report::internal(format!("a scan's batch is not valid: {error}")).into())
+        RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options).map_err(
+            |error| Report::internal(format!("a scan's batch is not valid: {error}")).into(),
+        )
     }
 }

@@ -1,7 +1,8 @@
 //! Batched lookups in a table or an index ([`rpc::reads`]).
 //!
-//! All spans are scanned first, and rows are fetched for index entries only when these have turned out to be few enough: a request that is too large costs
-//! little. With a limit, a span is left as soon as its keys are behind the last of the rows that are wanted so far.
+//! All spans are scanned first, and rows are fetched for index entries only when these have turned
+//! out to be few enough: a request that is too large costs little. With a limit, a span is left as
+//! soon as its keys are behind the last of the rows that are wanted so far.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ impl Core {
         let mut all: Vec<&Span> = request.lookups.iter().flatten().collect();
         let (spans, index) = (all.len(), index_of(request.source));
         all.sort_unstable_by_key(|span| span.partition.id);
-        let by_partition: Vec<_> = all.chunk_by(|left, right| left.partition == right.partition).collect();
+        let by_partition: Vec<_> =
+            all.chunk_by(|left, right| left.partition == right.partition).collect();
         for own in by_partition {
             self.admit_reads(&context, relation, own[0].partition).await?;
             let touched = |at: usize| match &own[at].end {
@@ -40,11 +42,24 @@ impl Core {
                 SpanEnd::Before(hi) => Touched::range(&own[at].lo, Some(hi)),
                 SpanEnd::Open => Touched::range(&own[at].lo, None),
             };
-            self.activity.read(self.clock.as_ref(), (relation, own[0].partition.id), own.len(), touched);
+            self.activity.read(
+                self.clock.as_ref(),
+                (relation, own[0].partition.id),
+                own.len(),
+                touched,
+            );
         }
-        let limited = request.limit.map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));
+        let limited = request
+            .limit
+            .map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));
         let is_short = spans + limited.min(request.rows_max as usize) <= INLINE_ROWS;
-        let reader = self.run(relation, context.at, SpanReader { request, is_short, response: ReadResponse::TooLarge }).await?;
+        let reader = self
+            .run(
+                relation,
+                context.at,
+                SpanReader { request, is_short, response: ReadResponse::TooLarge },
+            )
+            .await?;
         if let (Some(index), rpc::worker_api::ReadAt::Snapshot(at)) = (index, context.at) {
             self.refuse_removed(index, at)?;
         }
@@ -75,12 +90,13 @@ impl Reader for SpanReader {
     fn go_on(&mut self, engine: &Engine, at: Timestamp) -> Result<Option<TransactionId>> {
         let request = &self.request;
         let (rows_left, bytes_left) = (request.rows_max as usize, request.bytes_max as usize);
-        self.response = match (Pass { request, engine, at, views: Vec::new(), rows_left, bytes_left }).all() {
-            Ok(found) => ReadResponse::Found(found),
-            Err(Halt::TooLarge) => ReadResponse::TooLarge,
-            Err(Halt::Undecided(transaction)) => return Ok(Some(transaction)),
-            Err(Halt::Failed(error)) => return Err(*error),
-        };
+        self.response =
+            match (Pass { request, engine, at, views: Vec::new(), rows_left, bytes_left }).all() {
+                Ok(found) => ReadResponse::Found(found),
+                Err(Halt::TooLarge) => ReadResponse::TooLarge,
+                Err(Halt::Undecided(transaction)) => return Ok(Some(transaction)),
+                Err(Halt::Failed(error)) => return Err(*error),
+            };
         Ok(None)
     }
 
@@ -115,7 +131,11 @@ struct Pass<'a> {
 impl Pass<'_> {
     fn all(mut self) -> std::result::Result<Vec<Vec<Hit>>, Halt> {
         let request = self.request;
-        let found = request.lookups.iter().map(|spans| self.lookup(spans)).collect::<std::result::Result<Vec<_>, Halt>>()?;
+        let found = request
+            .lookups
+            .iter()
+            .map(|spans| self.lookup(spans))
+            .collect::<std::result::Result<Vec<_>, Halt>>()?;
         let follows = matches!(request.source, ReadSource::Rows(_));
         let mut finished = |(shard, hit)| if follows { self.row_of(shard, hit) } else { Ok(hit) };
         found.into_iter().map(|hits| hits.into_iter().map(&mut finished).collect()).collect()
@@ -130,15 +150,21 @@ impl Pass<'_> {
     }
 
     fn lookup(&mut self, spans: &[Span]) -> std::result::Result<Vec<(ShardId, Hit)>, Halt> {
-        let (order, limit) = (self.request.order, self.request.limit.map_or(usize::MAX, |limit| limit as usize));
-        let sort = |hits: &mut Vec<(ShardId, Hit)>| hits.sort_by(|(_, left), (_, right)| order.compare(&left.key, &right.key));
+        let (order, limit) =
+            (self.request.order, self.request.limit.map_or(usize::MAX, |limit| limit as usize));
+        let sort = |hits: &mut Vec<(ShardId, Hit)>| {
+            hits.sort_by(|(_, left), (_, right)| order.compare(&left.key, &right.key))
+        };
         let (mut hits, mut last) = (Vec::new(), None);
         for span in spans {
             let before = hits.len();
             self.span(span, last.as_ref(), &mut hits)?;
             if hits.len() >= limit && hits.len() > before && spans.len() > 1 {
                 sort(&mut hits);
-                self.bytes_left += hits.drain(limit..).map(|(_, hit)| hit.key.len() + hit.value.len()).sum::<usize>();
+                self.bytes_left += hits
+                    .drain(limit..)
+                    .map(|(_, hit)| hit.key.len() + hit.value.len())
+                    .sum::<usize>();
                 last = hits.last().map(|(_, hit)| hit.key.clone());
             }
             if hits.len() > self.rows_left {
@@ -153,24 +179,39 @@ impl Pass<'_> {
     }
 
     /// Adds the first keys of a span that come before `last`.
-    fn span(&mut self, span: &Span, last: Option<&Bytes>, hits: &mut Vec<(ShardId, Hit)>) -> std::result::Result<(), Halt> {
+    fn span(
+        &mut self,
+        span: &Span,
+        last: Option<&Bytes>,
+        hits: &mut Vec<(ShardId, Hit)>,
+    ) -> std::result::Result<(), Halt> {
         let ReadRequest { context, relation, source, order, limit, .. } = *self.request;
         let (index, shard, at) = (index_of(source), span.partition.shard, self.at);
-        let whole = |key: &Bytes| if index.is_some() { with_prefix(span.partition.id, key) } else { key.clone() };
+        let whole = |key: &Bytes| {
+            if index.is_some() { with_prefix(span.partition.id, key) } else { key.clone() }
+        };
         let lo = whole(&span.lo);
         let hi = match &span.end {
             SpanEnd::Key => {
                 let found = self.get(shard, index.unwrap_or(relation), &lo)?;
-                hits.extend(found.map(|(version, value)| (shard, Hit { key: span.lo.clone(), row_key: None, version, value })));
+                hits.extend(found.map(|(version, value)| {
+                    (shard, Hit { key: span.lo.clone(), row_key: None, version, value })
+                }));
                 return Ok(());
             }
             SpanEnd::Before(hi) => Some(whole(hi)),
             SpanEnd::Open => index.and_then(|_| successor(&partition_prefix(span.partition.id))),
         };
-        let range = ScanRange { relation: index.unwrap_or(relation), lo: &lo, hi: hi.as_deref(), reverse: order.reverse };
+        let range = ScanRange {
+            relation: index.unwrap_or(relation),
+            lo: &lo,
+            hi: hi.as_deref(),
+            reverse: order.reverse,
+        };
         let prefix = if index.is_some() { PARTITION_PREFIX } else { 0 };
         // One row more than may be answered shows that there are too many.
-        let mut rows_left = limit.map_or(usize::MAX, |limit| limit as usize).min(self.rows_left + 1);
+        let mut rows_left =
+            limit.map_or(usize::MAX, |limit| limit as usize).min(self.rows_left + 1);
         let (bytes_left, mut bytes, mut buffer) = (self.bytes_left, 0, BytesMut::new());
         let end = self.view(shard).scan(range, at, context.own, &mut |key, version, value| {
             let key = key.get(prefix..).unwrap_or_default();
@@ -185,8 +226,15 @@ impl Pass<'_> {
             buffer.extend_from_slice(value);
             let mut both = buffer.split().freeze();
             (rows_left, bytes) = (rows_left - 1, bytes + both.len());
-            hits.push((shard, Hit { key: both.split_to(key.len()), row_key: None, version, value: both }));
-            if rows_left == 0 || bytes > bytes_left { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            hits.push((
+                shard,
+                Hit { key: both.split_to(key.len()), row_key: None, version, value: both },
+            ));
+            if rows_left == 0 || bytes > bytes_left {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         });
         match end.map_err(Halt::failed)? {
             ScanEnd::Undecided(transaction) => Err(Halt::Undecided(transaction)),
@@ -194,19 +242,28 @@ impl Pass<'_> {
         }
     }
 
-    fn get(&mut self, shard: ShardId, relation: RelationId, key: &[u8]) -> std::result::Result<Option<(Timestamp, Bytes)>, Halt> {
+    fn get(
+        &mut self,
+        shard: ShardId,
+        relation: RelationId,
+        key: &[u8],
+    ) -> std::result::Result<Option<(Timestamp, Bytes)>, Halt> {
         let (at, own) = (self.at, self.request.context.own);
         match self.view(shard).get(relation, key, at, own).map_err(Halt::failed)? {
             ReadOutcome::Missing => Ok(None),
-            ReadOutcome::Row { version, value } => self.spend(value.len()).map(|()| Some((version, value))),
+            ReadOutcome::Row { version, value } => {
+                self.spend(value.len()).map(|()| Some((version, value)))
+            }
             ReadOutcome::Undecided(transaction) => Err(Halt::Undecided(transaction)),
         }
     }
 
-    /// The row in place of its entry. If it is gone, its table is being dropped or moved: a scan decides what that means.
+    /// The row in place of its entry. If it is gone, its table is being dropped or moved: a scan
+    /// decides what that means.
     fn row_of(&mut self, shard: ShardId, entry: Hit) -> std::result::Result<Hit, Halt> {
         let row_key = entry.value.slice_ref(stored_key(&entry.value).map_err(Halt::failed)?);
-        let (version, value) = self.get(shard, self.request.relation, &row_key)?.ok_or(Halt::TooLarge)?;
+        let (version, value) =
+            self.get(shard, self.request.relation, &row_key)?.ok_or(Halt::TooLarge)?;
         Ok(Hit { key: entry.key, row_key: Some(row_key), version, value })
     }
 

@@ -1,4 +1,5 @@
-//! Answers requests for partition sizes, and counts a partition by a scan when its size is unknown or too uncertain.
+//! Answers requests for partition sizes, and counts a partition by a scan when its size is unknown
+//! or too uncertain.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -26,11 +27,17 @@ const PAUSE_FACTOR: u32 = 20;
 const UNDECIDED_MAX: u32 = 16;
 
 /// The sizes of partitions of this worker; nothing for others.
-pub(crate) async fn sizes(core: &Arc<Core>, asked: Vec<(RelationId, PartitionId)>) -> Vec<PartitionSize> {
+pub(crate) async fn sizes(
+    core: &Arc<Core>,
+    asked: Vec<(RelationId, PartitionId)>,
+) -> Vec<PartitionSize> {
     let state = core.cache.current();
     let mut counts = Vec::new();
     for &(relation, partition) in &asked {
-        let Some(own) = state.partition(relation, partition).filter(|own| own.group == core.id) else { continue };
+        let Some(own) = state.partition(relation, partition).filter(|own| own.group == core.id)
+        else {
+            continue;
+        };
         let Some(range) = state.range_of(relation, partition) else { continue };
         let owned = OwnedPartition { id: partition, shard: own.shard, range };
         if core.sizes.claim(relation, partition, core.clock.monotonic()) {
@@ -75,8 +82,14 @@ fn count(core: &Core, relation: RelationId, partition: &OwnedPartition) {
     known.next = now + now.saturating_sub(began) * PAUSE_FACTOR;
 }
 
-/// Counts some rows; answers where to go on. A transaction that is not decided is taken as committed: this is an estimate.
-fn count_chunk(core: &Core, relation: RelationId, partition: &OwnedPartition, lo: &[u8]) -> Result<(PartitionSize, Option<Bytes>)> {
+/// Counts some rows; answers where to go on. A transaction that is not decided is taken as
+/// committed: this is an estimate.
+fn count_chunk(
+    core: &Core,
+    relation: RelationId,
+    partition: &OwnedPartition,
+    lo: &[u8],
+) -> Result<(PartitionSize, Option<Bytes>)> {
     let view = core.engine.view(partition.shard);
     let range = ScanRange { relation, lo, hi: partition.range.hi.as_deref(), reverse: false };
     let mut own = None;

@@ -1,7 +1,9 @@
 //! Takes a sample of a table's rows without reading all of it.
 //!
-//! A partition is cut in two somewhere between its first and its last key, then each piece likewise, until there are enough pieces; each gives one row.
-//! So the cost is three seeks for a row, and gaps between keys take no part of the sample. Dense stretches of keys get less than their share.
+//! A partition is cut in two somewhere between its first and its last key, then each piece
+//! likewise, until there are enough pieces; each gives one row. So the cost is three seeks for a
+//! row, and gaps between keys take no part of the sample. Dense stretches of keys get less than
+//! their share.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -22,15 +24,26 @@ const ROWS_MAX: usize = 8_192;
 const OFFSETS: u64 = 16;
 
 /// See [`rpc::upkeep_api::UpkeepRequest::Sample`]. The partitions have been counted.
-pub(crate) async fn sample(core: &Arc<Core>, relation: RelationId, share: f64, bytes_max: usize) -> Result<Vec<Bytes>> {
+pub(crate) async fn sample(
+    core: &Arc<Core>,
+    relation: RelationId,
+    share: f64,
+    bytes_max: usize,
+) -> Result<Vec<Bytes>> {
     let core = Arc::clone(core);
     let work = move || {
         let (mut rows, mut due, mut bytes) = (Vec::new(), 0.5, 0);
         for partition in core.owned(&core.cache.current(), relation) {
             due += core.sizes.get(partition.id).size.rows as f64 * share;
             let sampler = Sampler { view: core.engine.view(partition.shard), relation };
-            for (first, last) in sampler.pieces(&partition, (due as usize).min(ROWS_MAX).saturating_sub(rows.len()))? {
-                let Some((_, row)) = sampler.nth(&first, Some(&after(&last)), false, xxh3_64(&last) % OFFSETS)? else { continue };
+            for (first, last) in sampler
+                .pieces(&partition, (due as usize).min(ROWS_MAX).saturating_sub(rows.len()))?
+            {
+                let Some((_, row)) =
+                    sampler.nth(&first, Some(&after(&last)), false, xxh3_64(&last) % OFFSETS)?
+                else {
+                    continue;
+                };
                 bytes += row.len();
                 if bytes > bytes_max {
                     return Ok(rows);
@@ -50,12 +63,23 @@ struct Sampler {
 
 impl Sampler {
     /// A key with its row; the last one if the range has no more.
-    fn nth(&self, lo: &[u8], hi: Option<&[u8]>, reverse: bool, offset: u64) -> Result<Option<(Bytes, Bytes)>> {
+    fn nth(
+        &self,
+        lo: &[u8],
+        hi: Option<&[u8]>,
+        reverse: bool,
+        offset: u64,
+    ) -> Result<Option<(Bytes, Bytes)>> {
         let (mut found, mut left) = (None, 0..offset);
-        self.view.scan(ScanRange { relation: self.relation, lo, hi, reverse }, Timestamp::MAX, None, &mut |key, _, row| {
-            found = Some((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
-            left.next().map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
-        })?;
+        self.view.scan(
+            ScanRange { relation: self.relation, lo, hi, reverse },
+            Timestamp::MAX,
+            None,
+            &mut |key, _, row| {
+                found = Some((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
+                left.next().map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
+            },
+        )?;
         Ok(found)
     }
 
@@ -69,8 +93,10 @@ impl Sampler {
             return Ok(Vec::new());
         }
         let (lo, hi) = (&partition.range.lo, partition.range.hi.as_deref());
-        let (mut open, mut single): (VecDeque<_>, _) =
-            (self.edge(lo, hi, false)?.zip(self.edge(lo, hi, true)?).into_iter().collect(), Vec::new());
+        let (mut open, mut single): (VecDeque<_>, _) = (
+            self.edge(lo, hi, false)?.zip(self.edge(lo, hi, true)?).into_iter().collect(),
+            Vec::new(),
+        );
         while open.len() + single.len() < count
             && let Some((first, last)) = open.pop_front()
         {
@@ -87,12 +113,17 @@ impl Sampler {
     }
 }
 
-/// A key above `first` and not above `last`. It is not their middle, lest the sample follow a pattern of the keys.
+/// A key above `first` and not above `last`. It is not their middle, lest the sample follow a
+/// pattern of the keys.
 fn between(first: &[u8], last: &[u8]) -> Vec<u8> {
     let shared = first.iter().zip(last).take_while(|(left, right)| left == right).count();
-    let number = |key: &[u8]| u64::from_be_bytes(std::array::from_fn(|at| key.get(shared + at).copied().unwrap_or(0)));
+    let number = |key: &[u8]| {
+        u64::from_be_bytes(std::array::from_fn(|at| key.get(shared + at).copied().unwrap_or(0)))
+    };
     let (low, span) = (number(first), number(last) - number(first));
-    let cut = [&last[..shared], &(low + 1 + span / 4 + xxh3_64(first) % (span / 2).max(1)).to_be_bytes()].concat();
+    let cut =
+        [&last[..shared], &(low + 1 + span / 4 + xxh3_64(first) % (span / 2).max(1)).to_be_bytes()]
+            .concat();
     cut.min(last.to_vec())
 }
 

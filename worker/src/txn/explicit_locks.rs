@@ -1,10 +1,12 @@
-//! The locks that a transaction has asked for by name: FOR KEY SHARE, FOR SHARE, FOR UPDATE, LOCK TABLE.
+//! The locks that a transaction has asked for by name: FOR KEY SHARE, FOR SHARE, FOR UPDATE, LOCK
+//! TABLE.
 //!
-//! A prepared transaction may still commit after a restart, so it needs all its locks back. Those of the rows that it wrote follow from the log. The
-//! others are saved as metadata in the frame of the prepare, and removed in the frame of the decision.
+//! A prepared transaction may still commit after a restart, so it needs all its locks back. Those
+//! of the rows that it wrote follow from the log. The others are saved as metadata in the frame of
+//! the prepare, and removed in the frame of the decision.
 //!
-//! Keys are kept up to [`KEY_BYTES_MAX`]. Beyond that the table stands for its rows: a recovered transaction then holds it in SHARE mode, which
-//! keeps all writers out until the decision.
+//! Keys are kept up to [`KEY_BYTES_MAX`]. Beyond that the table stands for its rows: a recovered
+//! transaction then holds it in SHARE mode, which keeps all writers out until the decision.
 
 use std::sync::Arc;
 
@@ -41,25 +43,45 @@ pub(crate) struct ExplicitLocks {
 }
 
 impl ExplicitLocks {
-    pub(crate) fn add_rows(&mut self, stage: u32, relation: RelationId, mode: LockMode, keys: &[Bytes]) {
+    pub(crate) fn add_rows(
+        &mut self,
+        stage: u32,
+        relation: RelationId,
+        mode: LockMode,
+        keys: &[Bytes],
+    ) {
         let bytes = size_of_keys(keys);
         if self.key_bytes + bytes > KEY_BYTES_MAX {
             self.add_table(stage, relation, LockMode::Share, false);
         } else if bytes > 0 {
             self.key_bytes += bytes;
             // Copies: a key may be a slice of a large message.
-            self.locks.push((stage, Lock::Rows { relation, mode, keys: keys.iter().map(|key| Bytes::copy_from_slice(key)).collect() }));
+            self.locks.push((
+                stage,
+                Lock::Rows {
+                    relation,
+                    mode,
+                    keys: keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(),
+                },
+            ));
         }
     }
 
-    pub(crate) fn add_table(&mut self, stage: u32, relation: RelationId, mode: LockMode, stops_readers: bool) {
+    pub(crate) fn add_table(
+        &mut self,
+        stage: u32,
+        relation: RelationId,
+        mode: LockMode,
+        stops_readers: bool,
+    ) {
         let lock = Lock::Table { relation, mode, stops_readers };
         if !self.locks.iter().rev().any(|(_, known)| *known == lock) {
             self.locks.push((stage, lock));
         }
     }
 
-    /// Forgets the lock of a single row that the same stage writes next, as an UPDATE by key does: the write brings it back.
+    /// Forgets the lock of a single row that the same stage writes next, as an UPDATE by key does:
+    /// the write brings it back.
     pub(crate) fn note_write(&mut self, stage: u32, plan: &Plan) {
         if let Some((taken, Lock::Rows { relation, keys, .. })) = self.locks.last()
             && let [key] = keys.as_slice()
@@ -86,7 +108,8 @@ impl ExplicitLocks {
             return Ok(None);
         }
         let locks: Vec<&Lock> = self.locks.iter().map(|(_, lock)| lock).collect();
-        let value = rmp_serde::to_vec_named(&locks).map_err(|error| WorkerError::Background(error.to_string()))?;
+        let value = rmp_serde::to_vec_named(&locks)
+            .map_err(|error| WorkerError::Background(error.to_string()))?;
         self.is_saved = true;
         Ok(Some((LOCKS_SHARD, Record::Metadata { key: saved_key(id), value: Some(value.into()) })))
     }
@@ -98,10 +121,19 @@ impl ExplicitLocks {
 
     /// What was saved with a prepare.
     pub(crate) fn load(engine: &Engine, id: TransactionId) -> Result<Self> {
-        let Some(saved) = engine.metadata(LOCKS_SHARD, &saved_key(id)) else { return Ok(Self::default()) };
-        let locks: Vec<Lock> = rmp_serde::from_slice(&saved)
-            .map_err(|error| WorkerError::Background(format!("the locks of prepared transaction {id} cannot be read: {error}")))?;
-        Ok(Self { locks: locks.into_iter().map(|lock| (0, lock)).collect(), is_saved: true, key_bytes: 0 })
+        let Some(saved) = engine.metadata(LOCKS_SHARD, &saved_key(id)) else {
+            return Ok(Self::default());
+        };
+        let locks: Vec<Lock> = rmp_serde::from_slice(&saved).map_err(|error| {
+            WorkerError::Background(format!(
+                "the locks of prepared transaction {id} cannot be read: {error}"
+            ))
+        })?;
+        Ok(Self {
+            locks: locks.into_iter().map(|lock| (0, lock)).collect(),
+            is_saved: true,
+            key_bytes: 0,
+        })
     }
 
     /// Takes them all again. Answers the tables, which stay announced as long as they are locked.

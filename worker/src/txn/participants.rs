@@ -2,10 +2,12 @@
 //!
 //! # Invariants
 //!
-//! - A participant is here from the first call of its transaction until its end is applied, or deferred because the log is full; its locks are released then, and not before.
+//! - A participant is here from the first call of its transaction until its end is applied, or
+//!   deferred because the log is full; its locks are released then, and not before.
 //! - Calls of one transaction run one after another; an abort ends the one that waits for a lock.
-//! - A vote once made stays until the outcome is known: from the coordinator, or from all other participants. A participant without a
-//!   vote whose coordinator is silent for [`IDLE_LIMIT`] is aborted.
+//! - A vote once made stays until the outcome is known: from the coordinator, or from all other
+//!   participants. A participant without a vote whose coordinator is silent for [`IDLE_LIMIT`] is
+//!   aborted.
 //! - The outcome is final when the log says so; the log takes the first decision.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
@@ -31,7 +33,8 @@ use crate::txn::validator::{Entered, KeySets};
 
 /// A participant that has not voted and is not heard of for this long is aborted.
 pub(crate) const IDLE_LIMIT: Duration = Duration::from_secs(10);
-/// After this much silence about a session, the worker asks the coordinators whether it still exists.
+/// After this much silence about a session, the worker asks the coordinators whether it still
+/// exists.
 pub(crate) const DOUBTFUL: Duration = Duration::from_secs(2);
 /// Ended transactions that are remembered to refuse their late calls.
 const ENDED_MAX: usize = 16_384;
@@ -45,7 +48,8 @@ pub(crate) enum Phase {
     Writing,
     /// Its commit, vote or end is on the way to the log.
     Busy,
-    /// Its commit or prepare may or may not be in the log, whose sync has failed. Only recovery can end it.
+    /// Its commit or prepare may or may not be in the log, whose sync has failed. Only recovery can
+    /// end it.
     InDoubt,
     Prepared(Timestamp),
     Ended(Outcome),
@@ -162,7 +166,8 @@ impl Participant {
         self.possessions.lock().heard
     }
 
-    /// Keeps locks until the end, or until the transaction goes back behind that stage; as all that is kept.
+    /// Keeps locks until the end, or until the transaction goes back behind that stage; as all that
+    /// is kept.
     pub(crate) fn keep(&self, stage: u32, held: Held) {
         self.possessions.lock().held.absorb_in(stage, held);
     }
@@ -184,7 +189,8 @@ impl Participant {
 
     /// Whether it may have been prepared before this term, which does not know its partitions.
     pub(crate) fn is_recovered(&self) -> bool {
-        matches!(self.phase(), Phase::Prepared(_) | Phase::Busy) && self.possessions.lock().partitions.is_empty()
+        matches!(self.phase(), Phase::Prepared(_) | Phase::Busy)
+            && self.possessions.lock().partitions.is_empty()
     }
 
     /// Works on the list of the locks that it has asked for by name.
@@ -194,7 +200,13 @@ impl Participant {
 
     /// The tables and global indexes that it writes.
     pub(crate) fn written_relations(&self) -> Vec<RelationId> {
-        self.possessions.lock().writing.iter().flat_map(|(_, writing)| writing.relations()).copied().collect()
+        self.possessions
+            .lock()
+            .writing
+            .iter()
+            .flat_map(|(_, writing)| writing.relations())
+            .copied()
+            .collect()
     }
 
     /// Keeps a table's lock announced.
@@ -241,7 +253,11 @@ impl Participant {
 
     /// Refuses a call from before the last undo.
     pub(crate) fn refuse_late(&self, stage: u32) -> Result<()> {
-        if stage < self.possessions.lock().stage { Err(WorkerError::Undone(self.id)) } else { Ok(()) }
+        if stage < self.possessions.lock().stage {
+            Err(WorkerError::Undone(self.id))
+        } else {
+            Ok(())
+        }
     }
 
     /// Notes that the writes above `after` are undone, with which that stage begins.
@@ -302,8 +318,14 @@ impl Participants {
         self.live.lock().values().cloned().collect()
     }
 
-    /// The participant, made if it is new and `may_begin` (asked under the lock under which ends are noted) agrees.
-    pub(crate) fn enter(&self, id: TransactionId, now: Duration, may_begin: impl FnOnce() -> bool) -> Result<Arc<Participant>> {
+    /// The participant, made if it is new and `may_begin` (asked under the lock under which ends
+    /// are noted) agrees.
+    pub(crate) fn enter(
+        &self,
+        id: TransactionId,
+        now: Duration,
+        may_begin: impl FnOnce() -> bool,
+    ) -> Result<Arc<Participant>> {
         let mut live = self.live.lock();
         if let Some(participant) = live.get(&id) {
             participant.hear(now);
@@ -325,9 +347,13 @@ impl Participants {
         }
     }
 
-    /// Ends one whose end is applied (or that left nothing in the log): its locks go, those who wait for its outcome go on. Answers
-    /// what its commit changed of partitions' sizes.
-    pub(crate) fn end(&self, participant: &Participant, outcome: Outcome) -> Vec<(PartitionId, SizeChange)> {
+    /// Ends one whose end is applied (or that left nothing in the log): its locks go, those who
+    /// wait for its outcome go on. Answers what its commit changed of partitions' sizes.
+    pub(crate) fn end(
+        &self,
+        participant: &Participant,
+        outcome: Outcome,
+    ) -> Vec<(PartitionId, SizeChange)> {
         self.forbid(participant.id);
         self.live.lock().remove(&participant.id);
         let (held, writing, tables, sizes, entered) = {
@@ -347,7 +373,11 @@ impl Participants {
         drop(held);
         drop(writing);
         drop(tables);
-        if outcome == Outcome::Aborted { Vec::new() } else { sizes.into_iter().flat_map(|(_, sizes)| sizes).collect() }
+        if outcome == Outcome::Aborted {
+            Vec::new()
+        } else {
+            sizes.into_iter().flat_map(|(_, sizes)| sizes).collect()
+        }
     }
 
     /// Refuses later calls of a transaction.
@@ -365,7 +395,10 @@ impl Participants {
 }
 
 /// Does the work of a call, unless the transaction is aborted meanwhile.
-pub(crate) async fn unless_aborted<T>(participant: &Participant, work: impl Future<Output = Result<T>>) -> Result<T> {
+pub(crate) async fn unless_aborted<T>(
+    participant: &Participant,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
     tokio::select! {
         biased;
         () = participant.aborting.cancelled() => Err(WorkerError::TransactionEnded(participant.id)),

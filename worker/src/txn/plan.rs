@@ -1,4 +1,5 @@
-//! The changes that a write request amounts to, by shard: its rows and their local index entries. [`super::writes`] computes them.
+//! The changes that a write request amounts to, by shard: its rows and their local index entries.
+//! [`super::writes`] computes them.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,10 @@ impl Plan {
 
     /// Whether it writes this key.
     pub(crate) fn writes(&self, relation: RelationId, key: &[u8]) -> bool {
-        self.shards.values().flatten().any(|change| change.relation == relation && change.key == key)
+        self.shards
+            .values()
+            .flatten()
+            .any(|change| change.relation == relation && change.key == key)
     }
 
     /// As a frame of one record for each shard.

@@ -1,4 +1,5 @@
-//! The protocol of [`rpc::worker_api`] at this worker: provisional writes, commit, votes and decisions.
+//! The protocol of [`rpc::worker_api`] at this worker: provisional writes, commit, votes and
+//! decisions.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use common::fail_point;
 use common::ids::{CatalogVersion, ShardId, Timestamp, TransactionId};
 use rpc::locks::LockWait;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, UndoRequest, Validation, Vote, WriteRequest,
-    WriteResponse,
+    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareRequest, PrepareResponse,
+    UndoRequest, Validation, Vote, WriteRequest, WriteResponse,
 };
 use storage::{Frame, Record, TransactionState};
 use tokio::sync::OwnedMutexGuard;
@@ -53,13 +54,19 @@ struct Admission {
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::write`].
     pub(crate) async fn write(self: &Arc<Self>, request: WriteRequest) -> Result<WriteResponse> {
-        let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        let (participant, _turn) =
+            self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
-        let entry = Admission { version: request.catalog_version, stage: request.stage, is_admitted: request.is_admitted };
-        let mut plan = match self.plan_for(&participant, entry, request.partitions, request.wait).await? {
-            Planned::Refused(outcome) => return Ok(WriteResponse::Refused(outcome)),
-            Planned::Ready(plan) => plan,
+        let entry = Admission {
+            version: request.catalog_version,
+            stage: request.stage,
+            is_admitted: request.is_admitted,
         };
+        let mut plan =
+            match self.plan_for(&participant, entry, request.partitions, request.wait).await? {
+                Planned::Refused(outcome) => return Ok(WriteResponse::Refused(outcome)),
+                Planned::Ready(plan) => plan,
+            };
         if plan.is_empty() {
             return Ok(WriteResponse::Written(Timestamp::MIN));
         }
@@ -76,7 +83,8 @@ impl Core {
 
     /// See [`rpc::worker_api::WorkerApi::undo`].
     ///
-    /// The record is not synced: what it voids is not either, and a vote or commit, which comes behind it in the log, syncs both.
+    /// The record is not synced: what it voids is not either, and a vote or commit, which comes
+    /// behind it in the log, syncs both.
     pub(crate) async fn undo(self: &Arc<Self>, request: UndoRequest) -> Result<Timestamp> {
         let UndoRequest { transaction, after, to, stage, is_known } = request;
         let (participant, _turn) = self.turn(transaction, 0, is_known).await?;
@@ -96,16 +104,24 @@ impl Core {
     pub(crate) async fn commit(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let Some(id) = request.transaction else { return self.commit_statement(request).await };
         let (participant, _turn) = self.turn(id, request.wait.session, request.is_known).await?;
-        let entry = Admission { version: request.catalog_version, stage: LAST_STAGE, is_admitted: request.is_admitted };
-        let mut plan = match self.plan_for(&participant, entry, request.writes, request.wait).await? {
-            Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
-            Planned::Ready(plan) => plan,
+        let entry = Admission {
+            version: request.catalog_version,
+            stage: LAST_STAGE,
+            is_admitted: request.is_admitted,
         };
+        let mut plan =
+            match self.plan_for(&participant, entry, request.writes, request.wait).await? {
+                Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
+                Planned::Ready(plan) => plan,
+            };
         self.validate_for(&participant, request.validation, &plan).await?;
         participant.add_sizes(Timestamp::MAX, std::mem::take(&mut plan.sizes));
         let frame = if participant.has_written() {
             let mut frame = provisional(&participant, plan);
-            frame.push((TRANSACTIONS_SHARD, Record::Decide { transaction: id, outcome: Some(STAMP) }));
+            frame.push((
+                TRANSACTIONS_SHARD,
+                Record::Decide { transaction: id, outcome: Some(STAMP) },
+            ));
             frame
         } else if plan.is_empty() {
             let at = self.confirmed_timestamp().await?;
@@ -113,9 +129,13 @@ impl Core {
             return Ok(CommitResponse::Committed(at));
         } else {
             let mut frame = plan.frame(|changes| Record::Write { at: STAMP, changes });
-            // The next leader, or this one after a restart, must be able to say that it has committed.
+            // The next leader, or this one after a restart, must be able to say that it has
+            // committed.
             let is_traced = self.pipeline.is_replicated() || request.is_admitted;
-            frame.extend(is_traced.then_some((TRANSACTIONS_SHARD, Record::Decide { transaction: id, outcome: Some(STAMP) })));
+            frame.extend(is_traced.then_some((
+                TRANSACTIONS_SHARD,
+                Record::Decide { transaction: id, outcome: Some(STAMP) },
+            )));
             frame
         };
         participant.set_phase(Phase::Busy);
@@ -132,11 +152,14 @@ impl Core {
 
     async fn commit_statement(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let mut held = Held::for_statement(&self.locks, request.wait.session);
-        let (state, writing) = self.admit_writes(request.catalog_version, &request.writes, &mut held, request.wait).await?;
-        let mut plan = match plan(self, state, request.writes, None, &mut held, request.wait).await? {
-            Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
-            Planned::Ready(plan) => plan,
-        };
+        let (state, writing) = self
+            .admit_writes(request.catalog_version, &request.writes, &mut held, request.wait)
+            .await?;
+        let mut plan =
+            match plan(self, state, request.writes, None, &mut held, request.wait).await? {
+                Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
+                Planned::Ready(plan) => plan,
+            };
         if plan.is_empty() {
             return Ok(CommitResponse::Committed(self.confirmed_timestamp().await?));
         }
@@ -147,20 +170,30 @@ impl Core {
         Ok(CommitResponse::Committed(at))
     }
 
-    /// The timestamp of a commit that writes nothing. No proposal shows that its locks and its checks were the leader's, so the lease must.
+    /// The timestamp of a commit that writes nothing. No proposal shows that its locks and its
+    /// checks were the leader's, so the lease must.
     async fn confirmed_timestamp(&self) -> Result<Timestamp> {
         let at = self.timestamp().await?;
         self.pipeline.confirm().await.map(|()| at)
     }
 
     /// See [`rpc::worker_api::WorkerApi::prepare`].
-    pub(crate) async fn prepare(self: &Arc<Self>, request: PrepareRequest) -> Result<PrepareResponse> {
-        let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
-        let entry = Admission { version: request.catalog_version, stage: LAST_STAGE, is_admitted: request.is_admitted };
-        let mut plan = match self.plan_for(&participant, entry, request.writes, request.wait).await? {
-            Planned::Refused(outcome) => return Ok(PrepareResponse::Refused(outcome)),
-            Planned::Ready(plan) => plan,
+    pub(crate) async fn prepare(
+        self: &Arc<Self>,
+        request: PrepareRequest,
+    ) -> Result<PrepareResponse> {
+        let (participant, _turn) =
+            self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        let entry = Admission {
+            version: request.catalog_version,
+            stage: LAST_STAGE,
+            is_admitted: request.is_admitted,
         };
+        let mut plan =
+            match self.plan_for(&participant, entry, request.writes, request.wait).await? {
+                Planned::Refused(outcome) => return Ok(PrepareResponse::Refused(outcome)),
+                Planned::Ready(plan) => plan,
+            };
         self.validate_for(&participant, request.validation, &plan).await?;
         participant.add_sizes(Timestamp::MAX, std::mem::take(&mut plan.sizes));
         let mut frame = provisional(&participant, plan);
@@ -182,7 +215,11 @@ impl Core {
     }
 
     /// See [`rpc::worker_api::WorkerApi::decide`].
-    pub(crate) async fn decide(self: &Arc<Self>, id: TransactionId, outcome: Outcome) -> Result<()> {
+    pub(crate) async fn decide(
+        self: &Arc<Self>,
+        id: TransactionId,
+        outcome: Outcome,
+    ) -> Result<()> {
         let Some(participant) = self.participants.get(id) else {
             if outcome == Outcome::Aborted {
                 self.participants.forbid(id);
@@ -196,18 +233,27 @@ impl Core {
         match participant.not_busy().await {
             Phase::Ended(_) => Ok(()),
             Phase::InDoubt => Err(WorkerError::InDoubt),
-            Phase::Open if outcome != Outcome::Aborted => {
-                Err(WorkerError::Background(format!("transaction {id} cannot commit: this worker has not voted")))
+            Phase::Open if outcome != Outcome::Aborted => Err(WorkerError::Background(format!(
+                "transaction {id} cannot commit: this worker has not voted"
+            ))),
+            Phase::Open | Phase::Writing | Phase::Busy | Phase::Prepared(_) => {
+                self.put_end(&participant, outcome, false).await
             }
-            Phase::Open | Phase::Writing | Phase::Busy | Phase::Prepared(_) => self.put_end(&participant, outcome, false).await,
         }
     }
 
     /// Aborts a transaction without its coordinator, unless its prepare gets ahead of that.
-    pub(crate) async fn abort_unless_prepared(self: &Arc<Self>, participant: &Arc<Participant>) -> Result<()> {
+    pub(crate) async fn abort_unless_prepared(
+        self: &Arc<Self>,
+        participant: &Arc<Participant>,
+    ) -> Result<()> {
         participant.aborting.cancel();
         let _turn = participant.turn.lock().await;
-        if participant.not_busy().await == Phase::Open { self.put_end(participant, Outcome::Aborted, false).await } else { Ok(()) }
+        if participant.not_busy().await == Phase::Open {
+            self.put_end(participant, Outcome::Aborted, false).await
+        } else {
+            Ok(())
+        }
     }
 
     /// See [`rpc::worker_api::WorkerApi::vote_of`].
@@ -221,7 +267,9 @@ impl Core {
     }
 
     async fn vote_or_forbid(self: &Arc<Self>, id: TransactionId) -> Result<Vote> {
-        let Ok(participant) = self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id)) else {
+        let Ok(participant) =
+            self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id))
+        else {
             return Ok(match self.engine.transaction_state(id) {
                 TransactionState::Committed(at) => Vote::Decided(Outcome::Committed(at)),
                 TransactionState::Prepared { at, .. } => Vote::Prepared(at),
@@ -251,10 +299,12 @@ impl Core {
         Ok(Vote::Forbidden)
     }
 
-    /// Waits until the outcome of a transaction that has voted here is applied, so that a read that met it can be made again.
+    /// Waits until the outcome of a transaction that has voted here is applied, so that a read that
+    /// met it can be made again.
     pub(crate) async fn resolve(self: &Arc<Self>, id: TransactionId) -> Result<()> {
         let Some(participant) = self.participants.get(id) else {
-            // Its end was applied meanwhile; anything else is a vote without a voter, which must not become a busy loop.
+            // Its end was applied meanwhile; anything else is a vote without a voter, which must
+            // not become a busy loop.
             if matches!(self.engine.transaction_state(id), TransactionState::Prepared { .. }) {
                 tokio::time::sleep(RESOLVE_PAUSE).await;
             }
@@ -302,11 +352,13 @@ impl Core {
         self.decide(participant.id, outcome).await
     }
 
-    /// Lets go of what nobody cares for, and finds out about votes whose decision does not come. Called about every second.
+    /// Lets go of what nobody cares for, and finds out about votes whose decision does not come.
+    /// Called about every second.
     pub(crate) async fn tend_transactions(self: &Arc<Self>) {
         let gone = self.gone_sessions(self.silent_sessions()).await;
         let now = self.clock.monotonic();
-        let silent = |participant: &Participant, limit| now.saturating_sub(participant.heard()) > limit;
+        let silent =
+            |participant: &Participant, limit| now.saturating_sub(participant.heard()) > limit;
         self.advisory.forget_silent(now, &gone);
         for participant in self.participants.all() {
             let is_gone = silent(&participant, DOUBTFUL) && gone.contains(&participant.session());
@@ -318,7 +370,8 @@ impl Core {
                     }
                 }
                 Phase::Prepared(_)
-                    if (participant.heard() == NEVER_HEARD || silent(&participant, VOTE_PATIENCE))
+                    if (participant.heard() == NEVER_HEARD
+                        || silent(&participant, VOTE_PATIENCE))
                         && participant.asking.try_lock().is_ok() =>
                 {
                     let core = Arc::clone(self);
@@ -328,7 +381,12 @@ impl Core {
                         }
                     });
                 }
-                Phase::Open | Phase::Writing | Phase::Busy | Phase::InDoubt | Phase::Prepared(_) | Phase::Ended(_) => {}
+                Phase::Open
+                | Phase::Writing
+                | Phase::Busy
+                | Phase::InDoubt
+                | Phase::Prepared(_)
+                | Phase::Ended(_) => {}
             }
         }
     }
@@ -337,36 +395,56 @@ impl Core {
     fn silent_sessions(&self) -> HashSet<i32> {
         let now = self.clock.monotonic();
         let is_silent = |participant: &Arc<Participant>| {
-            participant.phase() == Phase::Open && participant.session() != 0 && now.saturating_sub(participant.heard()) > DOUBTFUL
+            participant.phase() == Phase::Open
+                && participant.session() != 0
+                && now.saturating_sub(participant.heard()) > DOUBTFUL
         };
-        let transactions = self.participants.all().into_iter().filter(is_silent).map(|participant| participant.session());
+        let transactions = self
+            .participants
+            .all()
+            .into_iter()
+            .filter(is_silent)
+            .map(|participant| participant.session());
         transactions.chain(self.advisory.silent(now, DOUBTFUL)).collect()
     }
 
     fn is_undecided(&self, id: TransactionId) -> bool {
-        !matches!(self.engine.transaction_state(id), TransactionState::Committed(_) | TransactionState::Aborted)
+        !matches!(
+            self.engine.transaction_state(id),
+            TransactionState::Committed(_) | TransactionState::Aborted
+        )
     }
 
-    /// The participant of a call, which runs alone until the guard goes; `session` is 0 where the call does not tell it. A transaction `is_known` to have been here and is not here any more
+    /// The participant of a call, which runs alone until the guard goes; `session` is 0 where the
+    /// call does not tell it. A transaction `is_known` to have been here and is not here any more
     /// has lost its locks, and maybe writes: it can only be aborted.
-    pub(crate) async fn turn(&self, id: TransactionId, session: i32, is_known: bool) -> Result<Turn> {
+    pub(crate) async fn turn(
+        &self,
+        id: TransactionId,
+        session: i32,
+        is_known: bool,
+    ) -> Result<Turn> {
         if is_known && self.participants.get(id).is_none() {
             return Err(WorkerError::TransactionEnded(id));
         }
-        let participant = self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id))?;
+        let participant =
+            self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id))?;
         participant.set_session(session);
         let turn = Arc::clone(&participant.turn).lock_owned().await;
         let phase = participant.not_busy().await;
         match phase {
             Phase::InDoubt => Err(WorkerError::InDoubt),
             _ if participant.aborting.is_cancelled() => Err(WorkerError::TransactionEnded(id)),
-            Phase::Ended(_) | Phase::Writing | Phase::Busy => Err(WorkerError::TransactionEnded(id)),
+            Phase::Ended(_) | Phase::Writing | Phase::Busy => {
+                Err(WorkerError::TransactionEnded(id))
+            }
             Phase::Prepared(_) => Err(WorkerError::AlreadyPrepared(id)),
             Phase::Open => Ok((participant, turn)),
         }
     }
 
-    /// Plans the writes of a transaction's call; the locks stay with the transaction, however it goes.
+    /// Plans the writes of a transaction's call; the locks stay with the transaction, however it
+    /// goes.
     async fn plan_for(
         self: &Arc<Self>,
         participant: &Arc<Participant>,
@@ -398,7 +476,12 @@ impl Core {
     }
 
     /// Validates the commit or vote of a serializable transaction; see [`crate::txn::validation`].
-    async fn validate_for(self: &Arc<Self>, participant: &Participant, validation: Option<Validation>, plan: &Plan) -> Result<()> {
+    async fn validate_for(
+        self: &Arc<Self>,
+        participant: &Participant,
+        validation: Option<Validation>,
+        plan: &Plan,
+    ) -> Result<()> {
         let Some(validation) = validation else { return Ok(()) };
         let mut writes = participant.written();
         plan.add_keys(&mut writes);
@@ -406,9 +489,14 @@ impl Core {
         Ok(())
     }
 
-    /// Puts the end of a participant into the log, and lets go of it once it is applied. The caller has its turn. An end that need not be `durable` takes effect
-    /// even if the log refuses it.
-    async fn put_end(self: &Arc<Self>, participant: &Arc<Participant>, outcome: Outcome, durable: bool) -> Result<()> {
+    /// Puts the end of a participant into the log, and lets go of it once it is applied. The caller
+    /// has its turn. An end that need not be `durable` takes effect even if the log refuses it.
+    async fn put_end(
+        self: &Arc<Self>,
+        participant: &Arc<Participant>,
+        outcome: Outcome,
+        durable: bool,
+    ) -> Result<()> {
         let before = participant.phase();
         if !participant.has_written() && !durable {
             self.end(participant, outcome);
@@ -441,9 +529,12 @@ impl Core {
 
     /// Ends a participant whose decision is not in the log yet.
     fn end_unlogged(&self, participant: &Participant, outcome: Outcome) {
-        if !self.pipeline.is_closed() && self.engine.transaction_state(participant.id) != TransactionState::Unknown {
+        if !self.pipeline.is_closed()
+            && self.engine.transaction_state(participant.id) != TransactionState::Unknown
+        {
             self.pipeline.defer(decision_frame(participant, outcome));
-            // A prepare that this worker does not know to be made may still commit under the next leader.
+            // A prepare that this worker does not know to be made may still commit under the next
+            // leader.
             if matches!(participant.phase(), Phase::Prepared(_) | Phase::Busy) {
                 self.engine.assume_decided(participant.id, commit_timestamp(outcome));
             }
@@ -457,8 +548,8 @@ impl Core {
     }
 }
 
-/// A frame of a transaction that goes on. Its end waits for it, even when the call is given up meanwhile: the log must not have them the other way
-/// round.
+/// A frame of a transaction that goes on. Its end waits for it, even when the call is given up
+/// meanwhile: the log must not have them the other way round.
 fn going_on(participant: &Arc<Participant>, frame: Frame) -> Job {
     participant.set_phase(Phase::Writing);
     let participant = Arc::clone(participant);
@@ -476,7 +567,10 @@ pub(crate) fn abort_frame(transaction: TransactionId) -> Frame {
 
 fn decision_frame(participant: &Participant, outcome: Outcome) -> Frame {
     let transaction = participant.id;
-    let mut frame = vec![(TRANSACTIONS_SHARD, Record::Decide { transaction, outcome: commit_timestamp(outcome) })];
+    let mut frame = vec![(
+        TRANSACTIONS_SHARD,
+        Record::Decide { transaction, outcome: commit_timestamp(outcome) },
+    )];
     frame.extend(participant.with_explicit_locks(|locks| locks.removal(transaction)));
     frame
 }

@@ -1,4 +1,5 @@
-//! What the worker does about transactions that its log has left undecided, after a restart or a failover.
+//! What the worker does about transactions that its log has left undecided, after a restart or a
+//! failover.
 
 use crate::read::read;
 use std::collections::BTreeSet;
@@ -16,11 +17,13 @@ use crate::txn::explicit_locks::ExplicitLocks;
 use crate::txn::participants::{Participant, Phase};
 use crate::txn::protocol::{LAST_STAGE, abort_frame};
 
-/// When a recovered participant was last heard of. Its decision may have been lost, so it asks for the outcome at once.
+/// When a recovered participant was last heard of. Its decision may have been lost, so it asks for
+/// the outcome at once.
 pub(crate) const NEVER_HEARD: Duration = Duration::ZERO;
 
 impl Core {
-    /// Takes up what was open when the worker stopped: transactions without a prepare are aborted, the others get their locks back.
+    /// Takes up what was open when the worker stopped: transactions without a prepare are aborted,
+    /// the others get their locks back.
     pub(crate) async fn recover_transactions(self: &Arc<Self>) -> Result<()> {
         let mut prepared = Vec::new();
         let engine = Arc::clone(&self.engine);
@@ -31,7 +34,8 @@ impl Core {
                     self.pipeline.defer(abort_frame(recovered.id));
                 }
                 TransactionState::Prepared { at, participants } => {
-                    let participant = self.participants.enter(recovered.id, NEVER_HEARD, || true)?;
+                    let participant =
+                        self.participants.enter(recovered.id, NEVER_HEARD, || true)?;
                     self.recover_explicit_locks(&participant)?;
                     participant.keep_entered(self.validator.enter_recovered(recovered.id));
                     participant.set_written();
@@ -39,7 +43,9 @@ impl Core {
                     participant.set_phase(Phase::Prepared(*at));
                     prepared.push((participant, recovered));
                 }
-                TransactionState::Committed(_) | TransactionState::Aborted | TransactionState::Unknown => {}
+                TransactionState::Committed(_)
+                | TransactionState::Aborted
+                | TransactionState::Unknown => {}
             }
         }
         for (participant, recovered) in prepared {
@@ -61,8 +67,8 @@ impl Core {
         Ok(())
     }
 
-    /// The log does not say whether a write left the row's key alone. It did where another transaction holds FOR KEY SHARE, so these locks are
-    /// taken after all explicit ones.
+    /// The log does not say whether a write left the row's key alone. It did where another
+    /// transaction holds FOR KEY SHARE, so these locks are taken after all explicit ones.
     fn recover_write_locks(&self, participant: &Participant, recovered: RecoveredTransaction) {
         let owner = Owner::Transaction(participant.id);
         let mut held = Held::new(&self.locks, owner);
@@ -70,7 +76,9 @@ impl Core {
         for (_, relation, key) in recovered.keys {
             relations.insert(relation);
             let key = LockKey::row(relation, key);
-            if !held.take_free(&key, LockMode::ForUpdate) && !held.take_free(&key, LockMode::ForNoKeyUpdate) {
+            if !held.take_free(&key, LockMode::ForUpdate)
+                && !held.take_free(&key, LockMode::ForNoKeyUpdate)
+            {
                 tracing::error!(id = %participant.id, "a key has two undecided writers");
             }
         }
@@ -78,7 +86,10 @@ impl Core {
         // LOCK TABLE and new indexes wait for it, as for any writer.
         let state = self.cache.current();
         let has_map = |relation: &RelationId| state.partition_map(*relation).is_some();
-        participant.keep_writing(LAST_STAGE, self.writers.enter(&self.cache, relations.into_iter().filter(has_map), owner).1);
+        participant.keep_writing(
+            LAST_STAGE,
+            self.writers.enter(&self.cache, relations.into_iter().filter(has_map), owner).1,
+        );
     }
 
     /// A timestamp below which every prepare of this worker has a durable decision.
@@ -86,12 +97,18 @@ impl Core {
         let now = self.timestamp().await?;
         // Prepares at or below it are applied then; later ones are above it.
         self.pipeline.settle(now).await;
-        let undecided = self.participants.all().into_iter().filter_map(|participant| match self.engine.transaction_state(participant.id) {
-            TransactionState::Prepared { at, .. } => Some(at),
-            TransactionState::Open | TransactionState::Committed(_) | TransactionState::Aborted | TransactionState::Unknown => None,
+        let undecided = self.participants.all().into_iter().filter_map(|participant| {
+            match self.engine.transaction_state(participant.id) {
+                TransactionState::Prepared { at, .. } => Some(at),
+                TransactionState::Open
+                | TransactionState::Committed(_)
+                | TransactionState::Aborted
+                | TransactionState::Unknown => None,
+            }
         });
         let up_to = undecided.min().unwrap_or(now).min(now);
-        // Decisions are appended without a sync. After a crash this worker would ask for one that the others have forgotten.
+        // Decisions are appended without a sync. After a crash this worker would ask for one that
+        // the others have forgotten.
         self.pipeline.sync().await?;
         self.pipeline.confirm().await?;
         if self.pipeline.has_doubts() { Err(WorkerError::InDoubt) } else { Ok(up_to) }

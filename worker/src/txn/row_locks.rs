@@ -13,7 +13,8 @@ use crate::error::Result;
 use crate::locks::{Held, LockKey, Owner};
 use crate::txn::participants::{Participant, Phase, unless_aborted};
 
-/// How long somebody who does not wait for locks waits for the outcome of a commit that is under way.
+/// How long somebody who does not wait for locks waits for the outcome of a commit that is under
+/// way.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(200);
 /// How often a lock that is not waited for is tried again after the outcome of one that had it.
 const OUTCOMES_MAX: u32 = 5;
@@ -29,11 +30,16 @@ pub(crate) enum Purpose {
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::lock`] and [`rpc::worker_api::WorkerApi::lock_to_write`].
-    pub(crate) async fn lock(self: &Arc<Self>, request: LockRequest, purpose: Purpose) -> Result<Vec<LockedRow>> {
+    pub(crate) async fn lock(
+        self: &Arc<Self>,
+        request: LockRequest,
+        purpose: Purpose,
+    ) -> Result<Vec<LockedRow>> {
         let state = self.state(request.catalog_version).await?;
         self.check(&state, request.relation, request.partition)?;
         self.refuse_in_doubt(request.relation, Timestamp::MAX)?;
-        let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        let (participant, _turn) =
+            self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
         let mut held = Held::new(&self.locks, Owner::Transaction(request.transaction));
         let taking = async {
@@ -46,29 +52,55 @@ impl Core {
         let taken = unless_aborted(&participant, taking).await;
         participant.keep(request.stage, held);
         let is_locked = taken.map_err(|error| error.naming_relation(&state))?;
-        let keys: Vec<Bytes> =
-            request.keys.iter().zip(&is_locked).filter(|(_, is_locked)| **is_locked).map(|(key, _)| key.clone()).collect();
+        let keys: Vec<Bytes> = request
+            .keys
+            .iter()
+            .zip(&is_locked)
+            .filter(|(_, is_locked)| **is_locked)
+            .map(|(key, _)| key.clone())
+            .collect();
         if purpose == Purpose::Hold {
-            participant.with_explicit_locks(|locks| locks.add_rows(request.stage, request.relation, request.mode, &keys));
+            participant.with_explicit_locks(|locks| {
+                locks.add_rows(request.stage, request.relation, request.mode, &keys)
+            });
         }
         // Who was waited for may have changed the table.
         self.check_writable(&self.cache.current(), request.relation, request.partition)?;
         let mut found = self.get_locked(&request, keys).await?.into_iter();
         let row = |is_locked: &bool| {
-            if *is_locked { found.next().flatten().map_or(LockedRow::Missing, LockedRow::Found) } else { LockedRow::Skipped }
+            if *is_locked {
+                found.next().flatten().map_or(LockedRow::Missing, LockedRow::Found)
+            } else {
+                LockedRow::Skipped
+            }
         };
         Ok(is_locked.iter().map(row).collect())
     }
 
-    async fn admit_writer(&self, participant: &Participant, request: &LockRequest, held: &mut Held) -> Result<()> {
-        let part = PartitionWrites { relation: request.relation, partition: request.partition, writes: Vec::new(), constraint: None };
-        let (_, writing) = self.admit_writes(request.catalog_version, &[part], held, request.wait).await?;
+    async fn admit_writer(
+        &self,
+        participant: &Participant,
+        request: &LockRequest,
+        held: &mut Held,
+    ) -> Result<()> {
+        let part = PartitionWrites {
+            relation: request.relation,
+            partition: request.partition,
+            writes: Vec::new(),
+            constraint: None,
+        };
+        let (_, writing) =
+            self.admit_writes(request.catalog_version, &[part], held, request.wait).await?;
         participant.keep_writing(request.stage, writing);
         Ok(())
     }
 
     /// Locks the rows of a request; tells which ones it has.
-    async fn take_rows(self: &Arc<Self>, request: &LockRequest, held: &mut Held) -> Result<Vec<bool>> {
+    async fn take_rows(
+        self: &Arc<Self>,
+        request: &LockRequest,
+        held: &mut Held,
+    ) -> Result<Vec<bool>> {
         let key_of = |key: &Bytes| LockKey::row(request.relation, key.clone());
         self.enter_table(request.relation, LockMode::RowShare, held, request.wait).await?;
         if request.wait.limit == WaitLimit::Skip {
@@ -84,7 +116,9 @@ impl Core {
         keys.sort_unstable();
         keys.dedup();
         for key in keys {
-            if request.wait.limit == WaitLimit::No && self.take_now(held, &key, request.mode).await? {
+            if request.wait.limit == WaitLimit::No
+                && self.take_now(held, &key, request.mode).await?
+            {
                 continue;
             }
             held.take(key, request.mode, request.wait).await?;
@@ -92,9 +126,14 @@ impl Core {
         Ok(vec![true; request.keys.len()])
     }
 
-    /// Takes a lock without waiting for its holder; but one that has voted to commit may have committed already, for all that its client knows, and
-    /// its outcome is on the way.
-    pub(crate) async fn take_now(&self, held: &mut Held, key: &LockKey, mode: LockMode) -> Result<bool> {
+    /// Takes a lock without waiting for its holder; but one that has voted to commit may have
+    /// committed already, for all that its client knows, and its outcome is on the way.
+    pub(crate) async fn take_now(
+        &self,
+        held: &mut Held,
+        key: &LockKey,
+        mode: LockMode,
+    ) -> Result<bool> {
         for _ in 0..OUTCOMES_MAX {
             if held.take_free(key, mode) {
                 return Ok(true);
@@ -107,11 +146,15 @@ impl Core {
         Ok(false)
     }
 
-    /// Waits, not for long, for the outcomes of those that have voted; tells whether one of them has ended.
+    /// Waits, not for long, for the outcomes of those that have voted; tells whether one of them
+    /// has ended.
     pub(crate) async fn await_outcomes(&self, owners: impl Iterator<Item = Owner>) -> bool {
-        let ids = owners.filter_map(|owner| if let Owner::Transaction(id) = owner { Some(id) } else { None });
-        let voted: Vec<_> =
-            ids.filter_map(|id| self.participants.get(id)).filter(|p| !matches!(p.phase(), Phase::Open | Phase::Writing)).collect();
+        let ids = owners
+            .filter_map(|owner| if let Owner::Transaction(id) = owner { Some(id) } else { None });
+        let voted: Vec<_> = ids
+            .filter_map(|id| self.participants.get(id))
+            .filter(|p| !matches!(p.phase(), Phase::Open | Phase::Writing))
+            .collect();
         let ended = futures::future::join_all(voted.iter().map(|participant| participant.ended()));
         !voted.is_empty() && tokio::time::timeout(OUTCOME_PATIENCE, ended).await.is_ok()
     }

@@ -1,4 +1,5 @@
-//! The read and write sets of the serializable transactions that are committing at this worker, and the conflict check between them.
+//! The read and write sets of the serializable transactions that are committing at this worker, and
+//! the conflict check between them.
 //!
 //! This is step 1 of [`super::validation`], which explains the algorithm.
 
@@ -31,7 +32,9 @@ impl KeySets {
     }
 
     fn overlaps(&self, other: &Self) -> bool {
-        self.0.iter().any(|(relation, set)| other.0.get(relation).is_some_and(|other| set.overlaps(other)))
+        self.0
+            .iter()
+            .any(|(relation, set)| other.0.get(relation).is_some_and(|other| set.overlaps(other)))
     }
 }
 
@@ -74,7 +77,11 @@ pub(crate) struct Entered {
 }
 
 impl Validator {
-    pub(super) async fn enter(self: &Arc<Self>, id: TransactionId, footprint: Footprint) -> Result<Entered> {
+    pub(super) async fn enter(
+        self: &Arc<Self>,
+        id: TransactionId,
+        footprint: Footprint,
+    ) -> Result<Entered> {
         let enters = async {
             let mut footprint = footprint;
             loop {
@@ -92,9 +99,17 @@ impl Validator {
     }
 
     /// `Ok(Err)`: an older transaction is in the way.
-    fn try_enter(self: &Arc<Self>, id: TransactionId, footprint: Footprint) -> Result<Result<Entered, Footprint>> {
+    fn try_enter(
+        self: &Arc<Self>,
+        id: TransactionId,
+        footprint: Footprint,
+    ) -> Result<Result<Entered, Footprint>> {
         let mut entered = self.entered.lock();
-        let youngest = entered.iter().rev().find(|(other, there)| **other != id && there.conflicts(&footprint)).map(|(other, _)| *other);
+        let youngest = entered
+            .iter()
+            .rev()
+            .find(|(other, there)| **other != id && there.conflicts(&footprint))
+            .map(|(other, _)| *other);
         match youngest {
             Some(other) if other > id => Err(WorkerError::Serialization),
             Some(_) => Ok(Err(footprint)),
@@ -107,7 +122,9 @@ impl Validator {
 
     /// Enters a vote that was found in the log.
     pub(crate) fn enter_recovered(self: &Arc<Self>, id: TransactionId) -> Entered {
-        self.entered.lock().insert(id, Footprint { reads: Reads::Everything, writes: KeySets::default() });
+        self.entered
+            .lock()
+            .insert(id, Footprint { reads: Reads::Everything, writes: KeySets::default() });
         Entered { validator: Arc::clone(self), id }
     }
 }

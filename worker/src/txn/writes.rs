@@ -1,8 +1,10 @@
-//! From the rows that a request writes to what the log says: checks what the sender demands, and maintains the table's local indexes.
+//! From the rows that a request writes to what the log says: checks what the sender demands, and
+//! maintains the table's local indexes.
 //!
-//! All of it happens under the locks of the rows, and of the unique index entries that come or go, so the newest committed state is the one that the
-//! commit follows. Locks are taken in the order of relation and key, rows before entries: two statements that commit by themselves
-//! never wait for each other in a circle.
+//! All of it happens under the locks of the rows, and of the unique index entries that come or go,
+//! so the newest committed state is the one that the commit follows. Locks are taken in the order
+//! of relation and key, rows before entries: two statements that commit by themselves never wait
+//! for each other in a circle.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -48,7 +50,9 @@ struct Target {
 
 impl Target {
     fn new(state: &CatalogState, relation: RelationId, own: Option<TransactionId>) -> Result<Self> {
-        let Some(table) = state.table_of_storage(relation).filter(|table| table.storage == relation) else {
+        let Some(table) =
+            state.table_of_storage(relation).filter(|table| table.storage == relation)
+        else {
             return Ok(Self { indexes: Vec::new(), is_fed: false, is_table: false });
         };
         let is_fed = state.indexes_of(&table).any(|index| index.is_asynchronous());
@@ -93,12 +97,26 @@ pub(crate) async fn plan(
     wait: LockWait,
 ) -> Result<Planned> {
     for PartitionWrites { relation, partition, writes, .. } in &parts {
-        let used = Use { relation: *relation, partition: partition.id, keys: writes.len(), is_write: true };
-        let touched = |at: usize| Touched::row(&writes[at].key, writes[at].key.len() + writes[at].row.as_ref().map_or(0, Bytes::len));
+        let used = Use {
+            relation: *relation,
+            partition: partition.id,
+            keys: writes.len(),
+            is_write: true,
+        };
+        let touched = |at: usize| {
+            Touched::row(
+                &writes[at].key,
+                writes[at].key.len() + writes[at].row.as_ref().map_or(0, Bytes::len),
+            )
+        };
         core.activity.count(core.clock.as_ref(), used, touched);
     }
-    let mut keys: Vec<(LockKey, LockMode)> =
-        parts.iter().flat_map(|p| p.writes.iter().map(|w| (LockKey::row(p.relation, w.key.clone()), mode_of(w)))).collect();
+    let mut keys: Vec<(LockKey, LockMode)> = parts
+        .iter()
+        .flat_map(|p| {
+            p.writes.iter().map(|w| (LockKey::row(p.relation, w.key.clone()), mode_of(w)))
+        })
+        .collect();
     let rows = keys.len();
     // Of one key's modes the strongest comes first.
     keys.sort_unstable_by(|(a, mode), (b, other)| a.cmp(b).then(other.cmp(mode)));
@@ -107,7 +125,10 @@ pub(crate) async fn plan(
     for (key, mode) in keys {
         held.take(key, mode, wait).await?;
     }
-    let targets = parts.iter().map(|p| Ok((p.relation, Target::new(&state, p.relation, own)?))).collect::<Result<_>>()?;
+    let targets = parts
+        .iter()
+        .map(|p| Ok((p.relation, Target::new(&state, p.relation, own)?)))
+        .collect::<Result<_>>()?;
     let mut planner = Planner {
         engine: Arc::clone(&core.engine),
         state,
@@ -137,7 +158,8 @@ pub(crate) async fn plan(
     Ok(Planned::Ready(planner.plan))
 }
 
-/// A row that stays where it is lets others look at its key meanwhile. (Who changes other unique columns has locked the row for that before.)
+/// A row that stays where it is lets others look at its key meanwhile. (Who changes other unique
+/// columns has locked the row for that before.)
 fn mode_of(write: &RowWrite) -> LockMode {
     match (&write.row, write.precondition) {
         (Some(_), Precondition::Version(_) | Precondition::None) => LockMode::ForNoKeyUpdate,
@@ -191,7 +213,12 @@ impl Planner {
     }
 
     fn read(&self, shard: ShardId, relation: RelationId, key: &[u8]) -> Result<ReadOutcome> {
-        Ok(self.engine.view(shard).get(relation, key, Timestamp::MAX, self.own.map(OwnWrites::all))?)
+        Ok(self.engine.view(shard).get(
+            relation,
+            key,
+            Timestamp::MAX,
+            self.own.map(OwnWrites::all),
+        )?)
     }
 
     /// The rows' own changes, and the index entries that follow from them.
@@ -236,8 +263,14 @@ impl Planner {
         let reader = (Timestamp::MAX, self.own.map(OwnWrites::all));
         for (write_at, write) in (0_u32..).zip(&part.writes) {
             let at = (part_at, write_at);
-            let must_read = target.is_fed || !target.indexes.is_empty() || write.precondition != Precondition::None;
-            let earlier = if self.repeats { written.get(&(part.relation, write.key.clone())).cloned() } else { None };
+            let must_read = target.is_fed
+                || !target.indexes.is_empty()
+                || write.precondition != Precondition::None;
+            let earlier = if self.repeats {
+                written.get(&(part.relation, write.key.clone())).cloned()
+            } else {
+                None
+            };
             let old = match earlier {
                 Some(row) => row.map(|row| (Timestamp::MAX, row)),
                 None if !must_read => None,
@@ -249,10 +282,17 @@ impl Planner {
             };
             match (write.precondition, &old) {
                 (Precondition::Absent, Some((_, row))) => {
-                    let existing = if target.is_table { write.key.clone() } else { table_key(row)? };
-                    return Ok(Step::Refused(WriteOutcome::Duplicate { at, constraint: part.constraint, existing }));
+                    let existing =
+                        if target.is_table { write.key.clone() } else { table_key(row)? };
+                    return Ok(Step::Refused(WriteOutcome::Duplicate {
+                        at,
+                        constraint: part.constraint,
+                        existing,
+                    }));
                 }
-                (Precondition::Version(wanted), old) if old.as_ref().map(|(version, _)| *version) != Some(wanted) => {
+                (Precondition::Version(wanted), old)
+                    if old.as_ref().map(|(version, _)| *version) != Some(wanted) =>
+                {
                     return Ok(Step::Refused(WriteOutcome::Changed { at }));
                 }
                 _ => {}
@@ -262,7 +302,9 @@ impl Planner {
             for maker in &target.indexes {
                 if maker.is_inverted() {
                     self.edit_tokens(maker, part, at, old.as_deref(), write.row.as_deref())?;
-                } else if let Some(refused) = self.edit(maker, part, at, old.as_deref(), write.row.as_deref())? {
+                } else if let Some(refused) =
+                    self.edit(maker, part, at, old.as_deref(), write.row.as_deref())?
+                {
                     return Ok(Step::Refused(refused));
                 }
             }
@@ -270,7 +312,12 @@ impl Planner {
                 written.insert((part.relation, write.key.clone()), write.row.clone());
             }
             let before = if target.is_fed { old } else { None };
-            let change = Change { relation: part.relation, key: write.key.clone(), value: write.row.clone(), before };
+            let change = Change {
+                relation: part.relation,
+                key: write.key.clone(),
+                value: write.row.clone(),
+                before,
+            };
             self.plan.shards.entry(part.partition.shard).or_default().push(change);
         }
         self.plan.sizes.push((part.partition.id, size));
@@ -287,13 +334,21 @@ impl Planner {
         new: Option<&[u8]>,
     ) -> Result<()> {
         let (row_key, shard) = (&part.writes[at.1 as usize].key, part.partition.shard);
-        let entries = |row: Option<&[u8]>| row.map_or(Ok(Vec::new()), |row| maker.entries(part.partition.id, row_key, row));
+        let entries = |row: Option<&[u8]>| {
+            row.map_or(Ok(Vec::new()), |row| maker.entries(part.partition.id, row_key, row))
+        };
         let (old, new) = (entries(old)?, entries(new)?);
-        let lacks = |entries: &[Entry], entry: &Entry| entries.binary_search_by(|other| other.key.cmp(&entry.key)).is_err();
+        let lacks = |entries: &[Entry], entry: &Entry| {
+            entries.binary_search_by(|other| other.key.cmp(&entry.key)).is_err()
+        };
         let gone = old.iter().filter(|entry| lacks(&new, entry)).map(|entry| (entry, None));
-        let come = new.iter().filter(|entry| lacks(&old, entry)).map(|entry| (entry, Some(entry.value.clone())));
+        let come = new
+            .iter()
+            .filter(|entry| lacks(&old, entry))
+            .map(|entry| (entry, Some(entry.value.clone())));
         for (entry, value) in gone.chain(come) {
-            let edit = Edit { shard, value, row: row_key.clone(), at, index: maker.oid, unique: false };
+            let edit =
+                Edit { shard, value, row: row_key.clone(), at, index: maker.oid, unique: false };
             self.edits.insert((maker.storage, entry.key.clone()), edit);
         }
         Ok(())
@@ -309,19 +364,32 @@ impl Planner {
         new: Option<&[u8]>,
     ) -> Result<Option<WriteOutcome>> {
         let (row_key, is_mirror) = (&part.writes[at.1 as usize].key, maker.is_of_mirror);
-        let entry = |row: Option<&[u8]>| row.map(|row| maker.entry(part.partition.id, row_key, row)).transpose();
+        let entry = |row: Option<&[u8]>| {
+            row.map(|row| maker.entry(part.partition.id, row_key, row)).transpose()
+        };
         let (old, new) = (entry(old)?.flatten(), entry(new)?.flatten());
         if old == new {
             return Ok(None);
         }
         let shard = part.partition.shard;
-        let edit = |value, unique| Edit { shard, value, row: row_key.clone(), at, index: maker.oid, unique };
+        let edit = |value, unique| Edit {
+            shard,
+            value,
+            row: row_key.clone(),
+            at,
+            index: maker.oid,
+            unique,
+        };
         let same_key = matches!((&old, &new), (Some(old), Some(new)) if old.key == new.key);
         if let Some(Entry { key, unique, .. }) = old.filter(|_| !same_key) {
             let place = (maker.storage, key);
             self.removed.insert(place.clone());
             // An entry that another row of this request has brought stays.
-            if self.edits.get(&place).is_none_or(|edit| edit.value.is_none() || edit.row == *row_key) {
+            if self
+                .edits
+                .get(&place)
+                .is_none_or(|edit| edit.value.is_none() || edit.row == *row_key)
+            {
                 self.edits.insert(place, edit(None, unique));
             }
         }
@@ -333,7 +401,11 @@ impl Planner {
                 && other.value.is_some()
                 && other.row != *row_key
             {
-                return Ok(Some(WriteOutcome::Duplicate { at, constraint: Some(maker.oid), existing: other.row.clone() }));
+                return Ok(Some(WriteOutcome::Duplicate {
+                    at,
+                    constraint: Some(maker.oid),
+                    existing: other.row.clone(),
+                }));
             }
             // Where the row's own entry stays, nobody else's can be.
             if same_key || is_mirror {
@@ -347,7 +419,10 @@ impl Planner {
     /// Whether a unique entry that comes is there already, under the locks of the entries.
     fn check_unique(&mut self) -> Result<Step<()>> {
         for ((relation, key), edit) in &self.edits {
-            if !edit.unique || edit.value.is_none() || self.removed.contains(&(*relation, key.clone())) {
+            if !edit.unique
+                || edit.value.is_none()
+                || self.removed.contains(&(*relation, key.clone()))
+            {
                 continue;
             }
             match self.read(edit.shard, *relation, key)? {
@@ -357,7 +432,11 @@ impl Planner {
                     let existing = table_key(&value)?;
                     if existing != edit.row {
                         let constraint = Some(edit.index);
-                        return Ok(Step::Refused(WriteOutcome::Duplicate { at: edit.at, constraint, existing }));
+                        return Ok(Step::Refused(WriteOutcome::Duplicate {
+                            at: edit.at,
+                            constraint,
+                            existing,
+                        }));
                     }
                 }
             }

@@ -1,6 +1,8 @@
-//! A sample of the requests: what the catalog splits, merges and balances by, and what hot keys are found in.
+//! A sample of the requests: what the catalog splits, merges and balances by, and what hot keys are
+//! found in.
 //!
-//! A request that is not sampled costs one atomic addition. The share that is sampled follows the load, so that there are a few hundred samples a second.
+//! A request that is not sampled costs one atomic addition. The share that is sampled follows the
+//! load, so that there are a few hundred samples a second.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +19,8 @@ use rpc::upkeep_api::LoadSample;
 
 /// At least one key in 2 to this power is sampled.
 const SHIFT_MAX: u64 = 9;
-/// The share is halved when so many samples come within the time, and doubled after a gap of that length.
+/// The share is halved when so many samples come within the time, and doubled after a gap of that
+/// length.
 const BURST: usize = 64;
 const BURST_TIME: Duration = Duration::from_millis(150);
 /// A group with so many samples in a second is busy.
@@ -58,8 +61,13 @@ impl<'a> Touched<'a> {
     }
 
     pub(crate) fn range(lo: &'a [u8], hi: Option<&Bytes>) -> Self {
-        let common = |hi: &Bytes| lo.iter().zip(hi.iter()).take_while(|(left, right)| left == right).count();
-        let shared = if hi.is_some() && successor(lo).as_ref() == hi { lo.len() } else { hi.map_or(0, common) };
+        let common =
+            |hi: &Bytes| lo.iter().zip(hi.iter()).take_while(|(left, right)| left == right).count();
+        let shared = if hi.is_some() && successor(lo).as_ref() == hi {
+            lo.len()
+        } else {
+            hi.map_or(0, common)
+        };
         Self { first: lo, shared, written: 0 }
     }
 }
@@ -82,7 +90,8 @@ impl Noted {
 #[derive(Debug, Default)]
 struct Samples {
     by_partition: BTreeMap<PartitionId, Noted>,
-    /// With their times, the oldest first. A rate here is the number of keys that the sample stands for.
+    /// With their times, the oldest first. A rate here is the number of keys that the sample stands
+    /// for.
     recent: VecDeque<(Duration, LoadSample)>,
     /// Samples since the share has changed.
     since_shift: usize,
@@ -101,14 +110,26 @@ pub(crate) struct Activity {
 
 impl Activity {
     /// Counts a request that reads.
-    pub(crate) fn read<'a>(&self, clock: &dyn Clock, ids: (RelationId, PartitionId), keys: usize, key: impl FnOnce(usize) -> Touched<'a>) {
+    pub(crate) fn read<'a>(
+        &self,
+        clock: &dyn Clock,
+        ids: (RelationId, PartitionId),
+        keys: usize,
+        key: impl FnOnce(usize) -> Touched<'a>,
+    ) {
         self.count(clock, Use { relation: ids.0, partition: ids.1, keys, is_write: false }, key);
     }
 
     /// Counts a request; `key` gives one of its rows or ranges by its place.
-    pub(crate) fn count<'a>(&self, clock: &dyn Clock, used: Use, key: impl FnOnce(usize) -> Touched<'a>) {
+    pub(crate) fn count<'a>(
+        &self,
+        clock: &dyn Clock,
+        used: Use,
+        key: impl FnOnce(usize) -> Touched<'a>,
+    ) {
         // Scrambled, so that requests that take turns are sampled alike.
-        let number = self.requests.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        let number =
+            self.requests.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         let (shift, keys) = (self.shift.load(Ordering::Relaxed), used.keys as u64);
         if (number << shift) >> 32 < keys {
             let touched = key(usize::try_from(number % keys).unwrap_or(0));
@@ -116,15 +137,26 @@ impl Activity {
         }
     }
 
-    fn note(&self, now: Duration, Use { relation, partition, keys, is_write }: Use, touched: Touched<'_>, weight: u64) {
-        let (first, samples) =
-            (Bytes::copy_from_slice(&touched.first[..touched.first.len().min(KEY_BYTES_MAX)]), &mut *self.samples.lock());
+    fn note(
+        &self,
+        now: Duration,
+        Use { relation, partition, keys, is_write }: Use,
+        touched: Touched<'_>,
+        weight: u64,
+    ) {
+        let (first, samples) = (
+            Bytes::copy_from_slice(&touched.first[..touched.first.len().min(KEY_BYTES_MAX)]),
+            &mut *self.samples.lock(),
+        );
         self.adapt(samples, now);
         if samples.recent.len() >= SAMPLES_MAX {
             samples.recent.pop_front();
         }
         let key = first.slice(..touched.shared.min(first.len()));
-        samples.recent.push_back((now, LoadSample { relation, partition, key, is_write, rate: weight as f64 }));
+        samples.recent.push_back((
+            now,
+            LoadSample { relation, partition, key, is_write, rate: weight as f64 },
+        ));
         let noted = samples.by_partition.entry(partition).or_default();
         noted.load = noted.load_at(now) + weight as f64 / keys as f64 / PERIOD.as_secs_f64();
         (noted.relation, noted.at) = (relation, now);
@@ -136,12 +168,18 @@ impl Activity {
     }
 
     fn adapt(&self, samples: &mut Samples, now: Duration) {
-        let age = |back: usize| samples.recent.iter().nth_back(back).map(|(at, _)| now.saturating_sub(*at));
+        let age = |back: usize| {
+            samples.recent.iter().nth_back(back).map(|(at, _)| now.saturating_sub(*at))
+        };
         let shift = self.shift.load(Ordering::Relaxed);
         let next = match (age(0), age(BURST)) {
             (Some(gap), _) if gap > BURST_TIME => shift / 2,
-            (_, Some(burst)) if samples.since_shift >= BURST && burst < BURST_TIME => SHIFT_MAX.min(shift + 1),
-            (_, Some(burst)) if samples.since_shift >= BURST && burst > 4 * BURST_TIME => shift.saturating_sub(1),
+            (_, Some(burst)) if samples.since_shift >= BURST && burst < BURST_TIME => {
+                SHIFT_MAX.min(shift + 1)
+            }
+            (_, Some(burst)) if samples.since_shift >= BURST && burst > 4 * BURST_TIME => {
+                shift.saturating_sub(1)
+            }
             _ => shift,
         };
         samples.since_shift = if next == shift { samples.since_shift + 1 } else { 0 };
@@ -150,26 +188,43 @@ impl Activity {
 
     /// Whether there were more than a few requests in the last second.
     pub(crate) fn is_busy(&self, now: Duration) -> bool {
-        self.samples.lock().recent.iter().nth_back(BUSY_SAMPLES).is_some_and(|(at, _)| now.saturating_sub(*at) < Duration::from_secs(1))
+        self.samples
+            .lock()
+            .recent
+            .iter()
+            .nth_back(BUSY_SAMPLES)
+            .is_some_and(|(at, _)| now.saturating_sub(*at) < Duration::from_secs(1))
     }
 
     /// The samples of the last seconds, the oldest first.
     pub(crate) fn recent(&self, now: Duration) -> Vec<LoadSample> {
         let recent = &mut self.samples.lock().recent;
         recent.drain(..recent.partition_point(|(at, _)| now.saturating_sub(*at) > WINDOW));
-        let seconds = recent.front().map_or(0.0, |(at, _)| now.saturating_sub(*at).as_secs_f64()).max(1.0);
-        recent.iter().map(|(_, sample)| LoadSample { rate: sample.rate / seconds, ..sample.clone() }).collect()
+        let seconds =
+            recent.front().map_or(0.0, |(at, _)| now.saturating_sub(*at).as_secs_f64()).max(1.0);
+        recent
+            .iter()
+            .map(|(_, sample)| LoadSample { rate: sample.rate / seconds, ..sample.clone() })
+            .collect()
     }
 
     /// All partitions that are in use; forgets the others.
     pub(crate) fn report(&self, state: &CatalogState, now: Duration) -> Vec<PartitionActivity> {
         let all = &mut self.samples.lock().by_partition;
-        all.retain(|id, noted| now.saturating_sub(noted.at) < IDLE && state.partition(noted.relation, *id).is_some());
+        all.retain(|id, noted| {
+            now.saturating_sub(noted.at) < IDLE && state.partition(noted.relation, *id).is_some()
+        });
         let report = |(id, noted): (&PartitionId, &Noted)| {
             let mut keys: Vec<&Bytes> = noted.keys.iter().collect();
             keys.sort_unstable();
             let median = keys.get(keys.len() / 2).map(|key| Bytes::clone(key));
-            PartitionActivity { relation: noted.relation, partition: *id, load: noted.load_at(now) as u64, median, written: noted.written }
+            PartitionActivity {
+                relation: noted.relation,
+                partition: *id,
+                load: noted.load_at(now) as u64,
+                median,
+                written: noted.written,
+            }
         };
         all.iter().map(report).collect()
     }
@@ -198,11 +253,17 @@ mod tests {
             let activity = Activity::default();
             for number in 0..10 * requests {
                 let now = At(Duration::from_secs(number) / u32::try_from(requests).unwrap());
-                activity.read(&now, (RelationId(1), PartitionId(1)), keys, |_| Touched::row(b"key", 0));
+                activity
+                    .read(&now, (RelationId(1), PartitionId(1)), keys, |_| Touched::row(b"key", 0));
             }
             let samples = activity.recent(Duration::from_secs(10));
-            let share = samples.iter().map(|sample| sample.rate).sum::<f64>() / (requests as f64 * keys as f64);
-            assert!((0.9..1.1).contains(&share) && samples.len() >= 100, "{requests} requests: {share} of {} samples", samples.len());
+            let share = samples.iter().map(|sample| sample.rate).sum::<f64>()
+                / (requests as f64 * keys as f64);
+            assert!(
+                (0.9..1.1).contains(&share) && samples.len() >= 100,
+                "{requests} requests: {share} of {} samples",
+                samples.len()
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Reads the committed versions of a partition for a backup ([`Versions`]).
 //!
-//! A partition's owner has all its versions since the horizon, also those from before a move, and a backup holds the horizon. So any leader of the
-//! present owner can answer, however long ago the backup began. A dropped key space is read where it was last.
+//! A partition's owner has all its versions since the horizon, also those from before a move, and a
+//! backup holds the horizon. So any leader of the present owner can answer, however long ago the
+//! backup began. A dropped key space is read where it was last.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -22,11 +23,17 @@ const VERSION_BYTES: usize = 16;
 
 impl Core {
     /// See [`rpc::upkeep_api::UpkeepRequest::Export`].
-    pub(super) async fn export(self: &Arc<Self>, version: CatalogVersion, partition: PartitionRef, wanted: Versions) -> Result<Exported> {
+    pub(super) async fn export(
+        self: &Arc<Self>,
+        version: CatalogVersion,
+        partition: PartitionRef,
+        wanted: Versions,
+    ) -> Result<Exported> {
         self.state(version).await?;
         self.settle(wanted.relation, ReadAt::Snapshot(wanted.to)).await?;
         let (engine, asked) = (Arc::clone(&self.engine), wanted.clone());
-        let (exported, undecided) = read(false, move || gather(&engine, partition.shard, &asked)).await?;
+        let (exported, undecided) =
+            read(false, move || gather(&engine, partition.shard, &asked)).await?;
         self.refuse_old(wanted.from)?;
         let state = self.cache.current();
         if state.partition_map(wanted.relation).is_some() {
@@ -44,22 +51,35 @@ impl Core {
 }
 
 /// Stops before a key that a transaction may have committed in time, and answers that too. Blocks.
-fn gather(engine: &Engine, shard: ShardId, wanted: &Versions) -> Result<(Exported, Option<TransactionId>)> {
+fn gather(
+    engine: &Engine,
+    shard: ShardId,
+    wanted: &Versions,
+) -> Result<(Exported, Option<TransactionId>)> {
     let (mut exported, mut frame, mut undecided) = (Exported::default(), Frame::new(), None);
     let may_be_in_time = |id: &TransactionId| match engine.transaction_state(*id) {
         TransactionState::Open | TransactionState::Aborted => false,
         TransactionState::Prepared { at, .. } | TransactionState::Committed(at) => at <= wanted.to,
         TransactionState::Unknown => true,
     };
-    let range = ScanRange { relation: wanted.relation, lo: &wanted.lo, hi: wanted.hi.as_deref(), reverse: false };
-    // A transaction's versions are found by when it wrote them, which may be long before it committed.
+    let range = ScanRange {
+        relation: wanted.relation,
+        lo: &wanted.lo,
+        hi: wanted.hi.as_deref(),
+        reverse: false,
+    };
+    // A transaction's versions are found by when it wrote them, which may be long before it
+    // committed.
     engine.view(shard).histories(range, common::ids::Timestamp::MIN, &mut |history| {
         undecided = history.undecided.iter().copied().find(may_be_in_time);
         if undecided.is_some() || exported.scanned >= SCANNED_BYTES {
             exported.next = Some(history.key);
             return ControlFlow::Break(());
         }
-        let sizes = history.committed.iter().map(|(_, value)| VERSION_BYTES + value.as_ref().map_or(0, bytes::Bytes::len));
+        let sizes = history
+            .committed
+            .iter()
+            .map(|(_, value)| VERSION_BYTES + value.as_ref().map_or(0, bytes::Bytes::len));
         exported.scanned += (history.key.len() + sizes.sum::<usize>()) as u64;
         add(&mut frame, history, wanted);
         ControlFlow::Continue(())
@@ -71,7 +91,8 @@ fn gather(engine: &Engine, shard: ShardId, wanted: &Versions) -> Result<(Exporte
 
 fn add(frame: &mut Frame, History { key, mut committed, .. }: History, wanted: &Versions) {
     let later = committed.partition_point(|(at, _)| *at > wanted.from);
-    let has_base = wanted.with_base && committed.get(later).is_some_and(|(_, value)| value.is_some());
+    let has_base =
+        wanted.with_base && committed.get(later).is_some_and(|(_, value)| value.is_some());
     committed.truncate(later + usize::from(has_base));
     for (at, value) in committed.into_iter().rev().filter(|(at, _)| *at <= wanted.to) {
         let change = Change { relation: wanted.relation, key: key.clone(), value, before: None };

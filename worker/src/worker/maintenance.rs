@@ -10,7 +10,8 @@ use rpc::worker_api::StorageTask;
 use crate::core::Core;
 use crate::error::WorkerError;
 
-/// The horizon trails the present by ten seconds. One that has not come after this long is held by a snapshot in use.
+/// The horizon trails the present by ten seconds. One that has not come after this long is held by
+/// a snapshot in use.
 const HORIZON_WAIT: Duration = Duration::from_secs(12);
 const HORIZON_POLL: Duration = Duration::from_millis(250);
 /// With less data than this, what a later horizon frees is not worth the wait.
@@ -27,7 +28,9 @@ impl Core {
             StorageTask::Checkpoint => engine.checkpoint(),
             StorageTask::Compact(_) => engine.compact(),
         });
-        done.await.map_err(|error| WorkerError::Background(error.to_string()))?.map_err(|error| error.report())
+        done.await
+            .map_err(|error| WorkerError::Background(error.to_string()))?
+            .map_err(|error| error.report())
     }
 
     async fn await_horizon(&self, at: Timestamp) -> Result<(), Report> {

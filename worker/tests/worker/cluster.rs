@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::client::CatalogCache;
 use catalog::objects::{
-    Column, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, PartitionMap, PartitionMethod, PartitionPolicy,
-    Partitioning, Table,
+    Column, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, PartitionMap,
+    PartitionMethod, PartitionPolicy, Partitioning, Table,
 };
 use catalog::placement;
 use catalog::service::CatalogService;
@@ -69,7 +69,9 @@ pub(crate) struct Directory(Mutex<HashMap<GroupId, Arc<Worker>>>);
 impl WorkerDirectory for Directory {
     fn leader(&self, id: GroupId) -> Answer<Arc<dyn WorkerApi>> {
         let worker = self.0.lock().get(&id).cloned();
-        worker.map(|w| w as Arc<dyn WorkerApi>).ok_or_else(|| Report::new(SqlState::CONNECTION_FAILURE, format!("worker {id} is away")))
+        worker.map(|w| w as Arc<dyn WorkerApi>).ok_or_else(|| {
+            Report::new(SqlState::CONNECTION_FAILURE, format!("worker {id} is away"))
+        })
     }
 
     fn is_local(&self, _: GroupId) -> bool {
@@ -101,9 +103,13 @@ impl Cluster {
     async fn start_over(workers: u32, disks: Option<Mutex<HashMap<u32, FaultDisk>>>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let clock = Arc::<TestClock>::default();
-        let service = CatalogService::open(&dir.path().join("catalog"), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
+        let service =
+            CatalogService::open(&dir.path().join("catalog"), Arc::clone(&clock) as Arc<dyn Clock>)
+                .unwrap();
         let stop = CancellationToken::new();
-        let cache = CatalogCache::start(Arc::clone(&service) as Arc<dyn CatalogApi>, stop.clone()).await.unwrap();
+        let cache = CatalogCache::start(Arc::clone(&service) as Arc<dyn CatalogApi>, stop.clone())
+            .await
+            .unwrap();
         let cluster = Self { dir, service, cache, directory: Arc::default(), clock, disks, stop };
         for number in 1..=workers {
             assert_eq!(cluster.open(number).await.group(), GroupId(number));
@@ -121,13 +127,24 @@ impl Cluster {
             if let Some(disks) = &self.disks {
                 let disk = FaultDisk::new();
                 disks.lock().insert(number, disk.clone());
-                options =
-                    EngineOptions { disk: Arc::new(disk), segment_bytes: SMALL_BYTES as u64, memtable_bytes_max: SMALL_BYTES, ..options };
+                options = EngineOptions {
+                    disk: Arc::new(disk),
+                    segment_bytes: SMALL_BYTES as u64,
+                    memtable_bytes_max: SMALL_BYTES,
+                    ..options
+                };
             }
-            let (address, clock) = (format!("worker-{number}"), Arc::clone(&self.clock) as Arc<dyn Clock>);
+            let (address, clock) =
+                (format!("worker-{number}"), Arc::clone(&self.clock) as Arc<dyn Clock>);
             let directory = Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>;
             let catalog = Arc::clone(&self.service) as Arc<dyn CatalogApi>;
-            match Worker::open(options, address, Environment { catalog, cache: Arc::clone(&self.cache), directory, clock }).await {
+            match Worker::open(
+                options,
+                address,
+                Environment { catalog, cache: Arc::clone(&self.cache), directory, clock },
+            )
+            .await
+            {
                 Ok(worker) => {
                     self.directory.0.lock().insert(worker.group(), Arc::clone(&worker));
                     return worker;
@@ -152,7 +169,9 @@ impl Cluster {
     /// Whether these bytes are in one of a worker's log files.
     pub(crate) fn log_contains(&self, number: u32, bytes: &[u8]) -> bool {
         let files = std::fs::read_dir(self.dir.path().join(format!("w{number}/log"))).unwrap();
-        files.filter_map(|file| std::fs::read(file.ok()?.path()).ok()).any(|log| log.windows(bytes.len()).any(|found| found == bytes))
+        files
+            .filter_map(|file| std::fs::read(file.ok()?.path()).ok())
+            .any(|log| log.windows(bytes.len()).any(|found| found == bytes))
     }
 
     /// So that the horizon of garbage collection passes all that has happened.
@@ -207,13 +226,24 @@ impl Cluster {
         self.service.allocate_ids(1).await.unwrap() as u32
     }
 
-    /// A table (id int8 primary key, n int4, t text) of this many range partitions, at 0, 1000, 2000, …
+    /// A table (id int8 primary key, n int4, t text) of this many range partitions, at 0, 1000,
+    /// 2000, …
     pub(crate) async fn table(&self, partitions: usize) -> TestTable {
         let (oid, storage) = (Oid(self.id().await), RelationId(self.id().await));
-        let key =
-            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int8.into())], hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
+        let key = KeySchema {
+            columns: vec![KeyColumn::ascending(Scalar::Int8.into())],
+            hash_columns: 0,
+            hash_buckets: 0,
+            salts: Vec::new(),
+        };
         let lowers: Vec<Bytes> = (0..partitions)
-            .map(|p| if p == 0 { Bytes::new() } else { key.key(&[Datum::Int8(1_000 * p as i64)]).unwrap().into() })
+            .map(|p| {
+                if p == 0 {
+                    Bytes::new()
+                } else {
+                    key.key(&[Datum::Int8(1_000 * p as i64)]).unwrap().into()
+                }
+            })
             .collect();
         let first_id = self.service.allocate_ids(partitions as u32).await.unwrap();
         let map = placement::place(&self.state(), storage, &lowers, first_id).unwrap();
@@ -236,7 +266,11 @@ impl Cluster {
             schema: PUBLIC_SCHEMA,
             name: format!("t{oid}"),
             storage,
-            columns: vec![column(1, "id", Scalar::Int8), column(2, "n", Scalar::Int4), column(3, "t", Scalar::Text)],
+            columns: vec![
+                column(1, "id", Scalar::Int8),
+                column(2, "n", Scalar::Int4),
+                column(3, "t", Scalar::Text),
+            ],
             partitioning: Partitioning {
                 method: PartitionMethod::Range,
                 policy: PartitionPolicy::Fixed,
@@ -264,10 +298,19 @@ impl Cluster {
     }
 
     /// An index on column n, that includes t; a global one has partitions at 0 and 500.
-    pub(crate) async fn index(&self, table: &TestTable, unique: bool, maintenance: Option<Maintenance>) -> Index {
+    pub(crate) async fn index(
+        &self,
+        table: &TestTable,
+        unique: bool,
+        maintenance: Option<Maintenance>,
+    ) -> Index {
         let (oid, storage) = (Oid(self.id().await), RelationId(self.id().await));
-        let key =
-            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int4.into())], hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
+        let key = KeySchema {
+            columns: vec![KeyColumn::ascending(Scalar::Int4.into())],
+            hash_columns: 0,
+            hash_buckets: 0,
+            salts: Vec::new(),
+        };
         let partitioning = Partitioning {
             method: PartitionMethod::Range,
             policy: PartitionPolicy::Fixed,
@@ -285,7 +328,10 @@ impl Cluster {
             include: vec![3],
             key: key.clone(),
             unique,
-            scope: maintenance.map_or(IndexScope::Local, |maintenance| IndexScope::Global { partitioning, maintenance }),
+            scope: maintenance.map_or(IndexScope::Local, |maintenance| IndexScope::Global {
+                partitioning,
+                maintenance,
+            }),
             state: IndexState::Building,
             options: Vec::new(),
             predicate: None,
@@ -298,7 +344,9 @@ impl Cluster {
         if maintenance.is_some() {
             let lowers = [Bytes::new(), key.key(&[Datum::Int4(500)]).unwrap().into()];
             let first_id = self.service.allocate_ids(2).await.unwrap();
-            list.push(Change::PutPartitionMap(placement::place(&self.state(), storage, &lowers, first_id).unwrap()));
+            list.push(Change::PutPartitionMap(
+                placement::place(&self.state(), storage, &lowers, first_id).unwrap(),
+            ));
         }
         self.change(&list).await;
         index
@@ -317,20 +365,41 @@ impl Cluster {
     }
 
     /// One write, in the form of a request's part.
-    pub(crate) fn write(&self, table: &TestTable, id: i64, row: Option<Bytes>, precondition: Precondition) -> PartitionWrites {
+    pub(crate) fn write(
+        &self,
+        table: &TestTable,
+        id: i64,
+        row: Option<Bytes>,
+        precondition: Precondition,
+    ) -> PartitionWrites {
         let (_, partition) = self.route(table, id);
         let write = RowWrite { key: table.row_key(id), row, precondition };
-        PartitionWrites { relation: table.storage, partition, writes: vec![write], constraint: Some(table.oid) }
+        PartitionWrites {
+            relation: table.storage,
+            partition,
+            writes: vec![write],
+            constraint: Some(table.oid),
+        }
     }
 
     /// Commits one write by itself.
-    pub(crate) async fn put(&self, table: &TestTable, id: i64, row: Option<Bytes>, precondition: Precondition) -> CommitResponse {
+    pub(crate) async fn put(
+        &self,
+        table: &TestTable,
+        id: i64,
+        row: Option<Bytes>,
+        precondition: Precondition,
+    ) -> CommitResponse {
         let (worker, _) = self.route(table, id);
         self.commit(&worker, vec![self.write(table, id, row, precondition)]).await
     }
 
     /// Commits writes without a transaction.
-    pub(crate) async fn commit(&self, worker: &Worker, writes: Vec<PartitionWrites>) -> CommitResponse {
+    pub(crate) async fn commit(
+        &self,
+        worker: &Worker,
+        writes: Vec<PartitionWrites>,
+    ) -> CommitResponse {
         worker
             .commit(CommitRequest {
                 catalog_version: self.version(),
@@ -364,10 +433,17 @@ impl Cluster {
         }
     }
 
-    pub(crate) async fn get(&self, table: &TestTable, id: i64, at: ReadAt, own: Option<TransactionId>) -> Option<FoundRow> {
+    pub(crate) async fn get(
+        &self,
+        table: &TestTable,
+        id: i64,
+        at: ReadAt,
+        own: Option<TransactionId>,
+    ) -> Option<FoundRow> {
         let (worker, partition) = self.route(table, id);
         let keys = vec![table.row_key(id)];
-        let request = GetRequest { context: self.context(at, own), relation: table.storage, partition, keys };
+        let request =
+            GetRequest { context: self.context(at, own), relation: table.storage, partition, keys };
         worker.get(request).await.unwrap().pop().unwrap()
     }
 
@@ -377,13 +453,22 @@ impl Cluster {
     }
 
     /// All keys and rows of a relation, partition after partition.
-    pub(crate) async fn all(&self, relation: RelationId, map: &PartitionMap, at: ReadAt) -> Vec<(Bytes, FoundRow)> {
+    pub(crate) async fn all(
+        &self,
+        relation: RelationId,
+        map: &PartitionMap,
+        at: ReadAt,
+    ) -> Vec<(Bytes, FoundRow)> {
         let mut rows = Vec::new();
         for partition in &map.partitions {
             let request = RangeRequest {
                 context: self.context(at, None),
                 relation,
-                partition: PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard },
+                partition: PartitionRef {
+                    id: partition.id,
+                    epoch: partition.epoch,
+                    shard: partition.shard,
+                },
                 lo: Bytes::new(),
                 hi: None,
                 reverse: false,
@@ -434,7 +519,10 @@ pub(crate) fn n_of(row: &[u8]) -> Option<i32> {
 
 /// The table key in an index entry.
 pub(crate) fn entry_key(value: &[u8]) -> Bytes {
-    match decode_row(&[Scalar::Bytea.into(), Scalar::Text.into()], &[], value).unwrap().swap_remove(0) {
+    match decode_row(&[Scalar::Bytea.into(), Scalar::Text.into()], &[], value)
+        .unwrap()
+        .swap_remove(0)
+    {
         Datum::Bytea(key) => key,
         other => panic!("{other:?}"),
     }

@@ -18,7 +18,11 @@ async fn fresh(cluster: &Cluster, index: &Index, at: Timestamp, workers: u32) {
     for number in 1..=workers {
         let mut is_fresh = false;
         for _ in 0..10 {
-            is_fresh = cluster.worker(number).index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None).await.unwrap();
+            is_fresh = cluster
+                .worker(number)
+                .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None)
+                .await
+                .unwrap();
             if is_fresh {
                 break;
             }
@@ -31,9 +35,11 @@ async fn fresh(cluster: &Cluster, index: &Index, at: Timestamp, workers: u32) {
 async fn check(cluster: &Cluster, table: &TestTable, index: &Index, at: Timestamp) -> usize {
     let at = ReadAt::Snapshot(at);
     let rows = cluster.all(table.storage, &cluster.map(table.storage), at).await;
-    let expected: BTreeSet<(Bytes, Timestamp)> = rows.into_iter().map(|(key, found)| (key, found.version)).collect();
+    let expected: BTreeSet<(Bytes, Timestamp)> =
+        rows.into_iter().map(|(key, found)| (key, found.version)).collect();
     let entries = cluster.all(index.storage, &cluster.map(index.storage), at).await;
-    let found: BTreeSet<(Bytes, Timestamp)> = entries.iter().map(|(_, found)| (entry_key(&found.row), found.version)).collect();
+    let found: BTreeSet<(Bytes, Timestamp)> =
+        entries.iter().map(|(_, found)| (entry_key(&found.row), found.version)).collect();
     assert_eq!(found.len(), entries.len(), "no row has two entries");
     assert_eq!(found, expected);
     found.len()
@@ -51,7 +57,14 @@ async fn an_index_over_rows_that_are_there_is_built_and_follows() {
     fresh(&cluster, &index, at, 2).await;
     assert_eq!(check(&cluster, &table, &index, at).await, 200);
     for id in 0..100 {
-        cluster.put(&table, id * 10, Some(row(id * 10, Some(999 - id as i32), "moved")), Precondition::None).await;
+        cluster
+            .put(
+                &table,
+                id * 10,
+                Some(row(id * 10, Some(999 - id as i32), "moved")),
+                Precondition::None,
+            )
+            .await;
         cluster.put(&table, 1_000 + id * 10, None, Precondition::None).await;
         cluster.insert(&table, id * 10 + 1, None).await;
     }
@@ -74,7 +87,8 @@ async fn transactions_are_fed_when_they_are_decided() {
     fresh(&cluster, &index, cluster.now().await, 2).await;
     let (first, second) = (cluster.route(&table, 1).0, cluster.route(&table, 1_001).0);
     let (open, aborted) = (cluster.begin().await, cluster.begin().await);
-    // A participant that is not heard of for a while is aborted, and a busy machine may take that while.
+    // A participant that is not heard of for a while is aborted, and a busy machine may take that
+    // while.
     let keeping = common::tasks::spawn("keep_alive", {
         let first = Arc::clone(&first);
         async move {
@@ -84,7 +98,9 @@ async fn transactions_are_fed_when_they_are_decided() {
             }
         }
     });
-    let part = |id: i64, n: i32| vec![cluster.write(&table, id, Some(row(id, Some(n), "")), Precondition::None)];
+    let part = |id: i64, n: i32| {
+        vec![cluster.write(&table, id, Some(row(id, Some(n), "")), Precondition::None)]
+    };
     let version = cluster.version();
     let write = |transaction, partitions| WriteRequest {
         catalog_version: version,
@@ -116,13 +132,21 @@ async fn transactions_are_fed_when_they_are_decided() {
             validation: None,
             is_admitted: false,
         };
-        let PrepareResponse::Voted(vote) = worker.prepare(request).await.unwrap() else { panic!("refused") };
+        let PrepareResponse::Voted(vote) = worker.prepare(request).await.unwrap() else {
+            panic!("refused")
+        };
         at = at.max(vote);
     }
     let voted = cluster.now().await;
-    let held_up = first.index_fresh(cluster.version(), index.oid, index.storage, voted, 300, None).await.unwrap();
+    let held_up = first
+        .index_fresh(cluster.version(), index.oid, index.storage, voted, 300, None)
+        .await
+        .unwrap();
     assert!(!held_up, "a vote without a decision holds the closed timestamp back");
-    let held_up = first.index_fresh(cluster.version(), index.oid, index.storage, voted, 300, Some(Vec::new())).await.unwrap();
+    let held_up = first
+        .index_fresh(cluster.version(), index.oid, index.storage, voted, 300, Some(Vec::new()))
+        .await
+        .unwrap();
     assert!(!held_up, "also for a reader of some entries");
     keeping.abort();
     for worker in [&first, &second] {
@@ -139,20 +163,34 @@ async fn a_reader_of_some_entries_waits_for_their_changes() {
     let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
     fresh(&cluster, &index, cluster.now().await, 2).await;
     let map = cluster.map(index.storage);
-    let (group, partition) =
-        map.partitions.first().map(|first| (first.group, PartitionRef { id: first.id, epoch: first.epoch, shard: first.shard })).unwrap();
-    let all = || Some(vec![rpc::reads::Span { partition, lo: Bytes::new(), end: rpc::reads::SpanEnd::Open }]);
+    let (group, partition) = map
+        .partitions
+        .first()
+        .map(|first| {
+            (first.group, PartitionRef { id: first.id, epoch: first.epoch, shard: first.shard })
+        })
+        .unwrap();
+    let all = || {
+        Some(vec![rpc::reads::Span { partition, lo: Bytes::new(), end: rpc::reads::SpanEnd::Open }])
+    };
     for id in 0..40 {
         cluster.insert(&table, id * 50, Some(id as i32)).await;
         let at = cluster.now().await;
         for worker in [group.0, 3 - group.0] {
-            assert!(cluster.worker(worker).index_fresh(cluster.version(), index.oid, index.storage, at, 20_000, all()).await.unwrap());
+            assert!(
+                cluster
+                    .worker(worker)
+                    .index_fresh(cluster.version(), index.oid, index.storage, at, 20_000, all())
+                    .await
+                    .unwrap()
+            );
         }
         assert_eq!(check(&cluster, &table, &index, at).await, id as usize + 1);
     }
 }
 
-/// As when ALTER TABLE writes a table anew: the index takes over the entries that another one was made for.
+/// As when ALTER TABLE writes a table anew: the index takes over the entries that another one was
+/// made for.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_that_takes_over_unfinished_entries_is_built() {
     let cluster = Cluster::start(1).await;
@@ -210,7 +248,14 @@ async fn crashes_of_either_side_lose_nothing() {
                 if cluster.get(&table, id, ReadAt::Newest, None).await.is_none() {
                     expected += 1;
                 }
-                cluster.put(&table, id, Some(row(id, Some(((id * 37) % 1_000) as i32), "")), Precondition::None).await;
+                cluster
+                    .put(
+                        &table,
+                        id,
+                        Some(row(id, Some(((id * 37) % 1_000) as i32), "")),
+                        Precondition::None,
+                    )
+                    .await;
             }
         }
         cluster.crash(number);
@@ -229,9 +274,15 @@ async fn crashes_of_either_side_lose_nothing() {
 /// The entries' keys are exactly those that the rows have at the snapshot.
 async fn check_keys(cluster: &Cluster, table: &TestTable, index: &Index, at: Timestamp) {
     let at = ReadAt::Snapshot(at);
-    let entry =
-        |(key, found): (Bytes, FoundRow)| [index.key.key(&[Datum::Int4(n_of(&found.row).unwrap())]).unwrap(), key.to_vec()].concat();
-    let expected: BTreeSet<Vec<u8>> = cluster.all(table.storage, &cluster.map(table.storage), at).await.into_iter().map(entry).collect();
+    let entry = |(key, found): (Bytes, FoundRow)| {
+        [index.key.key(&[Datum::Int4(n_of(&found.row).unwrap())]).unwrap(), key.to_vec()].concat()
+    };
+    let expected: BTreeSet<Vec<u8>> = cluster
+        .all(table.storage, &cluster.map(table.storage), at)
+        .await
+        .into_iter()
+        .map(entry)
+        .collect();
     let entries = cluster.all(index.storage, &cluster.map(index.storage), at).await;
     assert_eq!(entries.into_iter().map(|(key, _)| key.to_vec()).collect::<BTreeSet<_>>(), expected);
 }
@@ -254,7 +305,14 @@ async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
         let in_the_gap = cluster.now().await;
         for step in 0..400 {
             let id = here + step % 20;
-            cluster.put(&table, id, Some(row(id, Some(((step * 37 + round) % 1_000) as i32), &text)), Precondition::None).await;
+            cluster
+                .put(
+                    &table,
+                    id,
+                    Some(row(id, Some(((step * 37 + round) % 1_000) as i32), &text)),
+                    Precondition::None,
+                )
+                .await;
         }
         until(async || cluster.log_bytes(1) < 16 * SMALL_BYTES as u64).await;
         cluster.worker(1).index_lag().await.unwrap();
@@ -266,8 +324,14 @@ async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
         // Only a timestamp after the rebuild's snapshot is fresh.
         let is_fresh = async |at| {
             let (first, second) = (cluster.worker(1), cluster.worker(2));
-            first.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None).await.unwrap()
-                && second.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None).await.unwrap()
+            first
+                .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None)
+                .await
+                .unwrap()
+                && second
+                    .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None)
+                    .await
+                    .unwrap()
         };
         until(async || is_fresh(cluster.now().await).await).await;
         cluster.put(&table, here, Some(row(here, Some(999), "")), Precondition::None).await;
@@ -277,8 +341,13 @@ async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
         if is_fresh(in_the_gap).await {
             let (worker, partition) = cluster.route(&table, here);
             let context = cluster.context(ReadAt::Snapshot(in_the_gap), None);
-            let read = worker.get(GetRequest { context, relation: table.storage, partition, keys: Vec::new() }).await;
-            assert!(read.is_err(), "the index lacks a deletion at a snapshot that can still be read");
+            let read = worker
+                .get(GetRequest { context, relation: table.storage, partition, keys: Vec::new() })
+                .await;
+            assert!(
+                read.is_err(),
+                "the index lacks a deletion at a snapshot that can still be read"
+            );
         }
     }
 }
@@ -289,7 +358,8 @@ async fn the_feed_of_another_key_space_moves_no_watermark() {
     let cluster = Cluster::start(1).await;
     let table = cluster.table(1).await;
     let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
-    let (worker, at, old) = (cluster.worker(1), cluster.now().await, RelationId(cluster.id().await));
+    let (worker, at, old) =
+        (cluster.worker(1), cluster.now().await, RelationId(cluster.id().await));
     fresh(&cluster, &index, at, 1).await;
     let request = IndexFeedRequest {
         catalog_version: cluster.version(),

@@ -1,4 +1,5 @@
-//! Local indexes: maintained with the rows, unique or not, built over rows that are there, read by scans.
+//! Local indexes: maintained with the rows, unique or not, built over rows that are there, read by
+//! scans.
 
 use std::sync::Arc;
 
@@ -46,7 +47,11 @@ async fn a_unique_index_refuses_a_second_row() {
     cluster.insert(&table, 2, None).await;
     cluster.insert(&table, 3, None).await;
     let answer = cluster.put(&table, 4, Some(row(4, Some(10), "")), Precondition::Absent).await;
-    let duplicate = WriteOutcome::Duplicate { at: (0, 0), constraint: Some(index.oid), existing: table.row_key(1) };
+    let duplicate = WriteOutcome::Duplicate {
+        at: (0, 0),
+        constraint: Some(index.oid),
+        existing: table.row_key(1),
+    };
     assert_eq!(answer, CommitResponse::Refused(duplicate));
 
     // In one request: the same value twice, and a swap.
@@ -64,12 +69,17 @@ async fn a_unique_index_refuses_a_second_row() {
         async move { worker.commit(request).await.unwrap() }
     };
     let mut both = cluster.write(&table, 5, Some(row(5, Some(50), "")), Precondition::Absent);
-    both.writes.extend(cluster.write(&table, 6, Some(row(6, Some(50), "")), Precondition::Absent).writes);
+    both.writes
+        .extend(cluster.write(&table, 6, Some(row(6, Some(50), "")), Precondition::Absent).writes);
     let answer = commit(vec![both]).await;
-    assert!(matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (0, 1), .. })), "{answer:?}");
+    assert!(
+        matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (0, 1), .. })),
+        "{answer:?}"
+    );
     cluster.insert(&table, 5, Some(50)).await;
     let mut swap = cluster.write(&table, 1, Some(row(1, Some(50), "")), Precondition::None);
-    swap.writes.extend(cluster.write(&table, 5, Some(row(5, Some(10), "")), Precondition::None).writes);
+    swap.writes
+        .extend(cluster.write(&table, 5, Some(row(5, Some(10), "")), Precondition::None).writes);
     assert!(matches!(commit(vec![swap]).await, CommitResponse::Committed(_)));
     let keys = [5, 1, 2, 3].map(|id| table.row_key(id));
     assert_eq!(indexed(&cluster, &table, &index, ReadAt::Newest).await, keys);
@@ -87,11 +97,21 @@ async fn of_many_equal_inserts_one_wins() {
         let tries = (0..8).map(|n| {
             let (cluster, table) = (Arc::clone(&cluster), Arc::clone(&table));
             common::tasks::spawn("insert", async move {
-                cluster.put(&table, round * 10 + n, Some(row(round * 10 + n, Some(round as i32), "")), Precondition::Absent).await
+                cluster
+                    .put(
+                        &table,
+                        round * 10 + n,
+                        Some(row(round * 10 + n, Some(round as i32), "")),
+                        Precondition::Absent,
+                    )
+                    .await
             })
         });
         let answers = futures::future::join_all(tries).await;
-        let won = answers.iter().filter(|a| matches!(a.as_ref().unwrap(), CommitResponse::Committed(_))).count();
+        let won = answers
+            .iter()
+            .filter(|a| matches!(a.as_ref().unwrap(), CommitResponse::Committed(_)))
+            .count();
         assert_eq!(won, 1);
     }
     assert_eq!(indexed(&cluster, &table, &index, ReadAt::Newest).await.len(), 10);
@@ -108,7 +128,14 @@ async fn an_index_is_built_while_rows_are_written() {
         let (cluster, table) = (Arc::clone(&cluster), Arc::clone(&table));
         common::tasks::spawn("writing", async move {
             for id in 0..150 {
-                cluster.put(&table, id * 10, Some(row(id * 10, Some(5_000 + id as i32), "")), Precondition::None).await;
+                cluster
+                    .put(
+                        &table,
+                        id * 10,
+                        Some(row(id * 10, Some(5_000 + id as i32), "")),
+                        Precondition::None,
+                    )
+                    .await;
                 cluster.insert(&table, id * 10 + 1, Some(9_000)).await;
             }
         })
@@ -125,7 +152,11 @@ async fn an_index_is_built_while_rows_are_written() {
     for at in [ReadAt::Newest, when_built] {
         let rows = cluster.all(table.storage, &cluster.map(table.storage), at).await;
         let rows: Vec<Bytes> = rows.into_iter().map(|(key, _)| key).collect();
-        assert_eq!(sorted(indexed(&cluster, &table, &index, at).await), sorted(rows), "one entry for each row at {at:?}");
+        assert_eq!(
+            sorted(indexed(&cluster, &table, &index, at).await),
+            sorted(rows),
+            "one entry for each row at {at:?}"
+        );
     }
     let again = cluster.worker(1).build_index(cluster.version(), index.oid).await.unwrap();
     assert_eq!(again, Ok(450));
@@ -137,13 +168,19 @@ async fn a_row_that_changes_after_it_was_read_gets_no_stale_entry() {
     let cluster = Arc::new(Cluster::start(1).await);
     let table = Arc::new(cluster.table(1).await);
     let mut all = cluster.write(&table, 0, None, Precondition::None);
-    let write = |n: i32| RowWrite { key: table.row_key(n.into()), row: Some(row(n.into(), Some(n), "")), precondition: Precondition::None };
+    let write = |n: i32| RowWrite {
+        key: table.row_key(n.into()),
+        row: Some(row(n.into(), Some(n), "")),
+        precondition: Precondition::None,
+    };
     all.writes = (0..ROWS).map(write).collect();
     cluster.commit(&cluster.worker(1), vec![all]).await;
     let index = cluster.index(&table, true, None).await;
     let building = {
         let cluster = Arc::clone(&cluster);
-        common::tasks::spawn("building", async move { cluster.worker(1).build_index(cluster.version(), index.oid).await })
+        common::tasks::spawn("building", async move {
+            cluster.worker(1).build_index(cluster.version(), index.oid).await
+        })
     };
     // The last rows, whose entries are written last, hand their values to new rows.
     for n in (0..ROWS).rev().take_while(|_| !building.is_finished()) {
@@ -152,9 +189,15 @@ async fn a_row_that_changes_after_it_was_read_gets_no_stale_entry() {
     }
     building.await.unwrap().unwrap().expect("no value was there twice");
     let rows = cluster.all(table.storage, &cluster.map(table.storage), ReadAt::Newest).await;
-    let mut rows: Vec<(Option<i32>, Bytes)> = rows.into_iter().map(|(key, found)| (n_of(&found.row), key)).collect();
+    let mut rows: Vec<(Option<i32>, Bytes)> =
+        rows.into_iter().map(|(key, found)| (n_of(&found.row), key)).collect();
     rows.sort();
-    assert!(indexed(&cluster, &table, &index, ReadAt::Newest).await.iter().eq(rows.iter().map(|(_, key)| key)));
+    assert!(
+        indexed(&cluster, &table, &index, ReadAt::Newest)
+            .await
+            .iter()
+            .eq(rows.iter().map(|(_, key)| key))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +209,11 @@ async fn a_unique_index_is_not_built_over_duplicates() {
     }
     let index = cluster.index(&table, true, None).await;
     let built = cluster.worker(1).build_index(cluster.version(), index.oid).await.unwrap();
-    let duplicate = WriteOutcome::Duplicate { at: (0, 0), constraint: Some(index.oid), existing: table.row_key(1) };
+    let duplicate = WriteOutcome::Duplicate {
+        at: (0, 0),
+        constraint: Some(index.oid),
+        existing: table.row_key(1),
+    };
     assert_eq!(built, Err(duplicate));
 }
 
@@ -185,7 +232,11 @@ async fn scans_give_the_columns_that_are_asked_for() {
         let piece = |(at, p): (usize, &catalog::objects::Partition)| ScanPiece {
             partition: PartitionRef { id: p.id, epoch: p.epoch, shard: p.shard },
             lo: if is_table { p.lower.clone() } else { Bytes::new() },
-            hi: if is_table { map.partitions.get(at + 1).map(|next| next.lower.clone()) } else { None },
+            hi: if is_table {
+                map.partitions.get(at + 1).map(|next| next.lower.clone())
+            } else {
+                None
+            },
         };
         let pieces: Vec<ScanPiece> = map.partitions.iter().enumerate().map(piece).collect();
         let spec = ScanSpec {
@@ -201,14 +252,28 @@ async fn scans_give_the_columns_that_are_asked_for() {
             limit,
         };
         let fields = [("v", DataType::UInt64), ("n", DataType::Int32), ("k", DataType::Binary)];
-        let schema = Arc::new(Schema::new(fields.map(|(name, ty)| Field::new(name, ty, true)).to_vec()));
+        let schema =
+            Arc::new(Schema::new(fields.map(|(name, ty)| Field::new(name, ty, true)).to_vec()));
         let context = cluster.context(ReadAt::Snapshot(at), None);
-        let stream = cluster.worker(1).scan_source().open(&spec, 0, context, schema, &TaskContext::default()).unwrap();
+        let stream = cluster
+            .worker(1)
+            .scan_source()
+            .open(&spec, 0, context, schema, &TaskContext::default())
+            .unwrap();
         async move {
             let batches: Vec<_> = stream.try_collect().await.unwrap();
-            let column = |b: &arrow::array::RecordBatch| b.column(1).as_primitive::<Int32Type>().values().to_vec();
+            let column = |b: &arrow::array::RecordBatch| {
+                b.column(1).as_primitive::<Int32Type>().values().to_vec()
+            };
             for batch in &batches {
-                assert!(batch.column(0).as_primitive::<UInt64Type>().values().iter().all(|v| Timestamp(*v) <= at));
+                assert!(
+                    batch
+                        .column(0)
+                        .as_primitive::<UInt64Type>()
+                        .values()
+                        .iter()
+                        .all(|v| Timestamp(*v) <= at)
+                );
                 assert_eq!(batch.column(2).as_binary::<i32>().len(), batch.num_rows());
             }
             batches.iter().flat_map(column).collect::<Vec<i32>>()
@@ -223,7 +288,8 @@ async fn scans_give_the_columns_that_are_asked_for() {
     assert_eq!(scan(AccessPath::Table, true, Some(3), at).await, reversed[..3]);
     let through = AccessPath::LocalIndex { index: index.oid, storage: index.storage };
     // Each partition's entries are in the index's order.
-    let by_index: Vec<i32> = all[..20].iter().rev().chain(all[20..].iter().rev()).copied().collect();
+    let by_index: Vec<i32> =
+        all[..20].iter().rev().chain(all[20..].iter().rev()).copied().collect();
     assert_eq!(scan(through.clone(), false, None, at).await, by_index);
     assert_eq!(scan(through, false, Some(25), at).await, by_index[..25]);
 }

@@ -20,7 +20,8 @@ async fn rows_are_written_and_read() {
     assert_eq!(cluster.get(&table, 2, ReadAt::Newest, None).await, None);
 
     let snapshot = cluster.now().await;
-    let changed = cluster.put(&table, 1, Some(row(1, Some(11), "y")), Precondition::Version(first)).await;
+    let changed =
+        cluster.put(&table, 1, Some(row(1, Some(11), "y")), Precondition::Version(first)).await;
     assert!(matches!(changed, CommitResponse::Committed(at) if at > snapshot));
     assert_eq!(cluster.n(&table, 1).await, Some(11));
     let old = cluster.get(&table, 1, ReadAt::Snapshot(snapshot), None).await.unwrap();
@@ -29,7 +30,11 @@ async fn rows_are_written_and_read() {
     let refused = cluster.put(&table, 1, None, Precondition::Version(first)).await;
     assert_eq!(refused, CommitResponse::Refused(WriteOutcome::Changed { at: (0, 0) }));
     let refused = cluster.put(&table, 1, Some(row(1, None, "")), Precondition::Absent).await;
-    let duplicate = WriteOutcome::Duplicate { at: (0, 0), constraint: Some(table.oid), existing: table.row_key(1) };
+    let duplicate = WriteOutcome::Duplicate {
+        at: (0, 0),
+        constraint: Some(table.oid),
+        existing: table.row_key(1),
+    };
     assert_eq!(refused, CommitResponse::Refused(duplicate));
 
     cluster.put(&table, 1, None, Precondition::None).await;
@@ -55,7 +60,10 @@ async fn a_request_is_applied_as_a_whole_or_not_at_all() {
         is_admitted: false,
     };
     let answer = cluster.worker(1).commit(request).await.unwrap();
-    assert!(matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (1, 0), .. })), "{answer:?}");
+    assert!(
+        matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (1, 0), .. })),
+        "{answer:?}"
+    );
     assert_eq!(cluster.n(&table, 1).await, None);
     // A key twice in one request: the second meets the first.
     let mut twice = cluster.write(&table, 5, Some(row(5, Some(1), "")), Precondition::Absent);
@@ -70,7 +78,10 @@ async fn a_request_is_applied_as_a_whole_or_not_at_all() {
         is_admitted: false,
     };
     let answer = cluster.worker(1).commit(request).await.unwrap();
-    assert!(matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (0, 1), .. })), "{answer:?}");
+    assert!(
+        matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (0, 1), .. })),
+        "{answer:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,13 +105,20 @@ async fn ranges_go_both_ways_and_stop_at_the_limit() {
         let worker = Arc::clone(&worker);
         async move {
             let answer = worker.range(request).await.unwrap();
-            (answer.rows.iter().map(|(_, found)| n_of(&found.row).unwrap()).collect::<Vec<_>>(), answer.more)
+            (
+                answer.rows.iter().map(|(_, found)| n_of(&found.row).unwrap()).collect::<Vec<_>>(),
+                answer.more,
+            )
         }
     };
     assert_eq!(ask(false, 3).await, (vec![5, 6, 7], true));
     assert_eq!(ask(true, 3).await, (vec![14, 13, 12], true));
     assert_eq!(ask(false, 100).await, ((5..15).collect(), false));
-    assert_eq!(ask(false, 10).await, ((5..15).collect(), false), "a limit that is met exactly leaves nothing");
+    assert_eq!(
+        ask(false, 10).await,
+        ((5..15).collect(), false),
+        "a limit that is met exactly leaves nothing"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,7 +137,10 @@ async fn another_epoch_is_refused() {
         is_admitted: false,
     };
     let error = cluster.worker(1).commit(request).await.unwrap_err();
-    assert_eq!((error.sqlstate, error.retryable), (SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, true));
+    assert_eq!(
+        (error.sqlstate, error.retryable),
+        (SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, true)
+    );
     assert_eq!(error.message, "partition map is stale");
 }
 
@@ -164,7 +185,12 @@ async fn snapshots_are_consistent_under_load() {
                 for (id, by) in [(from, -1), (to, 1)] {
                     let found = cluster.get(&table, id, ReadAt::Newest, None).await.unwrap();
                     let n = n_of(&found.row).unwrap() + by;
-                    writes.push(cluster.write(&table, id, Some(row(id, Some(n), "")), Precondition::Version(found.version)));
+                    writes.push(cluster.write(
+                        &table,
+                        id,
+                        Some(row(id, Some(n), "")),
+                        Precondition::Version(found.version),
+                    ));
                 }
                 let request = CommitRequest {
                     catalog_version: cluster.version(),
@@ -175,7 +201,10 @@ async fn snapshots_are_consistent_under_load() {
                     validation: None,
                     is_admitted: false,
                 };
-                if matches!(cluster.worker(1).commit(request).await.unwrap(), CommitResponse::Committed(_)) {
+                if matches!(
+                    cluster.worker(1).commit(request).await.unwrap(),
+                    CommitResponse::Committed(_)
+                ) {
                     done += 1;
                 }
             }
@@ -212,7 +241,8 @@ async fn sizes_follow_commits() {
     for id in 0..10 {
         cluster.insert(&table, id, Some(1)).await;
     }
-    let asked: Vec<_> = cluster.map(table.storage).partitions.iter().map(|p| (table.storage, p.id)).collect();
+    let asked: Vec<_> =
+        cluster.map(table.storage).partitions.iter().map(|p| (table.storage, p.id)).collect();
     let rows = |sizes: Vec<PartitionSize>| sizes.iter().map(|s| s.rows).collect::<Vec<_>>();
     assert_eq!(rows(cluster.worker(1).sizes(asked.clone()).await.unwrap()), [10, 0]);
     cluster.insert(&table, 1_200, Some(1)).await;

@@ -9,16 +9,38 @@ use rpc::worker_api::*;
 
 use crate::cluster::{Cluster, TestTable, n_of, row};
 
-async fn lock(cluster: &Cluster, table: &TestTable, transaction: TransactionId, id: i64, wait: LockWait) -> Answer<Vec<Option<FoundRow>>> {
+async fn lock(
+    cluster: &Cluster,
+    table: &TestTable,
+    transaction: TransactionId,
+    id: i64,
+    wait: LockWait,
+) -> Answer<Vec<Option<FoundRow>>> {
     let (worker, partition) = cluster.route(table, id);
     let keys = vec![table.row_key(id)];
     let (catalog_version, relation, mode) = (cluster.version(), table.storage, LockMode::ForUpdate);
-    let request =
-        LockRequest { catalog_version, transaction, relation, partition, keys, mode, wait, rows_max: None, is_known: false, stage: 0 };
+    let request = LockRequest {
+        catalog_version,
+        transaction,
+        relation,
+        partition,
+        keys,
+        mode,
+        wait,
+        rows_max: None,
+        is_known: false,
+        stage: 0,
+    };
     Ok(worker.lock(request).await?.into_iter().map(LockedRow::found).collect())
 }
 
-pub(crate) async fn write(cluster: &Cluster, table: &TestTable, transaction: TransactionId, id: i64, n: i32) -> Answer<WriteResponse> {
+pub(crate) async fn write(
+    cluster: &Cluster,
+    table: &TestTable,
+    transaction: TransactionId,
+    id: i64,
+    n: i32,
+) -> Answer<WriteResponse> {
     let (worker, _) = cluster.route(table, id);
     let partitions = vec![cluster.write(table, id, Some(row(id, Some(n), "")), Precondition::None)];
     worker
@@ -35,7 +57,11 @@ pub(crate) async fn write(cluster: &Cluster, table: &TestTable, transaction: Tra
         .await
 }
 
-pub(crate) fn commit(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWrites>) -> CommitRequest {
+pub(crate) fn commit(
+    cluster: &Cluster,
+    transaction: TransactionId,
+    writes: Vec<PartitionWrites>,
+) -> CommitRequest {
     CommitRequest {
         catalog_version: cluster.version(),
         transaction: Some(transaction),
@@ -47,7 +73,11 @@ pub(crate) fn commit(cluster: &Cluster, transaction: TransactionId, writes: Vec<
     }
 }
 
-pub(crate) fn prepare(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWrites>) -> PrepareRequest {
+pub(crate) fn prepare(
+    cluster: &Cluster,
+    transaction: TransactionId,
+    writes: Vec<PartitionWrites>,
+) -> PrepareRequest {
     let participants = vec![GroupId(1), GroupId(2)];
     PrepareRequest {
         catalog_version: cluster.version(),
@@ -71,7 +101,13 @@ fn undo(transaction: TransactionId, after: Timestamp, stage: u32) -> UndoRequest
     UndoRequest { transaction, after, to: stage - 1, stage, is_known: false }
 }
 
-async fn written(cluster: &Cluster, table: &TestTable, transaction: TransactionId, id: i64, n: i32) -> Timestamp {
+async fn written(
+    cluster: &Cluster,
+    table: &TestTable,
+    transaction: TransactionId,
+    id: i64,
+    n: i32,
+) -> Timestamp {
     match write(cluster, table, transaction, id, n).await.unwrap() {
         WriteResponse::Written(at) => at,
         WriteResponse::Refused(outcome) => panic!("{outcome:?}"),
@@ -86,7 +122,12 @@ async fn what_is_undone_was_never_written() {
     let transaction = cluster.begin().await;
     let own = |id| {
         let (cluster, table) = (&cluster, &table);
-        async move { cluster.get(table, id, ReadAt::Newest, Some(transaction)).await.map(|found| n_of(&found.row).unwrap()) }
+        async move {
+            cluster
+                .get(table, id, ReadAt::Newest, Some(transaction))
+                .await
+                .map(|found| n_of(&found.row).unwrap())
+        }
     };
     let kept = written(&cluster, &table, transaction, 1, 2).await;
     written(&cluster, &table, transaction, 1, 3).await;
@@ -96,7 +137,10 @@ async fn what_is_undone_was_never_written() {
     assert!(undone > kept);
     assert_eq!((own(1).await, own(5).await), (Some(2), None));
     // A request from before the undo that arrives late is refused, and so is an older undo.
-    assert_eq!(write(&cluster, &table, transaction, 5, 6).await.unwrap_err().sqlstate, SqlState::TRANSACTION_ROLLBACK);
+    assert_eq!(
+        write(&cluster, &table, transaction, 5, 6).await.unwrap_err().sqlstate,
+        SqlState::TRANSACTION_ROLLBACK
+    );
     assert!(cluster.worker(1).undo(undo(transaction, kept, 1)).await.is_err());
     let again = WriteRequest {
         catalog_version: cluster.version(),
@@ -109,7 +153,9 @@ async fn what_is_undone_was_never_written() {
         is_admitted: false,
     };
     cluster.worker(1).write(again).await.unwrap();
-    let CommitResponse::Committed(_) = cluster.worker(1).commit(commit(&cluster, transaction, Vec::new())).await.unwrap() else {
+    let CommitResponse::Committed(_) =
+        cluster.worker(1).commit(commit(&cluster, transaction, Vec::new())).await.unwrap()
+    else {
         panic!("refused")
     };
     let rows = [cluster.n(&table, 1).await, cluster.n(&table, 5).await, cluster.n(&table, 6).await];
@@ -131,18 +177,34 @@ async fn a_transaction_that_a_restart_has_forgotten_takes_no_further_calls() {
     let table = cluster.table(1).await;
     cluster.insert(&table, 1, Some(1)).await;
     let transaction = cluster.begin().await;
-    let request =
-        CommitRequest { is_known: true, ..commit(&cluster, transaction, vec![cluster.write(&table, 1, None, Precondition::None)]) };
-    assert_eq!(cluster.worker(1).commit(request).await.unwrap_err().sqlstate, SqlState::TRANSACTION_ROLLBACK);
+    let request = CommitRequest {
+        is_known: true,
+        ..commit(&cluster, transaction, vec![cluster.write(&table, 1, None, Precondition::None)])
+    };
+    assert_eq!(
+        cluster.worker(1).commit(request).await.unwrap_err().sqlstate,
+        SqlState::TRANSACTION_ROLLBACK
+    );
     assert_eq!(cluster.n(&table, 1).await, Some(1));
 }
 
 /// A serializable transaction that has read `reads` and writes n of `id`.
-async fn serializable(cluster: &Cluster, table: &TestTable, snapshot: Timestamp, reads: &[i64], id: i64) -> PrepareRequest {
+async fn serializable(
+    cluster: &Cluster,
+    table: &TestTable,
+    snapshot: Timestamp,
+    reads: &[i64],
+    id: i64,
+) -> PrepareRequest {
     let part = |id: &i64| {
         let key = table.row_key(*id);
         let hi = partition::range::KeyRange::point(&key).hi;
-        PartitionReads { partition: cluster.route(table, *id).1, relation: table.storage, rows_of: None, ranges: vec![(key, hi)] }
+        PartitionReads {
+            partition: cluster.route(table, *id).1,
+            relation: table.storage,
+            rows_of: None,
+            ranges: vec![(key, hi)],
+        }
     };
     let writes = vec![cluster.write(table, id, Some(row(id, Some(9), "")), Precondition::None)];
     let validation = Some(Validation { snapshot, reads: reads.iter().map(part).collect() });
@@ -158,7 +220,8 @@ async fn of_two_that_read_what_the_other_writes_the_second_fails() {
     }
     let snapshot = cluster.now().await;
     let mut others = Vec::new();
-    // One that writes what the first has read, one that has read what it writes, one that fills a gap that it has looked at.
+    // One that writes what the first has read, one that has read what it writes, one that fills a
+    // gap that it has looked at.
     for (reads, writes) in [(&[3][..], 1), (&[2], 3), (&[], 20)] {
         others.push(serializable(&cluster, &table, snapshot, reads, writes).await);
     }
@@ -167,13 +230,17 @@ async fn of_two_that_read_what_the_other_writes_the_second_fails() {
     cluster.worker(1).prepare(first).await.unwrap();
     for other in others {
         let id = other.transaction;
-        assert_eq!(cluster.worker(1).prepare(other).await.unwrap_err().sqlstate, SqlState::SERIALIZATION_FAILURE, "{id}");
+        assert_eq!(
+            cluster.worker(1).prepare(other).await.unwrap_err().sqlstate,
+            SqlState::SERIALIZATION_FAILURE,
+            "{id}"
+        );
         cluster.worker(1).decide(id, Outcome::Aborted).await.unwrap();
     }
     let apart = serializable(&cluster, &table, snapshot, &[3], 30).await;
     cluster.worker(1).prepare(apart).await.unwrap();
-    // Once it is committed, its write is a change of what others have read before.
-    // A younger one that writes what the first has read waits for the decision, which is all that it needs.
+    // Once it is committed, its write is a change of what others have read before. A younger one
+    // that writes what the first has read waits for the decision, which is all that it needs.
     let younger = serializable(&cluster, &table, snapshot, &[], 1).await;
     let (worker, younger_id) = (cluster.worker(1), younger.transaction);
     let waiting = common::tasks::spawn("younger", async move { worker.prepare(younger).await });
@@ -183,7 +250,10 @@ async fn of_two_that_read_what_the_other_writes_the_second_fails() {
     waiting.await.unwrap().unwrap();
     cluster.worker(1).decide(younger_id, Outcome::Aborted).await.unwrap();
     let late = serializable(&cluster, &table, snapshot, &[2], 1).await;
-    assert_eq!(cluster.worker(1).prepare(late).await.unwrap_err().sqlstate, SqlState::SERIALIZATION_FAILURE);
+    assert_eq!(
+        cluster.worker(1).prepare(late).await.unwrap_err().sqlstate,
+        SqlState::SERIALIZATION_FAILURE
+    );
     let fresh = serializable(&cluster, &table, cluster.now().await, &[2], 40).await;
     cluster.worker(1).prepare(fresh).await.unwrap();
 }
@@ -196,9 +266,15 @@ async fn provisional_writes_are_their_own_transactions_alone() {
     let transaction = cluster.begin().await;
     let locked = lock(&cluster, &table, transaction, 1, LockWait::FOREVER).await.unwrap();
     assert_eq!(n_of(&locked[0].as_ref().unwrap().row), Some(1));
-    assert!(matches!(write(&cluster, &table, transaction, 1, 2).await.unwrap(), WriteResponse::Written(_)));
+    assert!(matches!(
+        write(&cluster, &table, transaction, 1, 2).await.unwrap(),
+        WriteResponse::Written(_)
+    ));
     assert_eq!(cluster.n(&table, 1).await, Some(1));
-    let own = cluster.get(&table, 1, ReadAt::Snapshot(cluster.now().await), Some(transaction)).await.unwrap();
+    let own = cluster
+        .get(&table, 1, ReadAt::Snapshot(cluster.now().await), Some(transaction))
+        .await
+        .unwrap();
     assert_eq!((own.version, n_of(&own.row)), (Timestamp::MAX, Some(2)));
     let last = cluster.write(&table, 2, Some(row(2, Some(5), "")), Precondition::Absent);
     let before = cluster.now().await;
@@ -237,11 +313,17 @@ async fn locks_are_waited_for_as_the_caller_says() {
         (error.sqlstate, error.message.as_str()),
         (SqlState::LOCK_NOT_AVAILABLE, "could not obtain lock on row in relation \"t16384\"")
     );
-    let error = lock(&cluster, &table, second, 1, LockWait::new(WaitLimit::Millis(30))).await.unwrap_err();
-    assert_eq!((error.sqlstate, error.message.as_str()), (SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"));
+    let error =
+        lock(&cluster, &table, second, 1, LockWait::new(WaitLimit::Millis(30))).await.unwrap_err();
+    assert_eq!(
+        (error.sqlstate, error.message.as_str()),
+        (SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout")
+    );
     let waiting = {
         let (cluster, table) = (Arc::clone(&cluster), Arc::clone(&table));
-        common::tasks::spawn("waiting", async move { lock(&cluster, &table, second, 1, LockWait::FOREVER).await })
+        common::tasks::spawn("waiting", async move {
+            lock(&cluster, &table, second, 1, LockWait::FOREVER).await
+        })
     };
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!waiting.is_finished());
@@ -260,11 +342,16 @@ async fn a_deadlock_is_found() {
     lock(&cluster, &table, second, 2, LockWait::FOREVER).await.unwrap();
     let waiting = {
         let (cluster, table) = (Arc::clone(&cluster), Arc::clone(&table));
-        common::tasks::spawn("waiting", async move { lock(&cluster, &table, first, 2, LockWait::FOREVER).await })
+        common::tasks::spawn("waiting", async move {
+            lock(&cluster, &table, first, 2, LockWait::FOREVER).await
+        })
     };
     tokio::time::sleep(Duration::from_millis(50)).await;
     let error = lock(&cluster, &table, second, 1, LockWait::FOREVER).await.unwrap_err();
-    assert_eq!((error.sqlstate, error.message.as_str()), (SqlState::DEADLOCK_DETECTED, "deadlock detected"));
+    assert_eq!(
+        (error.sqlstate, error.message.as_str()),
+        (SqlState::DEADLOCK_DETECTED, "deadlock detected")
+    );
     cluster.worker(1).decide(second, Outcome::Aborted).await.unwrap();
     waiting.await.unwrap().unwrap();
 }
@@ -277,7 +364,9 @@ async fn an_abort_ends_a_wait() {
     lock(&cluster, &table, first, 1, LockWait::FOREVER).await.unwrap();
     let waiting = {
         let (cluster, table) = (Arc::clone(&cluster), Arc::clone(&table));
-        common::tasks::spawn("waiting", async move { lock(&cluster, &table, second, 1, LockWait::FOREVER).await })
+        common::tasks::spawn("waiting", async move {
+            lock(&cluster, &table, second, 1, LockWait::FOREVER).await
+        })
     };
     tokio::time::sleep(Duration::from_millis(50)).await;
     cluster.worker(1).decide(second, Outcome::Aborted).await.unwrap();
@@ -293,8 +382,10 @@ async fn votes_of_two_workers_make_a_commit() {
     write(&cluster, &table, transaction, a, 1).await.unwrap();
     let mut at = Timestamp::MIN;
     for (number, id) in [(1, a), (2, b)] {
-        let writes = vec![cluster.write(&table, id, Some(row(id, Some(7), "")), Precondition::None)];
-        match cluster.worker(number).prepare(prepare(&cluster, transaction, writes)).await.unwrap() {
+        let writes =
+            vec![cluster.write(&table, id, Some(row(id, Some(7), "")), Precondition::None)];
+        match cluster.worker(number).prepare(prepare(&cluster, transaction, writes)).await.unwrap()
+        {
             PrepareResponse::Voted(vote) => at = at.max(vote),
             PrepareResponse::Refused(outcome) => panic!("{outcome:?}"),
         }
@@ -308,9 +399,16 @@ async fn votes_of_two_workers_make_a_commit() {
     for id in [a, b] {
         let found = cluster.get(&table, id, ReadAt::Newest, None).await.unwrap();
         assert_eq!((found.version, n_of(&found.row)), (at, Some(7)));
-        assert_eq!(cluster.get(&table, id, ReadAt::Snapshot(before), None).await, None, "both appear at one timestamp");
+        assert_eq!(
+            cluster.get(&table, id, ReadAt::Snapshot(before), None).await,
+            None,
+            "both appear at one timestamp"
+        );
     }
-    assert_eq!(cluster.worker(2).vote_of(transaction).await.unwrap(), Vote::Decided(Outcome::Committed(at)));
+    assert_eq!(
+        cluster.worker(2).vote_of(transaction).await.unwrap(),
+        Vote::Decided(Outcome::Committed(at))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -339,7 +437,8 @@ async fn both_voted_and_crashed_commits() {
     let (a, b) = one_each(&cluster, &table);
     let transaction = cluster.begin().await;
     for (number, id) in [(1, a), (2, b)] {
-        let writes = vec![cluster.write(&table, id, Some(row(id, Some(7), "")), Precondition::None)];
+        let writes =
+            vec![cluster.write(&table, id, Some(row(id, Some(7), "")), Precondition::None)];
         cluster.worker(number).prepare(prepare(&cluster, transaction, writes)).await.unwrap();
     }
     cluster.crash(1);
@@ -353,7 +452,10 @@ async fn both_voted_and_crashed_commits() {
     assert_eq!(cluster.n(&table, a).await, Some(7));
     assert_eq!(cluster.n(&table, b).await, Some(7));
     let version = |found: Option<FoundRow>| found.unwrap().version;
-    let (va, vb) = (cluster.get(&table, a, ReadAt::Newest, None).await, cluster.get(&table, b, ReadAt::Newest, None).await);
+    let (va, vb) = (
+        cluster.get(&table, a, ReadAt::Newest, None).await,
+        cluster.get(&table, b, ReadAt::Newest, None).await,
+    );
     assert_eq!(version(va), version(vb));
     lock(&cluster, &table, other, a, LockWait::FOREVER).await.unwrap();
 }
@@ -370,13 +472,24 @@ async fn an_open_transaction_does_not_survive_a_crash() {
     cluster.open(1).await;
     assert_eq!(cluster.n(&table, 1).await, None);
     // Nor do its reads go on without what it wrote.
-    let context = ReadContext { is_known: true, ..cluster.context(ReadAt::Newest, Some(transaction)) };
+    let context =
+        ReadContext { is_known: true, ..cluster.context(ReadAt::Newest, Some(transaction)) };
     let (worker, partition) = cluster.route(&table, 1);
-    let get = GetRequest { context, relation: table.storage, partition, keys: vec![table.row_key(1)] };
+    let get =
+        GetRequest { context, relation: table.storage, partition, keys: vec![table.row_key(1)] };
     assert_eq!(worker.get(get).await.unwrap_err().sqlstate, SqlState::TRANSACTION_ROLLBACK);
-    let range = RangeRequest { context, relation: table.storage, partition, lo: table.row_key(2), hi: None, reverse: false, limit: 5 };
+    let range = RangeRequest {
+        context,
+        relation: table.storage,
+        partition,
+        lo: table.row_key(2),
+        hi: None,
+        reverse: false,
+        limit: 5,
+    };
     assert_eq!(worker.range(range).await.unwrap_err().sqlstate, SqlState::TRANSACTION_ROLLBACK);
-    let error = cluster.worker(1).commit(commit(&cluster, transaction, Vec::new())).await.unwrap_err();
+    let error =
+        cluster.worker(1).commit(commit(&cluster, transaction, Vec::new())).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::TRANSACTION_ROLLBACK);
     cluster.insert(&table, 1, Some(3)).await;
 }
@@ -391,7 +504,8 @@ async fn a_vote_waits_for_the_call_that_makes_it() {
     let preparing = {
         let (cluster, table) = (Arc::clone(&cluster), Arc::clone(&table));
         common::tasks::spawn("preparing", async move {
-            let writes = vec![cluster.write(&table, a, Some(row(a, Some(7), "")), Precondition::None)];
+            let writes =
+                vec![cluster.write(&table, a, Some(row(a, Some(7), "")), Precondition::None)];
             cluster.worker(1).prepare(prepare(&cluster, second, writes)).await
         })
     };

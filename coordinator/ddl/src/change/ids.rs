@@ -13,7 +13,9 @@ pub(crate) struct Ids {
 
 impl Ids {
     pub(crate) async fn take(session: &SessionState, count: usize) -> Result<Self, Report> {
-        let count = u32::try_from(count).map_err(|_| Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many objects at once"))?;
+        let count = u32::try_from(count).map_err(|_| {
+            Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many objects at once")
+        })?;
         let next = session.coordinator.catalog.allocate_ids(count).await?;
         Ok(Self { next, end: next + u64::from(count) })
     }
@@ -27,7 +29,8 @@ impl Ids {
     }
 
     pub(crate) fn oid(&mut self) -> Result<Oid, Report> {
-        let id = u32::try_from(self.next()?).map_err(|_| Report::internal("object ids are used up"))?;
+        let id =
+            u32::try_from(self.next()?).map_err(|_| Report::internal("object ids are used up"))?;
         Ok(Oid(id))
     }
 

@@ -1,7 +1,9 @@
-//! Locks on the names that open transactions create or remove. Another transaction that wants such a name waits for the outcome.
+//! Locks on the names that open transactions create or remove. Another transaction that wants such
+//! a name waits for the outcome.
 //!
-//! A name is locked like a table, under a number that no table has, on the worker that keeps the advisory locks. Two names may map to the same
-//! number, which only causes a needless wait. If the name already exists, the statement fails at once, as in PostgreSQL.
+//! A name is locked like a table, under a number that no table has, on the worker that keeps the
+//! advisory locks. Two names may map to the same number, which only causes a needless wait. If the
+//! name already exists, the statement fails at once, as in PostgreSQL.
 
 use common::error::Report;
 use common::ids::RelationId;
@@ -20,10 +22,17 @@ use crate::lookup::context::DdlContext;
 const NAMES: u32 = 1 << 31;
 
 /// Claims what a statement makes or drops.
-pub(crate) async fn of_statement(session: &mut SessionState, tree: &Statement) -> Result<(), Report> {
+pub(crate) async fn of_statement(
+    session: &mut SessionState,
+    tree: &Statement,
+) -> Result<(), Report> {
     match tree {
-        Statement::CreateTable(create) if !create.temporary => new_object(session, &create.name).await,
-        Statement::CreateView(create) if !create.temporary => new_object(session, &create.name).await,
+        Statement::CreateTable(create) if !create.temporary => {
+            new_object(session, &create.name).await
+        }
+        Statement::CreateView(create) if !create.temporary => {
+            new_object(session, &create.name).await
+        }
         Statement::CreateType { name, .. } => new_object(session, name).await,
         Statement::Drop { names, .. } => old_objects(session, names).await,
         _ => Ok(()),
@@ -31,9 +40,14 @@ pub(crate) async fn of_statement(session: &mut SessionState, tree: &Statement) -
 }
 
 /// The same for a statement that the parser does not know.
-pub(crate) async fn of_object(session: &mut SessionState, statement: &ObjectStatement) -> Result<(), Report> {
+pub(crate) async fn of_object(
+    session: &mut SessionState,
+    statement: &ObjectStatement,
+) -> Result<(), Report> {
     match statement {
-        ObjectStatement::CreateSequence { temporary: false, name, .. } => new_object(session, name).await,
+        ObjectStatement::CreateSequence { temporary: false, name, .. } => {
+            new_object(session, name).await
+        }
         ObjectStatement::AlterTable(alter) => match alter.actions.as_slice() {
             [TableAction::Rename(to)] => {
                 old_objects(session, std::slice::from_ref(&alter.name)).await?;
@@ -58,8 +72,9 @@ async fn new_object(session: &mut SessionState, name: &ObjectName) -> Result<(),
 async fn old_objects(session: &mut SessionState, names: &[ObjectName]) -> Result<(), Report> {
     for name in names {
         let Ok((_, bare)) = split_name(name) else { continue };
-        let found =
-            DdlContext::of(session).named(name, |state, schema, name| state.relation_named(schema, name).map(|_| schema.to_owned()));
+        let found = DdlContext::of(session).named(name, |state, schema, name| {
+            state.relation_named(schema, name).map(|_| schema.to_owned())
+        });
         if let Ok(Some(schema)) = found {
             claim(session, &schema, &bare).await?;
         }
@@ -67,12 +82,18 @@ async fn old_objects(session: &mut SessionState, names: &[ObjectName]) -> Result
     Ok(())
 }
 
-/// Waits until no other open transaction has to do with the name, and keeps others from it until the end of this one.
-pub(crate) async fn claim(session: &mut SessionState, schema: &str, name: &str) -> Result<(), Report> {
+/// Waits until no other open transaction has to do with the name, and keeps others from it until
+/// the end of this one.
+pub(crate) async fn claim(
+    session: &mut SessionState,
+    schema: &str,
+    name: &str,
+) -> Result<(), Report> {
     // FNV-1a: every coordinator must come to the same number.
     let database = session.connected.database_oid().0.to_be_bytes();
     let bytes = database.into_iter().chain(schema.bytes()).chain([0]).chain(name.bytes());
-    let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    let hash = bytes
+        .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let worker = keeper_id(&session.coordinator)?;
     lock_at(session, worker, RelationId(hash | NAMES), LockMode::AccessExclusive).await
 }

@@ -1,7 +1,7 @@
 //! Proposing catalog changes.
 //!
-//! A proposal names the catalog version that it was computed from. If that is no longer the newest, the statement computes its changes again,
-//! at most [`ATTEMPTS_MAX`] times.
+//! A proposal names the catalog version that it was computed from. If that is no longer the newest,
+//! the statement computes its changes again, at most [`ATTEMPTS_MAX`] times.
 
 use catalog::objects::{PartitionMap, Table};
 use catalog::state::CatalogState;
@@ -18,8 +18,13 @@ use crate::permissions::type_usage;
 /// How often a statement begins again when the catalog changes under it.
 pub(crate) const ATTEMPTS_MAX: usize = 50;
 
-/// Proposes changes, or adds them to those of the open transaction; `None` when the catalog had moved on and the statement must look again.
-pub(crate) async fn propose(session: &SessionState, base: CatalogVersion, changes: &[Change]) -> Result<Option<CatalogVersion>, Report> {
+/// Proposes changes, or adds them to those of the open transaction; `None` when the catalog had
+/// moved on and the statement must look again.
+pub(crate) async fn propose(
+    session: &SessionState,
+    base: CatalogVersion,
+    changes: &[Change],
+) -> Result<Option<CatalogVersion>, Report> {
     type_usage::check(session, &session.state(), changes)?;
     let changes = with_owners(session, &session.state(), changes);
     if let Some(own) = &session.schema_changes {
@@ -30,12 +35,15 @@ pub(crate) async fn propose(session: &SessionState, base: CatalogVersion, change
             session.connected.effects.note();
             Ok(Some(version))
         }
-        Err(error) if error.retryable => session.coordinator.await_next_version(base, error).await.map(|()| None),
+        Err(error) if error.retryable => {
+            session.coordinator.await_next_version(base, error).await.map(|()| None)
+        }
         Err(error) => Err(error),
     }
 }
 
-/// Proposes changes that hold whatever else has changed in the catalog, because what they concern is locked.
+/// Proposes changes that hold whatever else has changed in the catalog, because what they concern
+/// is locked.
 pub(crate) async fn propose_now(session: &SessionState, changes: &[Change]) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let base = session.state().version();
@@ -54,7 +62,9 @@ pub(crate) async fn redefine(
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
-        let table = around.state.table(oid).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+        let table = around.state.table(oid).ok_or_else(|| {
+            Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
+        })?;
         let mut table = Table::clone(&table);
         let more = step(&mut table, &around)?;
         let epochs = with_next_epochs(&around.state, &table)?;
@@ -68,8 +78,13 @@ pub(crate) async fn redefine(
 }
 
 /// The table's map with all epochs risen: what was planned on the old one is refused.
-pub(crate) fn with_next_epochs(state: &CatalogState, table: &Table) -> Result<PartitionMap, Report> {
-    let map = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
+pub(crate) fn with_next_epochs(
+    state: &CatalogState,
+    table: &Table,
+) -> Result<PartitionMap, Report> {
+    let map = state
+        .partition_map(table.storage)
+        .ok_or_else(|| Report::internal("a table has no partition map"))?;
     let mut map = PartitionMap::clone(&map);
     map.raise_epochs();
     Ok(map)

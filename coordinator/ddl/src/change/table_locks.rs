@@ -1,4 +1,5 @@
-//! Locking a table until the end of the transaction, and reading its definition once the lock is held.
+//! Locking a table until the end of the transaction, and reading its definition once the lock is
+//! held.
 
 use std::sync::Arc;
 
@@ -18,13 +19,21 @@ pub(crate) async fn locked(session: &mut SessionState, oid: Oid) -> Result<Arc<T
 }
 
 /// The same in any mode.
-pub(crate) async fn locked_as(session: &mut SessionState, oid: Oid, mode: LockMode) -> Result<Arc<Table>, Report> {
+pub(crate) async fn locked_as(
+    session: &mut SessionState,
+    oid: Oid,
+    mode: LockMode,
+) -> Result<Arc<Table>, Report> {
     let table = locked_in(session, oid, mode).await?;
     table.ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))
 }
 
 /// A table as it is once it is locked until the end of the transaction; `None` when it has gone.
-pub(crate) async fn locked_in(session: &mut SessionState, oid: Oid, mode: LockMode) -> Result<Option<Arc<Table>>, Report> {
+pub(crate) async fn locked_in(
+    session: &mut SessionState,
+    oid: Oid,
+    mode: LockMode,
+) -> Result<Option<Arc<Table>>, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let state = session.state();
         let Some(table) = state.table(oid) else { return Ok(None) };

@@ -1,4 +1,5 @@
-//! Creates the session's temporary schema ([`catalog::state::temporary`]) when the first object needs it.
+//! Creates the session's temporary schema ([`catalog::state::temporary`]) when the first object
+//! needs it.
 //!
 //! Names are looked up there first ([`functions::context::SessionSettings::relation_schemas`]).
 
@@ -18,7 +19,11 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 
 /// Makes the session's schema when something new goes there; answers whether it does.
-pub(crate) async fn prepare_temporary_schema(session: &mut SessionState, name: &ObjectName, temporary: bool) -> Result<bool, Report> {
+pub(crate) async fn prepare_temporary_schema(
+    session: &mut SessionState,
+    name: &ObjectName,
+    temporary: bool,
+) -> Result<bool, Report> {
     let goes_there = temporary || is_named(session, name)?;
     if goes_there {
         session.settings.roles().refuse_restricted("create temporary table")?;
@@ -34,7 +39,9 @@ fn is_named(session: &SessionState, name: &ObjectName) -> Result<bool, Report> {
         None => {
             let state = session.state();
             let mut path = session.settings.search_path().iter();
-            Ok(path.find(|s| *s == TEMPORARY_SCHEMA || state.schema_named(s).is_some()).is_some_and(|s| s == TEMPORARY_SCHEMA))
+            Ok(path
+                .find(|s| *s == TEMPORARY_SCHEMA || state.schema_named(s).is_some())
+                .is_some_and(|s| s == TEMPORARY_SCHEMA))
         }
     }
 }
@@ -42,10 +49,15 @@ fn is_named(session: &SessionState, name: &ObjectName) -> Result<bool, Report> {
 /// 42501 unless the current role may make temporary objects in the database.
 fn may_be_temporary(session: &SessionState, state: &CatalogState) -> Result<(), Report> {
     let database = state.own_database();
-    if !allowed(state, session.role(), ObjectClass::Database, database, Privileges::TEMPORARY).is_empty() {
+    if !allowed(state, session.role(), ObjectClass::Database, database, Privileges::TEMPORARY)
+        .is_empty()
+    {
         return Ok(());
     }
-    let message = format!("permission denied to create temporary tables in database \"{}\"", session.settings.database());
+    let message = format!(
+        "permission denied to create temporary tables in database \"{}\"",
+        session.settings.database()
+    );
     Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
 }
 
@@ -56,8 +68,16 @@ async fn make_schema(session: &mut SessionState) -> Result<(), Report> {
         if state.schema_named(&name).is_none() {
             may_be_temporary(session, &state)?;
             let oid = Ids::take(session, 1).await?.oid()?;
-            let owner = SchemaOwner { node: session.coordinator.options.name.clone(), session: session.connected.pid };
-            let schema = Schema { oid, name: name.clone(), owner: Some(owner), database: state.own_database() };
+            let owner = SchemaOwner {
+                node: session.coordinator.options.name.clone(),
+                session: session.connected.pid,
+            };
+            let schema = Schema {
+                oid,
+                name: name.clone(),
+                owner: Some(owner),
+                database: state.own_database(),
+            };
             if propose(session, state.version(), &[Change::CreateSchema(schema)]).await?.is_none() {
                 continue;
             }

@@ -1,4 +1,5 @@
-//! The transaction around a statement: ending an implicit one, and refusing statements that cannot run in the current one.
+//! The transaction around a statement: ending an implicit one, and refusing statements that cannot
+//! run in the current one.
 
 use catalog::objects::Table;
 use common::error::Report;
@@ -22,18 +23,26 @@ pub(crate) async fn end_alone(
 
 /// 25001 for what cannot be undone.
 pub(crate) fn refuse_in_block(session: &SessionState, command: &str) -> Result<(), Report> {
-    let refused = |place: &str| Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} cannot {place}")));
+    let refused = |place: &str| {
+        Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} cannot {place}")))
+    };
     if session.calls.is_running() {
         return refused("be executed from a function");
     }
     if session.transaction.is_begun() { refused("run inside a transaction block") } else { Ok(()) }
 }
 
-/// 55006 for a table whose constraints' triggers or foreign keys have yet to look at rows of this transaction.
-pub(crate) fn refuse_pending(session: &SessionState, table: &Table, command: &str) -> Result<(), Report> {
+/// 55006 for a table whose constraints' triggers or foreign keys have yet to look at rows of this
+/// transaction.
+pub(crate) fn refuse_pending(
+    session: &SessionState,
+    table: &Table,
+    command: &str,
+) -> Result<(), Report> {
     if !session.transaction.has_deferred_of(table.oid) {
         return Ok(());
     }
-    let message = format!("cannot {command} \"{}\" because it has pending trigger events", table.name);
+    let message =
+        format!("cannot {command} \"{}\" because it has pending trigger events", table.name);
     Err(Report::new(SqlState::OBJECT_IN_USE, message))
 }

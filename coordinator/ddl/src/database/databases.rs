@@ -1,5 +1,6 @@
-//! CREATE, ALTER and DROP DATABASE. The first and the last are changes of the catalog by themselves, at once, as in PostgreSQL; ALTER is part of
-//! its transaction, as other schema changes are.
+//! CREATE, ALTER and DROP DATABASE. The first and the last are changes of the catalog by
+//! themselves, at once, as in PostgreSQL; ALTER is part of its transaction, as other schema changes
+//! are.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,14 +25,18 @@ use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::database::options::{Wanted, check_tablespace};
 use crate::database::template_copy;
 
-/// How long sessions have to leave a database, as in PostgreSQL: those of clients that have just gone do.
+/// How long sessions have to leave a database, as in PostgreSQL: those of clients that have just
+/// gone do.
 const LEAVE_WAIT: Duration = Duration::from_secs(5);
 
 /// Between two looks at who is left.
 const LEAVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs one of these statements.
-pub async fn execute(session: &mut SessionState, statement: &DatabaseStatement) -> Result<StatementResult, Report> {
+pub async fn execute(
+    session: &mut SessionState,
+    statement: &DatabaseStatement,
+) -> Result<StatementResult, Report> {
     // They change the catalog in several steps.
     session.connected.effects.note();
     let tag = match statement {
@@ -70,7 +75,9 @@ async fn change(
     for _ in 0..ATTEMPTS_MAX {
         let state = coordinator.cache.current();
         match coordinator.propose(state.version(), &work_out(&state)?).await {
-            Err(error) if error.retryable => coordinator.await_next_version(state.version(), error).await?,
+            Err(error) if error.retryable => {
+                coordinator.await_next_version(state.version(), error).await?
+            }
             done => return done,
         }
     }
@@ -88,7 +95,9 @@ fn owner(session: &SessionState, name: &str) -> Result<String, Report> {
         "session_user" => state.role(session.settings.roles().session().oid),
         _ => state.role_named(name),
     };
-    let role = role.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))?;
+    let role = role.ok_or_else(|| {
+        Report::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
+    })?;
     if !state.is_member_of(session.role(), role.oid) {
         return Err(refused(format!("must be member of role \"{}\"", role.name)));
     }
@@ -101,7 +110,10 @@ fn refused(message: String) -> Report {
 
 /// Whether the current role may make databases.
 fn makes_databases(session: &SessionState) -> bool {
-    session.state().role(session.role()).is_some_and(|role| role.attributes.superuser || role.attributes.create_database)
+    session
+        .state()
+        .role(session.role())
+        .is_some_and(|role| role.attributes.superuser || role.attributes.create_database)
 }
 
 /// 42501 unless the current role has the rights of a database's owner.
@@ -113,7 +125,11 @@ fn must_own(session: &SessionState, database: &Database) -> Result<(), Report> {
     Err(refused(format!("must be owner of database {}", database.name)))
 }
 
-async fn create(session: &mut SessionState, name: &str, options: &[DatabaseOption]) -> Result<(), Report> {
+async fn create(
+    session: &mut SessionState,
+    name: &str,
+    options: &[DatabaseOption],
+) -> Result<(), Report> {
     let mut wanted = Wanted::read(options, true)?;
     session.notices.append(&mut wanted.notices);
     let owner = match &wanted.owner {
@@ -127,12 +143,18 @@ async fn create(session: &mut SessionState, name: &str, options: &[DatabaseOptio
     let state = coordinator.cache.current();
     let template = match &wanted.template {
         Some(name) => {
-            let missing = || Report::new(SqlState::INVALID_CATALOG_NAME, format!("template database \"{name}\" does not exist"));
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_CATALOG_NAME,
+                    format!("template database \"{name}\" does not exist"),
+                )
+            };
             state.database_named(name).ok_or_else(missing)?
         }
         None => state.database(TEMPLATE1).ok_or_else(|| missing("template1"))?,
     };
-    let is_open = template.is_template || session.state().has_rights_of(session.role(), state.owner(template.oid));
+    let is_open = template.is_template
+        || session.state().has_rights_of(session.role(), state.owner(template.oid));
     if !is_open {
         return Err(refused(format!("permission denied to copy database \"{}\"", template.name)));
     }
@@ -144,15 +166,24 @@ async fn create(session: &mut SessionState, name: &str, options: &[DatabaseOptio
     if let Some(tablespace) = &wanted.tablespace {
         check_tablespace(tablespace)?;
     }
-    let duplicate = || Report::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"));
+    let duplicate =
+        || Report::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"));
     if state.database_named(name).is_some() {
         return Err(duplicate());
     }
     if template.oid != TEMPLATE0 {
-        require_alone(&coordinator, session.connected.pid, template, "source database", state.version()).await?;
+        require_alone(
+            &coordinator,
+            session.connected.pid,
+            template,
+            "source database",
+            state.version(),
+        )
+        .await?;
     }
     if let Some(other) = wanted.oid.and_then(|oid| state.database(oid)) {
-        let message = format!("database OID {} is already in use by database \"{}\"", other.oid, other.name);
+        let message =
+            format!("database OID {} is already in use by database \"{}\"", other.oid, other.name);
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     database.oid = wanted.oid.unwrap_or(Oid(0));
@@ -160,12 +191,21 @@ async fn create(session: &mut SessionState, name: &str, options: &[DatabaseOptio
     let mut done = template_copy::copy(session, template.oid, &database).await;
     if done.is_ok() && template.oid != TEMPLATE0 {
         // Who has come meanwhile may have changed what was copied.
-        done = require_alone(&coordinator, session.connected.pid, template, "source database", state.version()).await;
+        done = require_alone(
+            &coordinator,
+            session.connected.pid,
+            template,
+            "source database",
+            state.version(),
+        )
+        .await;
     }
-    end_alone(session, true, done.map(|()| StatementResult::Empty)).await.map(|_| ()).map_err(|error| match error.sqlstate {
-        SqlState::DUPLICATE_DATABASE => duplicate(),
-        _ => error,
-    })
+    end_alone(session, true, done.map(|()| StatementResult::Empty)).await.map(|_| ()).map_err(
+        |error| match error.sqlstate {
+            SqlState::DUPLICATE_DATABASE => duplicate(),
+            _ => error,
+        },
+    )
 }
 
 /// 55006 when others are in a database and do not leave.
@@ -178,7 +218,12 @@ async fn require_alone(
 ) -> Result<(), Report> {
     let began = coordinator.clock.monotonic();
     loop {
-        let others = coordinator.sessions_of(&database.name, version).await?.iter().filter(|session| session.pid != own).count();
+        let others = coordinator
+            .sessions_of(&database.name, version)
+            .await?
+            .iter()
+            .filter(|session| session.pid != own)
+            .count();
         if others == 0 {
             return Ok(());
         }
@@ -194,7 +239,12 @@ async fn require_alone(
     }
 }
 
-async fn drop(session: &mut SessionState, name: &str, if_exists: bool, force: bool) -> Result<(), Report> {
+async fn drop(
+    session: &mut SessionState,
+    name: &str,
+    if_exists: bool,
+    force: bool,
+) -> Result<(), Report> {
     let coordinator = Arc::clone(&session.coordinator);
     let state = coordinator.cache.current();
     let Some(database) = state.database_named(name).cloned() else {
@@ -210,20 +260,36 @@ async fn drop(session: &mut SessionState, name: &str, if_exists: bool, force: bo
         return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
     if database.oid == session.connected.database_oid() {
-        return Err(Report::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
+        return Err(Report::new(
+            SqlState::OBJECT_IN_USE,
+            "cannot drop the currently open database",
+        ));
     }
     let own = session.connected.pid;
-    // Whoever marks a database takes the mark back, or the database away, whether or not his client is still there.
-    let dropping = common::tasks::spawn("drop_database", async move { drop_marked(&coordinator, own, &database, force).await });
-    dropping.await.map_err(|error| Report::internal(format!("a database was not dropped: {error}")))?
+    // Whoever marks a database takes the mark back, or the database away, whether or not his client
+    // is still there.
+    let dropping = common::tasks::spawn("drop_database", async move {
+        drop_marked(&coordinator, own, &database, force).await
+    });
+    dropping
+        .await
+        .map_err(|error| Report::internal(format!("a database was not dropped: {error}")))?
 }
 
 /// Keeps others out, waits until nobody is left, and takes the database away.
-async fn drop_marked(coordinator: &Coordinator, own: i32, database: &Database, force: bool) -> Result<(), Report> {
+async fn drop_marked(
+    coordinator: &Coordinator,
+    own: i32,
+    database: &Database,
+    force: bool,
+) -> Result<(), Report> {
     let limited = |limit: i32| {
         move |state: &CatalogState| {
             let now = state.database(database.oid).ok_or_else(|| missing(&database.name))?;
-            Ok(vec![Change::PutDatabase(Database { connection_limit: limit, ..Database::clone(now) })])
+            Ok(vec![Change::PutDatabase(Database {
+                connection_limit: limit,
+                ..Database::clone(now)
+            })])
         }
     };
     let version = change(coordinator, limited(BEING_DROPPED)).await?;
@@ -240,7 +306,10 @@ async fn drop_marked(coordinator: &Coordinator, own: i32, database: &Database, f
 }
 
 /// Changes a database in the open transaction, or in one of its own.
-async fn alter_alone(session: &mut SessionState, statement: &DatabaseStatement) -> Result<(), Report> {
+async fn alter_alone(
+    session: &mut SessionState,
+    statement: &DatabaseStatement,
+) -> Result<(), Report> {
     let is_alone = session.open_block(true);
     let done = match session.begin_schema_changes().await {
         Ok(()) => alter(session, statement).await,
@@ -278,7 +347,11 @@ fn named_by(statement: &DatabaseStatement) -> &str {
 }
 
 /// The database as the statement wants it; `None` when nothing is to be done.
-async fn altered(session: &mut SessionState, state: &CatalogState, statement: &DatabaseStatement) -> Result<Option<Database>, Report> {
+async fn altered(
+    session: &mut SessionState,
+    state: &CatalogState,
+    statement: &DatabaseStatement,
+) -> Result<Option<Database>, Report> {
     if let Ok(database) = named(state, named_by(statement)) {
         must_own(session, database)?;
     }
@@ -291,7 +364,9 @@ async fn altered(session: &mut SessionState, state: &CatalogState, statement: &D
                 return Ok(None);
             }
         },
-        DatabaseStatement::Rename { name, to } => renamed(session, state, &found(name)?, to).await?,
+        DatabaseStatement::Rename { name, to } => {
+            renamed(session, state, &found(name)?, to).await?
+        }
         DatabaseStatement::OwnerTo { name, owner } => {
             let database = found(name)?;
             Database { owner: self::owner(session, owner)?, ..database }
@@ -303,7 +378,9 @@ async fn altered(session: &mut SessionState, state: &CatalogState, statement: &D
         }
         DatabaseStatement::RefreshCollation { name } => {
             found(name)?;
-            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, "version has not changed"));
+            session
+                .notices
+                .push(Report::new(SqlState::SUCCESSFUL_COMPLETION, "version has not changed"));
             return Ok(None);
         }
         DatabaseStatement::Setting { name, change } => with_setting(session, found(name)?, change)?,
@@ -318,18 +395,24 @@ async fn altered(session: &mut SessionState, state: &CatalogState, statement: &D
                 check_tablespace(tablespace)?;
             }
             let database = found(name)?;
-            if wanted.allows_connections == Some(false) && database.oid == session.connected.database_oid() {
+            if wanted.allows_connections == Some(false)
+                && database.oid == session.connected.database_oid()
+            {
                 let message = "cannot disallow connections for current database";
                 return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
             Database {
                 is_template: wanted.is_template.unwrap_or(database.is_template),
-                allows_connections: wanted.allows_connections.unwrap_or(database.allows_connections),
+                allows_connections: wanted
+                    .allows_connections
+                    .unwrap_or(database.allows_connections),
                 connection_limit: wanted.connection_limit.unwrap_or(database.connection_limit),
                 ..database
             }
         }
-        DatabaseStatement::Create { .. } | DatabaseStatement::Drop { .. } => return Err(Report::internal("no alteration of a database")),
+        DatabaseStatement::Create { .. } | DatabaseStatement::Drop { .. } => {
+            return Err(Report::internal("no alteration of a database"));
+        }
     }))
 }
 
@@ -341,39 +424,66 @@ fn refuse_in_block_of_client(session: &SessionState) -> Result<(), Report> {
     Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
 }
 
-/// A database by another name: its sessions know the old one, so there must be none. One that begins at this moment keeps it.
-async fn renamed(session: &SessionState, state: &CatalogState, database: &Database, to: &str) -> Result<Database, Report> {
+/// A database by another name: its sessions know the old one, so there must be none. One that
+/// begins at this moment keeps it.
+async fn renamed(
+    session: &SessionState,
+    state: &CatalogState,
+    database: &Database,
+    to: &str,
+) -> Result<Database, Report> {
     if !makes_databases(session) {
         return Err(refused("permission denied to rename database".to_owned()));
     }
     if state.database_named(to).is_some() {
-        return Err(Report::new(SqlState::DUPLICATE_DATABASE, format!("database \"{to}\" already exists")));
+        return Err(Report::new(
+            SqlState::DUPLICATE_DATABASE,
+            format!("database \"{to}\" already exists"),
+        ));
     }
     if database.oid == session.connected.database_oid() {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "current database cannot be renamed",
+        ));
     }
     let version = session.coordinator.cache.current().version();
-    require_alone(&session.coordinator, session.connected.pid, database, "database", version).await?;
+    require_alone(&session.coordinator, session.connected.pid, database, "database", version)
+        .await?;
     Ok(Database { name: to.to_owned(), ..database.clone() })
 }
 
 /// A database with a setting that SET or RESET says.
-fn with_setting(session: &SessionState, database: Database, change: &Statement) -> Result<Database, Report> {
+fn with_setting(
+    session: &SessionState,
+    database: Database,
+    change: &Statement,
+) -> Result<Database, Report> {
     match change {
         Statement::Set(set) => {
-            let (name, value) = set_statement::assigned(set).ok_or_else(|| Report::unsupported(format!("ALTER DATABASE with {set}")))?;
+            let (name, value) = set_statement::assigned(set)
+                .ok_or_else(|| Report::unsupported(format!("ALTER DATABASE with {set}")))?;
             with_value(session, database, &name, value)
         }
         Statement::Reset(reset) => match &reset.reset {
             Reset::ALL => Ok(Database { settings: Vec::new(), ..database }),
-            Reset::ConfigurationParameter(name) => with_value(session, database, &set_statement::setting_name(name), None),
-            Reset::SessionAuthorization => with_value(session, database, "session_authorization", None),
+            Reset::ConfigurationParameter(name) => {
+                with_value(session, database, &set_statement::setting_name(name), None)
+            }
+            Reset::SessionAuthorization => {
+                with_value(session, database, "session_authorization", None)
+            }
         },
         other => Err(Report::unsupported(format!("ALTER DATABASE with {other}"))),
     }
 }
 
-fn with_value(session: &SessionState, mut database: Database, name: &str, value: Option<String>) -> Result<Database, Report> {
+fn with_value(
+    session: &SessionState,
+    mut database: Database,
+    name: &str,
+    value: Option<String>,
+) -> Result<Database, Report> {
     let mut checked = session.settings.clone();
     match &value {
         Some(value) => checked.set(name, value)?,

@@ -16,43 +16,75 @@ use sqlparser::ast::ObjectName;
 
 use crate::dependency::extension_dependents;
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
-use crate::dependency::relation_dependents::{defaults_using, drop_view_change, heirs, policies_reading, views_reading};
+use crate::dependency::relation_dependents::{
+    defaults_using, drop_view_change, heirs, policies_reading, views_reading,
+};
 use crate::dependency::routine_dependents::Removals;
 use crate::dependency::routine_dependents::{objects_built_on, triggers_calling};
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{
-    cascades_to, describe_cast, describe_policy, describe_relation, operator_signature, qualified_name, skipped_object,
+    cascades_to, describe_cast, describe_policy, describe_relation, operator_signature,
+    qualified_name, skipped_object,
 };
 use crate::lookup::type_names::range_of;
 
-/// What is in a schema: what it is, and the change that drops it. What goes along with something else is told by no name.
+/// What is in a schema: what it is, and the change that drops it. What goes along with something
+/// else is told by no name.
 fn schema_parts(around: &DdlContext, schema: &Schema) -> Vec<(Oid, String, Change)> {
     let tables = around.state.tables_in(schema.oid);
     let sequences = around.state.sequences_in(schema.oid).filter(|s| s.owner.is_none());
     let views = around.state.views_in(schema.oid);
     let mut parts: Vec<(Oid, String, Change)> = tables
-        .map(|t| (t.oid, format!("table {}", shown(around, schema, &t.name)), Change::DropTable(t.oid)))
-        .chain(views.map(|v| (v.oid, format!("view {}", shown(around, schema, &v.name)), Change::DropView(v.oid))))
-        .chain(sequences.map(|s| (s.oid, format!("sequence {}", shown(around, schema, &s.name)), Change::DropSequence(s.oid))))
+        .map(|t| {
+            (t.oid, format!("table {}", shown(around, schema, &t.name)), Change::DropTable(t.oid))
+        })
+        .chain(views.map(|v| {
+            (v.oid, format!("view {}", shown(around, schema, &v.name)), Change::DropView(v.oid))
+        }))
+        .chain(sequences.map(|s| {
+            (
+                s.oid,
+                format!("sequence {}", shown(around, schema, &s.name)),
+                Change::DropSequence(s.oid),
+            )
+        }))
         .collect();
     let collations = around.state.collations().filter(|c| c.schema == schema.oid);
-    parts.extend(collations.map(|c| (c.oid, format!("collation {}", shown(around, schema, &c.name)), Change::DropCollation(c.oid))));
+    parts.extend(collations.map(|c| {
+        (
+            c.oid,
+            format!("collation {}", shown(around, schema, &c.name)),
+            Change::DropCollation(c.oid),
+        )
+    }));
     let extensions = around.state.extensions().filter(|installed| installed.schema == schema.oid);
-    parts.extend(extensions.map(|own| (own.oid, format!("extension {}", own.extension.name()), Change::DropExtension(own.oid))));
+    parts.extend(extensions.map(|own| {
+        (own.oid, format!("extension {}", own.extension.name()), Change::DropExtension(own.oid))
+    }));
     let of_search = around.state.search_objects().filter(|object| object.schema == schema.oid);
-    parts.extend(of_search.map(|object| (object.oid, extension_dependents::described(object), Change::DropSearchObject(object.oid))));
+    parts.extend(of_search.map(|object| {
+        (object.oid, extension_dependents::described(object), Change::DropSearchObject(object.oid))
+    }));
     for ty in around.state.types_in(schema.oid) {
         // What came with a type of ranges goes without a word.
         let is_told = range_of(around, ty).is_none();
-        let what = if is_told { format!("type {}", qualified_name(around, schema, &ty.name)) } else { String::new() };
+        let what = if is_told {
+            format!("type {}", qualified_name(around, schema, &ty.name))
+        } else {
+            String::new()
+        };
         parts.push((ty.oid, what, Change::DropType(ty.oid)));
     }
     for routine in around.state.routines_in(schema.oid) {
         let types: Vec<String> = routine.inputs().map(|argument| argument.ty.name()).collect();
         let what = match schema::routine_signatures::constructed(routine).is_some() {
             true => String::new(),
-            false => format!("function {}({})", qualified_name(around, schema, &routine.name), types.join(",")),
+            false => format!(
+                "function {}({})",
+                qualified_name(around, schema, &routine.name),
+                types.join(",")
+            ),
         };
         parts.push((routine.oid, what, Change::DropRoutine(routine.oid)));
     }
@@ -81,7 +113,8 @@ impl Going<'_> {
         let around = self.around;
         if let Some(table) = around.state.table(oid) {
             let gone = &self.gone;
-            let keys = referencing_keys(around, &table, what, |child, _| !gone.contains(&child.oid));
+            let keys =
+                referencing_keys(around, &table, what, |child, _| !gone.contains(&child.oid));
             self.listed.extend(keys.iter().map(|key| (key.described(around), key.on.clone())));
             self.changes.extend(drop_foreign_keys(around, &keys)?);
             for sequence in around.state.sequences_of(oid) {
@@ -114,7 +147,10 @@ impl Going<'_> {
         for dependent in views_reading(&around.state, oid) {
             if !self.gone.contains(&dependent.view.oid) {
                 self.gone.push(dependent.view.oid);
-                self.tell(describe_relation(around, dependent.view.oid), &describe_relation(around, dependent.of));
+                self.tell(
+                    describe_relation(around, dependent.view.oid),
+                    &describe_relation(around, dependent.of),
+                );
                 self.changes.push(drop_view_change(&around.state, dependent.view.oid));
             }
         }
@@ -123,8 +159,11 @@ impl Going<'_> {
 
     /// What depends, from other schemas, on the extensions and text search objects of this one.
     fn follow_extensions(&mut self) -> Result<(), Report> {
-        let (around, mut removals) = (self.around, Removals::sparing(&self.gone, &self.around.state));
-        for installed in around.state.extensions().filter(|installed| installed.schema == self.schema) {
+        let (around, mut removals) =
+            (self.around, Removals::sparing(&self.gone, &self.around.state));
+        for installed in
+            around.state.extensions().filter(|installed| installed.schema == self.schema)
+        {
             extension_dependents::add(&mut removals, around, installed.extension)?;
         }
         for object in around.state.search_objects().filter(|object| object.schema == self.schema) {
@@ -147,7 +186,10 @@ impl Going<'_> {
         let mut tables: Vec<Arc<Table>> = Vec::new();
         for (table, _, trigger) in triggers_calling(self.around, routine) {
             if !self.gone.contains(&table.oid) {
-                self.tell(format!("trigger {trigger} on {}", describe_relation(self.around, table.oid)), what);
+                self.tell(
+                    format!("trigger {trigger} on {}", describe_relation(self.around, table.oid)),
+                    what,
+                );
                 tables.push(table);
             }
         }
@@ -159,7 +201,9 @@ impl Going<'_> {
         }
         for (_, name, changes) in objects_built_on(self.around, routine) {
             let is_inside = changes.iter().all(|change| match change {
-                Change::DropOperator(oid) | Change::DropCast(oid) | Change::DropRoutine(oid) => self.gone.contains(oid),
+                Change::DropOperator(oid) | Change::DropCast(oid) | Change::DropRoutine(oid) => {
+                    self.gone.contains(oid)
+                }
                 _ => true,
             });
             if !is_inside {
@@ -170,7 +214,8 @@ impl Going<'_> {
     }
 }
 
-/// Several new definitions of one table, each made of the one that it has, as one: what one of them lacks is gone.
+/// Several new definitions of one table, each made of the one that it has, as one: what one of them
+/// lacks is gone.
 fn combined(around: &DdlContext, changes: Vec<Change>) -> Vec<Change> {
     let mut out: Vec<Change> = Vec::with_capacity(changes.len());
     for change in changes {
@@ -178,17 +223,23 @@ fn combined(around: &DdlContext, changes: Vec<Change>) -> Vec<Change> {
             out.push(change);
             continue;
         };
-        let before = out.iter().position(|other| matches!(other, Change::AlterTable(other) if other.oid == table.oid));
+        let before = out
+            .iter()
+            .position(|other| matches!(other, Change::AlterTable(other) if other.oid == table.oid));
         if let (Some(at), Some(base)) = (before, around.state.table(table.oid))
             && let Change::AlterTable(other) = out.remove(at)
         {
-            for ((column, other), base) in table.columns.iter_mut().zip(other.columns).zip(&base.columns) {
+            for ((column, other), base) in
+                table.columns.iter_mut().zip(other.columns).zip(&base.columns)
+            {
                 if other.dropped || column == base {
                     *column = other;
                 }
             }
             table.triggers.retain(|own| other.triggers.iter().any(|other| other.oid == own.oid));
-            table.foreign_keys.retain(|own| other.foreign_keys.iter().any(|other| other.oid == own.oid));
+            table
+                .foreign_keys
+                .retain(|own| other.foreign_keys.iter().any(|other| other.oid == own.oid));
             table.checks.retain(|own| other.checks.iter().any(|other| other.oid == own.oid));
             table.uniques.retain(|own| other.uniques.iter().any(|other| other.oid == own.oid));
             table.indexes.retain(|own| other.indexes.contains(own));
@@ -216,11 +267,15 @@ pub(crate) fn drop_schema(
         if lookup::schema_exists(&name) {
             return Err(built_in_objects::required(&format!("schema {name}")));
         }
-        return Err(Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")));
+        return Err(Report::new(
+            SqlState::INVALID_SCHEMA_NAME,
+            format!("schema \"{name}\" does not exist"),
+        ));
     };
     let parts = schema_parts(around, schema);
     let gone = parts.iter().map(|(oid, ..)| *oid).collect();
-    let mut going = Going { around, schema: schema.oid, gone, listed: Vec::new(), changes: Vec::new() };
+    let mut going =
+        Going { around, schema: schema.oid, gone, listed: Vec::new(), changes: Vec::new() };
     let of_schema = format!("schema {name}");
     for (oid, what, _) in &parts {
         if !what.is_empty() {
@@ -230,14 +285,17 @@ pub(crate) fn drop_schema(
     }
     going.follow_extensions()?;
     if !parts.is_empty() && !cascade {
-        let lines: Vec<String> = going.listed.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
+        let lines: Vec<String> =
+            going.listed.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
         let message = format!("cannot drop schema {name} because other objects depend on it");
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(lines.join("\n"))
             .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
     if !going.listed.is_empty() {
-        session.notices.push(cascades_to(&going.listed.into_iter().map(|(name, _)| name).collect::<Vec<_>>()));
+        session
+            .notices
+            .push(cascades_to(&going.listed.into_iter().map(|(name, _)| name).collect::<Vec<_>>()));
     }
     changes.extend(combined(around, going.changes));
     changes.extend(parts.into_iter().map(|(_, _, change)| change));
@@ -255,18 +313,29 @@ fn shown(around: &DdlContext, schema: &Schema, name: &str) -> String {
     format!("{}.{}", quote_ident(&schema.name), quote_ident(name))
 }
 
-/// The operators of a schema and the casts that are made of its functions and types, each with its name in messages and the change that drops it.
+/// The operators of a schema and the casts that are made of its functions and types, each with its
+/// name in messages and the change that drops it.
 fn operators_and_casts_in(around: &DdlContext, schema: Oid) -> Vec<(Oid, String, Change)> {
     let state = &around.state;
-    let is_there = |ty: SqlType| state.user_types().by_either_oid(ty.oid()).is_some_and(|(ty, _)| ty.schema == schema);
+    let is_there = |ty: SqlType| {
+        state.user_types().by_either_oid(ty.oid()).is_some_and(|(ty, _)| ty.schema == schema)
+    };
     let is_made_of = |cast: &&Arc<Cast>| {
-        let function = if let CastMethod::Function(oid) = cast.method { state.routine(oid) } else { None };
-        function.is_some_and(|routine| routine.schema == schema) || is_there(cast.from) || is_there(cast.to)
+        let function =
+            if let CastMethod::Function(oid) = cast.method { state.routine(oid) } else { None };
+        function.is_some_and(|routine| routine.schema == schema)
+            || is_there(cast.from)
+            || is_there(cast.to)
     };
     let casts = state.casts().filter(is_made_of);
     let casts = casts.map(|cast| (cast.oid, describe_cast(cast), Change::DropCast(cast.oid)));
     let operators = state.operators().filter(|operator| operator.schema == schema);
-    let operators = operators
-        .map(|operator| (operator.oid, format!("operator {}", operator_signature(around, operator)), Change::DropOperator(operator.oid)));
+    let operators = operators.map(|operator| {
+        (
+            operator.oid,
+            format!("operator {}", operator_signature(around, operator)),
+            Change::DropOperator(operator.oid),
+        )
+    });
     operators.chain(casts).collect()
 }

@@ -1,4 +1,5 @@
-//! CREATE, ALTER, DROP and COMMENT ON EXTENSION. The code of all extensions is compiled in; the catalog says where their names are visible.
+//! CREATE, ALTER, DROP and COMMENT ON EXTENSION. The code of all extensions is compiled in; the
+//! catalog says where their names are visible.
 
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -24,21 +25,34 @@ use crate::lookup::descriptions::skipped_object;
 use crate::permissions::privileges::must_own;
 use crate::permissions::statement_checks::of_extension;
 
-/// The first version of the protocol whose nodes can read extensions and text search objects in the catalog.
+/// The first version of the protocol whose nodes can read extensions and text search objects in the
+/// catalog.
 const FIRST_PROTOCOL: u32 = 5;
 
-pub(crate) async fn execute(session: &mut SessionState, statement: &ExtensionStatement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    statement: &ExtensionStatement,
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let changes = match statement.subject {
             Subject::Extension => changes(session, &around, statement).await?,
-            Subject::Configuration | Subject::Dictionary => text_search::changes(session, &around, statement).await?,
+            Subject::Configuration | Subject::Dictionary => {
+                text_search::changes(session, &around, statement).await?
+            }
         };
-        if !changes.is_empty() && around.state.hosts().any(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed) {
+        if !changes.is_empty()
+            && around
+                .state
+                .hosts()
+                .any(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed)
+        {
             let message = format!("{} needs all nodes to run this release", statement.tag());
-            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint("Upgrade all nodes first."));
+            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Upgrade all nodes first."));
         }
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        {
             return Ok(StatementResult::Command(statement.tag()));
         }
     }
@@ -46,42 +60,74 @@ pub(crate) async fn execute(session: &mut SessionState, statement: &ExtensionSta
 }
 
 fn installed<'a>(around: &'a DdlContext, name: &str) -> Option<&'a InstalledExtension> {
-    around.state.extensions().find(|installed| installed.extension.name() == name).map(AsRef::as_ref)
+    around
+        .state
+        .extensions()
+        .find(|installed| installed.extension.name() == name)
+        .map(AsRef::as_ref)
 }
 
 fn missing(name: &str) -> Report {
     Report::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))
 }
 
-async fn changes(session: &mut SessionState, around: &DdlContext, statement: &ExtensionStatement) -> Result<Vec<Change>, Report> {
+async fn changes(
+    session: &mut SessionState,
+    around: &DdlContext,
+    statement: &ExtensionStatement,
+) -> Result<Vec<Change>, Report> {
     let name = split_name(&statement.name)?.1;
     match &statement.action {
-        Action::Create { if_not_exists, options } => return create(session, around, &name, *if_not_exists, options).await,
-        Action::Drop { if_exists, others, cascade } => {
-            let names = std::iter::once(&statement.name).chain(others).map(|name| Ok(split_name(name)?.1));
-            return drop(session, around, &names.collect::<Result<Vec<_>, Report>>()?, *if_exists, *cascade);
+        Action::Create { if_not_exists, options } => {
+            return create(session, around, &name, *if_not_exists, options).await;
         }
-        Action::Members => return Err(Report::unsupported("adding objects to an extension, or removing them,")),
+        Action::Drop { if_exists, others, cascade } => {
+            let names =
+                std::iter::once(&statement.name).chain(others).map(|name| Ok(split_name(name)?.1));
+            return drop(
+                session,
+                around,
+                &names.collect::<Result<Vec<_>, Report>>()?,
+                *if_exists,
+                *cascade,
+            );
+        }
+        Action::Members => {
+            return Err(Report::unsupported("adding objects to an extension, or removing them,"));
+        }
         _ => {}
     }
     let found = installed(around, &name);
     if found.is_none() && name != OWN {
         return Err(missing(&name));
     }
-    let Some(found) = found else { return of_extension(session, &name, false).map(|()| Vec::new()) };
+    let Some(found) = found else {
+        return of_extension(session, &name, false).map(|()| Vec::new());
+    };
     must_own(&around.state, session.role(), found.oid, "extension", &name)?;
     Ok(match &statement.action {
         Action::Comment(text) => vec![comment::change(found.oid, 0, text.as_deref())],
         Action::SetSchema(schema) => {
-            vec![Change::PutExtension(InstalledExtension { schema: schema_named(around, &folded(schema))?, ..*found })]
+            vec![Change::PutExtension(InstalledExtension {
+                schema: schema_named(around, &folded(schema))?,
+                ..*found
+            })]
         }
-        Action::SetOptions(options) if let Some(version) = unknown_version(found.extension, options) => {
+        Action::SetOptions(options)
+            if let Some(version) = unknown_version(found.extension, options) =>
+        {
             let own = found.extension.version();
-            let message = format!("extension \"{name}\" has no update path from version \"{own}\" to version \"{version}\"");
+            let message = format!(
+                "extension \"{name}\" has no update path from version \"{own}\" to version \
+                 \"{version}\""
+            );
             return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         _ => {
-            let message = format!("version \"{}\" of extension \"{name}\" is already installed", found.extension.version());
+            let message = format!(
+                "version \"{}\" of extension \"{name}\" is already installed",
+                found.extension.version()
+            );
             session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
             Vec::new()
         }
@@ -89,17 +135,28 @@ async fn changes(session: &mut SessionState, around: &DdlContext, statement: &Ex
 }
 
 fn schema_named(around: &DdlContext, name: &str) -> Result<Oid, Report> {
-    let found = around.state.schema_named(name).filter(|schema| schema.owner.is_none()).map(|schema| schema.oid);
-    let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+    let found = around
+        .state
+        .schema_named(name)
+        .filter(|schema| schema.owner.is_none())
+        .map(|schema| schema.oid);
+    let missing =
+        || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
     found.or((name == "pg_catalog").then_some(PG_CATALOG)).ok_or_else(missing)
 }
 
-/// The version that is asked for, unless it is the one that there is or an earlier one, which that stands in for.
+/// The version that is asked for, unless it is the one that there is or an earlier one, which that
+/// stands in for.
 fn unknown_version(extension: Extension, options: &[NamedOption]) -> Option<String> {
-    let numbers =
-        |version: &str| version.split_once('.').and_then(|(major, minor)| Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?)));
+    let numbers = |version: &str| {
+        version.split_once('.').and_then(|(major, minor)| {
+            Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?))
+        })
+    };
     let asked = options.iter().find(|option| option.0 == "version")?.1.join(".");
-    let is_known = numbers(&asked).zip(numbers(extension.version())).is_some_and(|(asked, own)| asked.0 == own.0 && asked.1 <= own.1);
+    let is_known = numbers(&asked)
+        .zip(numbers(extension.version()))
+        .is_some_and(|(asked, own)| asked.0 == own.0 && asked.1 <= own.1);
     (!is_known).then_some(asked)
 }
 
@@ -111,7 +168,8 @@ async fn create(
     options: &[NamedOption],
 ) -> Result<Vec<Change>, Report> {
     if name == OWN || installed(around, name).is_some() {
-        let report = Report::new(SqlState::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists"));
+        let report =
+            Report::new(SqlState::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists"));
         if !if_not_exists {
             return Err(report);
         }
@@ -119,11 +177,19 @@ async fn create(
         return Ok(Vec::new());
     }
     let extension = Extension::named(name).ok_or_else(|| {
-        Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
-            .with_hint("The extension must first be installed on the system where PostgreSQL is running.")
+        Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("extension \"{name}\" is not available"),
+        )
+        .with_hint(
+            "The extension must first be installed on the system where PostgreSQL is running.",
+        )
     })?;
     if let Some(version) = unknown_version(extension, options) {
-        let message = format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
+        let message = format!(
+            "extension \"{name}\" has no installation script nor update path for version \
+             \"{version}\""
+        );
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     of_extension(session, name, true)?;
@@ -131,7 +197,11 @@ async fn create(
         Some((_, schema)) => schema_named(around, &schema.join("."))?,
         None => around.new_name(&Ident::with_quote('"', name).into(), false)?.0.oid,
     };
-    let database = around.state.database_named(&around.settings.database).ok_or_else(|| Report::internal("the database has gone"))?.oid;
+    let database = around
+        .state
+        .database_named(&around.settings.database)
+        .ok_or_else(|| Report::internal("the database has gone"))?
+        .oid;
     let oid = Ids::take(session, 1).await?.oid()?;
     Ok(vec![
         Change::PutExtension(InstalledExtension { oid, database, schema, extension }),
@@ -139,7 +209,13 @@ async fn create(
     ])
 }
 
-fn drop(session: &mut SessionState, around: &DdlContext, names: &[String], if_exists: bool, cascade: bool) -> Result<Vec<Change>, Report> {
+fn drop(
+    session: &mut SessionState,
+    around: &DdlContext,
+    names: &[String],
+    if_exists: bool,
+    cascade: bool,
+) -> Result<Vec<Change>, Report> {
     let (mut removals, mut dropped) = (Removals::default(), Vec::new());
     for name in names {
         match installed(around, name) {
@@ -154,6 +230,10 @@ fn drop(session: &mut SessionState, around: &DdlContext, names: &[String], if_ex
         }
     }
     dropped.dedup();
-    let what = if let [only] = names { format!("extension {only}") } else { "desired object(s)".to_owned() };
+    let what = if let [only] = names {
+        format!("extension {only}")
+    } else {
+        "desired object(s)".to_owned()
+    };
     Ok([removals.decided(session, &what, cascade)?, dropped].concat())
 }

@@ -51,7 +51,10 @@ impl Wanted {
         let known_to_alter = ["is_template", "allow_connections", "connection_limit", "tablespace"];
         for (place, option) in options.iter().enumerate() {
             if !is_new && !known_to_alter.contains(&option.name.as_str()) {
-                return Err(at(malformed(format!("option \"{}\" not recognized", option.name)), option));
+                return Err(at(
+                    malformed(format!("option \"{}\" not recognized", option.name)),
+                    option,
+                ));
             }
             if options[..place].iter().any(|before| before.name == option.name) {
                 return Err(at(malformed("conflicting or redundant options".to_owned()), option));
@@ -99,18 +102,28 @@ impl Wanted {
             "locale" | "collation_version" => {}
             "location" => {
                 let report = Report::new(SqlState::WARNING, "LOCATION is not supported anymore");
-                self.notices.push(at(report.with_hint("Consider using tablespaces instead."), option));
+                self.notices
+                    .push(at(report.with_hint("Consider using tablespaces instead."), option));
             }
-            other => return Err(at(malformed(format!("option \"{other}\" not recognized")), option)),
+            other => {
+                return Err(at(malformed(format!("option \"{other}\" not recognized")), option));
+            }
         }
         Ok(())
     }
 
     /// Gives a new database what the options say of its texts, if its template allows that.
-    pub(crate) fn localise(&self, database: &mut Database, template: &Database) -> Result<(), Report> {
+    pub(crate) fn localise(
+        &self,
+        database: &mut Database,
+        template: &Database,
+    ) -> Result<(), Report> {
         for locale in [&self.collate, &self.ctype].into_iter().flatten() {
             if !LOCALES.contains(&locale.as_str()) {
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("invalid locale name: \"{locale}\"")));
+                return Err(Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("invalid locale name: \"{locale}\""),
+                ));
             }
         }
         database.collate = self.collate.clone().unwrap_or_else(|| template.collate.clone());
@@ -119,16 +132,27 @@ impl Wanted {
         let name = character_sets::name(encoding);
         // SQL_ASCII and the locale C go with everything.
         for locale in [&database.ctype, &database.collate] {
-            if encoding != character_sets::UTF8 && name != "SQL_ASCII" && !matches!(locale.as_str(), "C" | "POSIX") {
+            if encoding != character_sets::UTF8
+                && name != "SQL_ASCII"
+                && !matches!(locale.as_str(), "C" | "POSIX")
+            {
                 let setting = if *locale == database.ctype { "LC_CTYPE" } else { "LC_COLLATE" };
-                return Err(invalid(format!("encoding \"{name}\" does not match locale \"{locale}\""))
-                    .with_detail(format!("The chosen {setting} setting requires encoding \"UTF8\".")));
+                return Err(invalid(format!(
+                    "encoding \"{name}\" does not match locale \"{locale}\""
+                ))
+                .with_detail(format!("The chosen {setting} setting requires encoding \"UTF8\".")));
             }
         }
         if template.oid != TEMPLATE0 {
             let differ = |what: &str, short: &str, new: &str, old: &str| {
-                invalid(format!("new {what} ({new}) is incompatible with the {what} of the template database ({old})"))
-                    .with_hint(format!("Use the same {short} as in the template database, or use template0 as template."))
+                invalid(format!(
+                    "new {what} ({new}) is incompatible with the {what} of the template database \
+                     ({old})"
+                ))
+                .with_hint(format!(
+                    "Use the same {short} as in the template database, or use template0 as \
+                     template."
+                ))
             };
             if encoding != character_sets::UTF8 {
                 return Err(differ("encoding", "encoding", name, "UTF8"));
@@ -140,7 +164,11 @@ impl Wanted {
                 return Err(differ("LC_CTYPE", "LC_CTYPE", &database.ctype, &template.ctype));
             }
         }
-        if encoding == character_sets::UTF8 { Ok(()) } else { Err(Report::unsupported(format!("a database in the encoding {name}"))) }
+        if encoding == character_sets::UTF8 {
+            Ok(())
+        } else {
+            Err(Report::unsupported(format!("a database in the encoding {name}")))
+        }
     }
 }
 
@@ -149,7 +177,10 @@ pub(super) fn check_tablespace(name: &str) -> Result<(), Report> {
     match name {
         "pg_default" => Ok(()),
         "pg_global" => Err(invalid("pg_global cannot be used as default tablespace".to_owned())),
-        _ => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{name}\" does not exist"))),
+        _ => Err(Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("tablespace \"{name}\" does not exist"),
+        )),
     }
 }
 
@@ -176,15 +207,22 @@ fn connection_limit(option: &DatabaseOption) -> Result<Option<i32>, Report> {
             ..-1 => Err(invalid(format!("invalid connection limit: {limit}"))),
             _ => Ok(Some(limit)),
         },
-        OptionValue::Number(_) | OptionValue::Text(_) => Err(malformed(format!("{} requires an integer value", option.name))),
+        OptionValue::Number(_) | OptionValue::Text(_) => {
+            Err(malformed(format!("{} requires an integer value", option.name)))
+        }
     }
 }
 
 fn number_of_database(option: &DatabaseOption) -> Result<Option<Oid>, Report> {
     let Some(text) = text(option) else { return Ok(None) };
-    let oid = text.parse().map(Oid).map_err(|_| malformed(format!("{} requires a numeric value", option.name)))?;
+    let oid = text
+        .parse()
+        .map(Oid)
+        .map_err(|_| malformed(format!("{} requires a numeric value", option.name)))?;
     if oid < FIRST_USER_OID {
-        return Err(invalid(format!("OIDs less than {FIRST_USER_OID} are reserved for system objects")));
+        return Err(invalid(format!(
+            "OIDs less than {FIRST_USER_OID} are reserved for system objects"
+        )));
     }
     Ok(Some(oid))
 }

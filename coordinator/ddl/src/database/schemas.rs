@@ -22,7 +22,11 @@ use crate::lookup::context::DdlContext;
 use crate::role::roles;
 use crate::user_type::type_statements::rename_definition;
 
-pub(crate) async fn create_schema(session: &mut SessionState, name: &SchemaName, if_not_exists: bool) -> Result<StatementResult, Report> {
+pub(crate) async fn create_schema(
+    session: &mut SessionState,
+    name: &SchemaName,
+    if_not_exists: bool,
+) -> Result<StatementResult, Report> {
     let owner = schema_owner(session, name)?;
     let name = match name {
         SchemaName::UnnamedAuthorization(user) => role_named(session, user)?.name.clone(),
@@ -31,18 +35,30 @@ pub(crate) async fn create_schema(session: &mut SessionState, name: &SchemaName,
     refuse_system_schema_name(&name)?;
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
-        let exists = around.state.schema_named(&name).is_some() || matches!(name.as_str(), "information_schema" | "partita");
+        let exists = around.state.schema_named(&name).is_some()
+            || matches!(name.as_str(), "information_schema" | "partita");
         if exists {
-            let report = Report::new(SqlState::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists"));
+            let report = Report::new(
+                SqlState::DUPLICATE_SCHEMA,
+                format!("schema \"{name}\" already exists"),
+            );
             if if_not_exists {
-                session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+                session
+                    .notices
+                    .push(Report { message: format!("{}, skipping", report.message), ..report });
                 return Ok(StatementResult::Command("CREATE SCHEMA".into()));
             }
             return Err(report);
         }
         let oid = Ids::take(session, 1).await?.oid()?;
-        let change = Change::CreateSchema(Schema { oid, name: name.clone(), owner: None, database: around.state.own_database() });
-        let owned = owner.map(|owner| RoleChange::PutRights(ObjectPrivileges::of_owner(oid, owner)).into());
+        let change = Change::CreateSchema(Schema {
+            oid,
+            name: name.clone(),
+            owner: None,
+            database: around.state.own_database(),
+        });
+        let owned =
+            owner.map(|owner| RoleChange::PutRights(ObjectPrivileges::of_owner(oid, owner)).into());
         let changes: Vec<Change> = std::iter::once(change).chain(owned).collect();
         if propose(session, around.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("CREATE SCHEMA".into()));
@@ -52,11 +68,17 @@ pub(crate) async fn create_schema(session: &mut SessionState, name: &SchemaName,
 }
 
 /// CREATE SCHEMA with statements, whose bare names are of the new schema.
-pub(crate) async fn create_schema_with(session: &mut SessionState, schema: &str, elements: &[String]) -> Result<StatementResult, Report> {
+pub(crate) async fn create_schema_with(
+    session: &mut SessionState,
+    schema: &str,
+    elements: &[String],
+) -> Result<StatementResult, Report> {
     // What others may need comes first.
     const KINDS: [&str; 6] = ["SEQUENCE", "TABLE", "VIEW", "INDEX", "TRIGGER", "GRANT"];
     let parsed = syntax::parse::parse_generated(schema)?;
-    let Some(syntax::parse::Syntax::Statement(tree)) = parsed.first().map(|statement| &statement.syntax) else {
+    let Some(syntax::parse::Syntax::Statement(tree)) =
+        parsed.first().map(|statement| &statement.syntax)
+    else {
         return Err(Report::internal("CREATE SCHEMA is something else"));
     };
     let Statement::CreateSchema { schema_name, if_not_exists, .. } = tree.as_ref() else {
@@ -81,7 +103,10 @@ pub(crate) async fn create_schema_with(session: &mut SessionState, schema: &str,
     };
     let made = session.state().schema_named(&name).map(|schema| schema.oid);
     // What is in it belongs to its owner from the beginning.
-    let _acting = definer::act_as_owner(session, made.ok_or_else(|| Report::internal("a schema that was made has gone"))?)?;
+    let _acting = definer::act_as_owner(
+        session,
+        made.ok_or_else(|| Report::internal("a schema that was made has gone"))?,
+    )?;
     session.settings.set("search_path", &format!("{}, {path}", quote_ident(&name)))?;
     let done = create_elements(session, &elements).await;
     session.settings.set("search_path", &path)?;
@@ -90,13 +115,22 @@ pub(crate) async fn create_schema_with(session: &mut SessionState, schema: &str,
 }
 
 /// ALTER SCHEMA … RENAME TO.
-pub(crate) async fn rename_schema(session: &mut SessionState, name: &str, to: &str) -> Result<StatementResult, Report> {
+pub(crate) async fn rename_schema(
+    session: &mut SessionState,
+    name: &str,
+    to: &str,
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let state = session.state();
-        let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+        let missing = || {
+            Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
+        };
         let schema = state.schema_named(name).ok_or_else(missing)?;
         if state.schema_named(to).is_some() || lookup::schema_exists(to) {
-            return Err(Report::new(SqlState::DUPLICATE_SCHEMA, format!("schema \"{to}\" already exists")));
+            return Err(Report::new(
+                SqlState::DUPLICATE_SCHEMA,
+                format!("schema \"{to}\" already exists"),
+            ));
         }
         refuse_system_schema_name(to)?;
         let renamed = Schema { name: to.to_owned(), ..Schema::clone(schema) };
@@ -106,7 +140,8 @@ pub(crate) async fn rename_schema(session: &mut SessionState, name: &str, to: &s
             rename_definition(&renamed, &mut ty);
             Change::AlterType(ty)
         });
-        let changes: Vec<Change> = std::iter::once(Change::RenameSchema(schema.oid, to.to_owned())).chain(types).collect();
+        let changes: Vec<Change> =
+            std::iter::once(Change::RenameSchema(schema.oid, to.to_owned())).chain(types).collect();
         if propose(session, state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("ALTER SCHEMA".into()));
         }
@@ -117,8 +152,11 @@ pub(crate) async fn rename_schema(session: &mut SessionState, name: &str, to: &s
 /// 42939 for the name of a schema that could be the system's.
 fn refuse_system_schema_name(name: &str) -> Result<(), Report> {
     if name.starts_with("pg_") {
-        return Err(Report::new(SqlState::RESERVED_NAME, format!("unacceptable schema name \"{name}\""))
-            .with_detail("The prefix \"pg_\" is reserved for system schemas."));
+        return Err(Report::new(
+            SqlState::RESERVED_NAME,
+            format!("unacceptable schema name \"{name}\""),
+        )
+        .with_detail("The prefix \"pg_\" is reserved for system schemas."));
     }
     Ok(())
 }
@@ -138,14 +176,21 @@ fn refuse_elsewhere(element: &str, schema: &str) -> Result<(), Report> {
             },
             Syntax::Object(object) => match object.as_ref() {
                 ObjectStatement::CreateSequence { name, .. } => Some(name.clone()),
-                ObjectStatement::Trigger(TriggerStatement::Create(create)) => Some(create.table.clone()),
+                ObjectStatement::Trigger(TriggerStatement::Create(create)) => {
+                    Some(create.table.clone())
+                }
                 _ => None,
             },
             _ => None,
         };
-        let Some((Some(other), _)) = name.map(|name| split_name(&name)).transpose()? else { continue };
+        let Some((Some(other), _)) = name.map(|name| split_name(&name)).transpose()? else {
+            continue;
+        };
         if other != schema {
-            let message = format!("CREATE specifies a schema ({other}) different from the one being created ({schema})");
+            let message = format!(
+                "CREATE specifies a schema ({other}) different from the one being created \
+                 ({schema})"
+            );
             return Err(Report::new(SqlState::INVALID_SCHEMA_DEFINITION, message));
         }
     }
@@ -171,7 +216,10 @@ fn schema_called(name: &SchemaName) -> Result<String, Report> {
 
 /// Whom AUTHORIZATION names; what is not there is no owner.
 fn schema_owner(session: &SessionState, name: &SchemaName) -> Result<Option<Oid>, Report> {
-    let (SchemaName::UnnamedAuthorization(user) | SchemaName::NamedAuthorization(_, user)) = name else { return Ok(None) };
+    let (SchemaName::UnnamedAuthorization(user) | SchemaName::NamedAuthorization(_, user)) = name
+    else {
+        return Ok(None);
+    };
     let owner = role_named(session, user)?;
     if !session.state().is_member_of(session.role(), owner.oid) {
         return Err(roles::denied(format!("must be member of role \"{}\"", owner.name)));
@@ -179,12 +227,17 @@ fn schema_owner(session: &SessionState, name: &SchemaName) -> Result<Option<Oid>
     Ok(Some(owner.oid))
 }
 
-fn role_named(session: &SessionState, name: &sqlparser::ast::Ident) -> Result<Arc<catalog::objects::roles::Role>, Report> {
+fn role_named(
+    session: &SessionState,
+    name: &sqlparser::ast::Ident,
+) -> Result<Arc<catalog::objects::roles::Role>, Report> {
     let state = session.state();
     let folded = schema::names::folded(name);
     let found = match folded.as_str() {
         "current_user" | "current_role" if name.quote_style.is_none() => state.role(session.role()),
-        "session_user" if name.quote_style.is_none() => state.role(session.settings.roles().session().oid),
+        "session_user" if name.quote_style.is_none() => {
+            state.role(session.settings.roles().session().oid)
+        }
         folded => state.role_named(folded),
     };
     found.map(Arc::clone).ok_or_else(|| roles::missing(&folded))

@@ -1,4 +1,5 @@
-//! CREATE DATABASE from a template: copies its objects under new ids, and its rows, in one transaction.
+//! CREATE DATABASE from a template: copies its objects under new ids, and its rows, in one
+//! transaction.
 
 use std::sync::Arc;
 
@@ -18,8 +19,13 @@ use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::expression::index_expression::bound_again;
 use crate::index::transactional_build::RowBatches;
 
-/// Makes a database that has all that another one has; its number, if it is 0, is given here. The session is in a block.
-pub(super) async fn copy(session: &mut SessionState, template: Oid, database: &Database) -> Result<(), Report> {
+/// Makes a database that has all that another one has; its number, if it is 0, is given here. The
+/// session is in a block.
+pub(super) async fn copy(
+    session: &mut SessionState,
+    template: Oid,
+    database: &Database,
+) -> Result<(), Report> {
     session.begin_schema_changes().await?;
     let (source, made) = make(session, template, database).await?;
     if made.tables.is_empty() {
@@ -34,15 +40,23 @@ pub(super) async fn copy(session: &mut SessionState, template: Oid, database: &D
 }
 
 /// Proposes the objects; answers the template as they were copied from it.
-async fn make(session: &SessionState, template: Oid, database: &Database) -> Result<(CatalogState, DatabaseCopy), Report> {
+async fn make(
+    session: &SessionState,
+    template: Oid,
+    database: &Database,
+) -> Result<(CatalogState, DatabaseCopy), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let state = session.coordinator.cache.current();
-        let wanted = u32::try_from(state.copy_of(template, database, 0)?.next).map_err(|_| Report::internal("too many objects"))?;
+        let wanted = u32::try_from(state.copy_of(template, database, 0)?.next)
+            .map_err(|_| Report::internal("too many objects"))?;
         let first = session.coordinator.catalog.allocate_ids(wanted).await?;
         let mut made = state.copy_of(template, database, first)?;
         for (old, new) in &made.sequences {
             let standing = session.coordinator.catalog.sequence(*old, SequenceCall::Read).await?;
-            let position = catalog::objects::SequencePosition { last: standing.value, is_called: standing.is_called };
+            let position = catalog::objects::SequencePosition {
+                last: standing.value,
+                is_called: standing.is_called,
+            };
             for change in &mut made.changes {
                 if let Change::PutSequence(sequence) = change
                     && sequence.oid == *new
@@ -67,17 +81,25 @@ struct Seen {
 impl Seen {
     fn new(session: &SessionState, state: CatalogState) -> Self {
         let view = SchemaView::of_database(Arc::new(state), session.coordinator.system_catalog);
-        let (types, routines) = (Arc::clone(view.state().user_types()), Arc::clone(view.routines()));
-        Self { view, settings: SessionSettings { types, routines, ..session.expression_settings() } }
+        let (types, routines) =
+            (Arc::clone(view.state().user_types()), Arc::clone(view.routines()));
+        Self {
+            view,
+            settings: SessionSettings { types, routines, ..session.expression_settings() },
+        }
     }
 
     fn of_transaction(session: &SessionState, database: Oid) -> Result<Self, Report> {
-        let changes = session.schema_changes.as_ref().ok_or_else(|| Report::internal("a database is copied outside of a transaction"))?;
+        let changes = session
+            .schema_changes
+            .as_ref()
+            .ok_or_else(|| Report::internal("a database is copied outside of a transaction"))?;
         Ok(Self::new(session, changes.state_of(database)?))
     }
 }
 
-/// What indexes compute of rows is kept bound, to the types and functions of the template: it is bound again.
+/// What indexes compute of rows is kept bound, to the types and functions of the template: it is
+/// bound again.
 async fn renew_indexes(session: &SessionState, made: &DatabaseCopy) -> Result<Seen, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let version = session.coordinator.cache.current().version();
@@ -95,7 +117,11 @@ async fn renew_indexes(session: &SessionState, made: &DatabaseCopy) -> Result<Se
     Err(too_many_attempts())
 }
 
-async fn copy_rows(session: &mut SessionState, (source, old): (&Seen, Oid), (target, new): (&Seen, Oid)) -> Result<(), Report> {
+async fn copy_rows(
+    session: &mut SessionState,
+    (source, old): (&Seen, Oid),
+    (target, new): (&Seen, Oid),
+) -> Result<(), Report> {
     let missing = || Report::internal("a table that is copied has gone");
     let from = source.view.target_table(old, &source.settings)?.ok_or_else(missing)?;
     let to = target.view.target_table(new, &target.settings)?.ok_or_else(missing)?;

@@ -35,8 +35,17 @@ pub(super) async fn changes(
         Action::Create { options, .. } => {
             let (schema, name) = around.new_name(&statement.name, false)?;
             creates_in(session, &statement.name)?;
-            let kind = if subject == Subject::Dictionary { new_dictionary(around, options)? } else { new_configuration(around, options)? };
-            let object = SearchObject { oid: Ids::take(session, 1).await?.oid()?, schema: schema.oid, name, kind };
+            let kind = if subject == Subject::Dictionary {
+                new_dictionary(around, options)?
+            } else {
+                new_configuration(around, options)?
+            };
+            let object = SearchObject {
+                oid: Ids::take(session, 1).await?.oid()?,
+                schema: schema.oid,
+                name,
+                kind,
+            };
             return put(around, subject, object);
         }
         Action::Drop { if_exists, others, cascade } => {
@@ -46,12 +55,16 @@ pub(super) async fn changes(
         _ => own(session, around, subject, &statement.name)?.clone(),
     };
     match (&statement.action, &mut object.kind) {
-        (Action::Comment(text), _) => return Ok(vec![comment::change(object.oid, 0, text.as_deref())]),
+        (Action::Comment(text), _) => {
+            return Ok(vec![comment::change(object.oid, 0, text.as_deref())]);
+        }
         (Action::SetOwner(role), _) => {
             let named = (subject.words(), object.name.as_str());
-            return roles::work_through(session, 0, |work, _| owners::give(work, &[object.oid], named, Some(object.schema), role))
-                .await
-                .map(|()| Vec::new());
+            return roles::work_through(session, 0, |work, _| {
+                owners::give(work, &[object.oid], named, Some(object.schema), role)
+            })
+            .await
+            .map(|()| Vec::new());
         }
         (Action::Rename(name), _) => object.name = folded(name),
         (Action::SetSchema(schema), _) => {
@@ -59,7 +72,9 @@ pub(super) async fn changes(
             object.schema = around.new_name(&name, false)?.0.oid;
             creates_in(session, &name)?;
         }
-        (Action::SetOptions(options), SearchKind::Dictionary(dictionary)) => set_options(dictionary, options)?,
+        (Action::SetOptions(options), SearchKind::Dictionary(dictionary)) => {
+            set_options(dictionary, options)?
+        }
         (action, SearchKind::Configuration(mappings)) => remap(session, around, mappings, action)?,
         _ => return Err(Report::internal("a dictionary has no mappings")),
     }
@@ -68,26 +83,49 @@ pub(super) async fn changes(
 
 fn put(around: &DdlContext, subject: Subject, object: SearchObject) -> Result<Vec<Change>, Report> {
     let place = |of: &SearchObject| (of.schema, of.name.clone(), of.is_dictionary());
-    if around.state.search_objects().any(|other| other.oid != object.oid && place(other) == place(&object)) {
-        return Err(Report::new(SqlState::DUPLICATE_OBJECT, format!("{} \"{}\" already exists", subject.words(), object.name)));
+    if around
+        .state
+        .search_objects()
+        .any(|other| other.oid != object.oid && place(other) == place(&object))
+    {
+        return Err(Report::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!("{} \"{}\" already exists", subject.words(), object.name),
+        ));
     }
     Ok(vec![Change::PutSearchObject(object)])
 }
 
-fn named<'a>(around: &'a DdlContext, subject: Subject, name: &str) -> Result<&'a SearchObject, Report> {
-    let kind = if subject == Subject::Dictionary { Scalar::Regdictionary } else { Scalar::Regconfig };
+fn named<'a>(
+    around: &'a DdlContext,
+    subject: Subject,
+    name: &str,
+) -> Result<&'a SearchObject, Report> {
+    let kind =
+        if subject == Subject::Dictionary { Scalar::Regdictionary } else { Scalar::Regconfig };
     let oid = search_object_named(&around.settings, kind, name)?;
-    let found = search_objects(&around.settings).map(|(_, object)| object).find(|object| object.oid == oid);
+    let found =
+        search_objects(&around.settings).map(|(_, object)| object).find(|object| object.oid == oid);
     found.ok_or_else(|| types::system::object_names::undefined_object(name, kind).into())
 }
 
 /// An object that the current role may change.
-fn own<'a>(session: &SessionState, around: &'a DdlContext, subject: Subject, name: &ObjectName) -> Result<&'a SearchObject, Report> {
+fn own<'a>(
+    session: &SessionState,
+    around: &'a DdlContext,
+    subject: Subject,
+    name: &ObjectName,
+) -> Result<&'a SearchObject, Report> {
     let object = named(around, subject, &name.to_string())?;
     if object.oid < FIRST_USER_OID {
-        return Err(Report::unsupported(format!("changing the built-in {} \"{}\"", subject.words(), object.name)));
+        return Err(Report::unsupported(format!(
+            "changing the built-in {} \"{}\"",
+            subject.words(),
+            object.name
+        )));
     }
-    must_own(&around.state, session.role(), object.oid, subject.words(), &object.name).map(|()| object)
+    must_own(&around.state, session.role(), object.oid, subject.words(), &object.name)
+        .map(|()| object)
 }
 
 fn drop(
@@ -105,12 +143,19 @@ fn drop(
                 dropped.push(Change::DropSearchObject(object.oid));
             }
             Err(error) if if_exists && error.sqlstate == SqlState::UNDEFINED_OBJECT => {
-                session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message)));
+                session.notices.push(Report::new(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("{}, skipping", error.message),
+                ));
             }
             Err(error) => return Err(error),
         }
     }
-    let what = if let [only] = names { format!("{} {only}", subject.words()) } else { "desired object(s)".to_owned() };
+    let what = if let [only] = names {
+        format!("{} {only}", subject.words())
+    } else {
+        "desired object(s)".to_owned()
+    };
     Ok([removals.decided(session, &what, cascade)?, dropped].concat())
 }
 
@@ -122,24 +167,45 @@ fn new_configuration(around: &DdlContext, options: &[NamedOption]) -> Result<Sea
         }
         [(option, name)] if option == "parser" => match name.last() {
             Some(parser) if parser == "default" => Ok(SearchKind::Configuration(Vec::new())),
-            _ => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("text search parser \"{}\" does not exist", name.join(".")))),
+            _ => Err(Report::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("text search parser \"{}\" does not exist", name.join(".")),
+            )),
         },
-        [(option, _)] => {
-            Err(Report::new(SqlState::SYNTAX_ERROR, format!("text search configuration parameter \"{option}\" not recognized")))
+        [(option, _)] => Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("text search configuration parameter \"{option}\" not recognized"),
+        )),
+        _ => {
+            Err(Report::new(SqlState::SYNTAX_ERROR, "cannot specify both PARSER and COPY options"))
         }
-        _ => Err(Report::new(SqlState::SYNTAX_ERROR, "cannot specify both PARSER and COPY options")),
     }
 }
 
 fn new_dictionary(around: &DdlContext, options: &[NamedOption]) -> Result<SearchKind, Report> {
-    let (templates, options): (Vec<_>, Vec<_>) = options.iter().cloned().partition(|option| option.0 == "template");
+    let (templates, options): (Vec<_>, Vec<_>) =
+        options.iter().cloned().partition(|option| option.0 == "template");
     let template = match templates.last().and_then(|option| option.1.last()).map(String::as_str) {
         Some("simple") => Template::Simple,
         Some("snowball") => Template::Snowball,
-        Some("unaccent") if around.settings.types.schema_of(Extension::Unaccent).is_some() => Template::Unaccent,
-        Some(name @ ("ispell" | "synonym" | "thesaurus")) => return Err(Report::unsupported(format!("the text search template {name}"))),
-        Some(name) => return Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("text search template \"{name}\" does not exist"))),
-        None => return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, "text search template is required")),
+        Some("unaccent") if around.settings.types.schema_of(Extension::Unaccent).is_some() => {
+            Template::Unaccent
+        }
+        Some(name @ ("ispell" | "synonym" | "thesaurus")) => {
+            return Err(Report::unsupported(format!("the text search template {name}")));
+        }
+        Some(name) => {
+            return Err(Report::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("text search template \"{name}\" does not exist"),
+            ));
+        }
+        None => {
+            return Err(Report::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                "text search template is required",
+            ));
+        }
     };
     let mut dictionary = Dictionary { template, options: Vec::new() };
     set_options(&mut dictionary, &options).map(|()| SearchKind::Dictionary(dictionary))
@@ -155,15 +221,31 @@ fn set_options(dictionary: &mut Dictionary, options: &[NamedOption]) -> Result<(
 
 fn token_type(name: &Ident) -> Result<u8, Report> {
     let name = folded(name);
-    let found = TYPES.iter().zip(1..).find(|((alias, _), _)| *alias == name).map(|(_, number)| number);
-    found.ok_or_else(|| Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("token type \"{name}\" does not exist")))
+    let found =
+        TYPES.iter().zip(1..).find(|((alias, _), _)| *alias == name).map(|(_, number)| number);
+    found.ok_or_else(|| {
+        Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("token type \"{name}\" does not exist"),
+        )
+    })
 }
 
-fn remap(session: &mut SessionState, around: &DdlContext, mappings: &mut Vec<Mapping>, action: &Action) -> Result<(), Report> {
-    let dictionary = |name: &ObjectName| named(around, Subject::Dictionary, &name.to_string()).map(|object| object.oid);
+fn remap(
+    session: &mut SessionState,
+    around: &DdlContext,
+    mappings: &mut Vec<Mapping>,
+    action: &Action,
+) -> Result<(), Report> {
+    let dictionary = |name: &ObjectName| {
+        named(around, Subject::Dictionary, &name.to_string()).map(|object| object.oid)
+    };
     let mut take = |name: &Ident| {
         let token_type = token_type(name)?;
-        Ok::<_, Report>((token_type, mappings.extract_if(.., |mapping| mapping.token_type == token_type).count() > 0))
+        Ok::<_, Report>((
+            token_type,
+            mappings.extract_if(.., |mapping| mapping.token_type == token_type).count() > 0,
+        ))
     };
     let mut new = Vec::new();
     match action {
@@ -171,9 +253,15 @@ fn remap(session: &mut SessionState, around: &DdlContext, mappings: &mut Vec<Map
             for name in token_types {
                 let (token_type, was_there) = take(name)?;
                 if was_there && !replaces {
-                    return Err(Report::new(SqlState::UNIQUE_VIOLATION, format!("mapping for token type \"{name}\" already exists")));
+                    return Err(Report::new(
+                        SqlState::UNIQUE_VIOLATION,
+                        format!("mapping for token type \"{name}\" already exists"),
+                    ));
                 }
-                new.push(Mapping { token_type, dictionaries: dictionaries.iter().map(dictionary).collect::<Result<_, _>>()? });
+                new.push(Mapping {
+                    token_type,
+                    dictionaries: dictionaries.iter().map(dictionary).collect::<Result<_, _>>()?,
+                });
             }
         }
         Action::Unmap { token_types, if_exists } => {
@@ -181,18 +269,27 @@ fn remap(session: &mut SessionState, around: &DdlContext, mappings: &mut Vec<Map
                 let message = format!("mapping for token type \"{name}\" does not exist");
                 match take(name)?.1 {
                     true => {}
-                    false if *if_exists => {
-                        session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping")))
-                    }
+                    false if *if_exists => session.notices.push(Report::new(
+                        SqlState::SUCCESSFUL_COMPLETION,
+                        format!("{message}, skipping"),
+                    )),
                     false => return Err(Report::new(SqlState::UNDEFINED_OBJECT, message)),
                 }
             }
         }
         Action::Replace { token_types, old, new } => {
-            let (types, old, new): (Vec<u8>, Oid, Oid) =
-                (token_types.iter().map(token_type).collect::<Result<_, _>>()?, dictionary(old)?, dictionary(new)?);
-            let concerned = mappings.iter_mut().filter(|mapping| types.is_empty() || types.contains(&mapping.token_type));
-            concerned.flat_map(|mapping| &mut mapping.dictionaries).filter(|oid| **oid == old).for_each(|oid| *oid = new);
+            let (types, old, new): (Vec<u8>, Oid, Oid) = (
+                token_types.iter().map(token_type).collect::<Result<_, _>>()?,
+                dictionary(old)?,
+                dictionary(new)?,
+            );
+            let concerned = mappings
+                .iter_mut()
+                .filter(|mapping| types.is_empty() || types.contains(&mapping.token_type));
+            concerned
+                .flat_map(|mapping| &mut mapping.dictionaries)
+                .filter(|oid| **oid == old)
+                .for_each(|oid| *oid = new);
         }
         _ => return Err(Report::internal("a configuration has no options")),
     }

@@ -1,4 +1,5 @@
-//! The columns and constraints of a table as written. [`super::table_builder`] turns them into catalog objects.
+//! The columns and constraints of a table as written. [`super::table_builder`] turns them into
+//! catalog objects.
 
 use crate::expression::stored_expression::unqualified_text;
 use std::sync::Arc;
@@ -14,8 +15,9 @@ use common::types::{Scalar, SqlType};
 use schema::names::folded;
 use schema::storage_parameters::Parameter;
 use sqlparser::ast::{
-    CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType, ExcludeConstraint, Expr, GeneratedAs,
-    IndexColumn as IndexColumnTree, IndexOption, NullsDistinctOption, TableConstraint,
+    CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType,
+    ExcludeConstraint, Expr, GeneratedAs, IndexColumn as IndexColumnTree, IndexOption,
+    NullsDistinctOption, TableConstraint,
 };
 use syntax::sequence_options::{SequenceOptions, of_parser_options};
 
@@ -56,7 +58,9 @@ pub(crate) enum Exclusion {
 /// The parameters of a key, which `syntax::statement::alter_table` stores as index options.
 fn key_parameters(options: &[IndexOption]) -> Vec<Parameter> {
     let parameter = |option: &IndexOption| match option {
-        IndexOption::Comment(text) => text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())),
+        IndexOption::Comment(text) => {
+            text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
+        }
         IndexOption::Using(_) => None,
     };
     options.iter().filter_map(parameter).collect()
@@ -82,7 +86,12 @@ pub(crate) struct CheckDraft {
 impl CheckDraft {
     fn of(tree: &CheckConstraint, name: Option<String>) -> Self {
         let name = name.or_else(|| tree.name.as_ref().map(folded));
-        Self { name, expression: tree.expr.to_string(), no_inherit: tree.no_inherit, ..Self::default() }
+        Self {
+            name,
+            expression: tree.expr.to_string(),
+            no_inherit: tree.no_inherit,
+            ..Self::default()
+        }
     }
 }
 
@@ -104,14 +113,25 @@ pub(crate) struct TableDraft {
 
 impl TableDraft {
     /// Adds a column with its own constraints.
-    pub(crate) fn add_column(&mut self, tree: &ColumnDef, table: &str, around: &DdlContext) -> Result<(), Report> {
+    pub(crate) fn add_column(
+        &mut self,
+        tree: &ColumnDef,
+        table: &str,
+        around: &DdlContext,
+    ) -> Result<(), Report> {
         let name = folded(&tree.name);
         if self.columns.iter().any(|c| c.name == name && !c.dropped) {
-            return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
+            return Err(Report::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{name}\" specified more than once"),
+            ));
         }
         refuse_system_name(&name)?;
         if self.columns.len() >= COLUMNS_MAX {
-            return Err(Report::new(SqlState::TOO_MANY_COLUMNS, format!("tables can have at most {COLUMNS_MAX} columns")));
+            return Err(Report::new(
+                SqlState::TOO_MANY_COLUMNS,
+                format!("tables can have at most {COLUMNS_MAX} columns"),
+            ));
         }
         let serial = serial_type(&tree.data_type);
         let named = match serial {
@@ -135,13 +155,20 @@ impl TableDraft {
             inheritance: Inheritance::default(),
         };
         if serial.is_some() {
-            self.sequences.push(OwnedSequence { column: name.clone(), ty, options: SequenceOptions::default(), is_identity: false });
+            self.sequences.push(OwnedSequence {
+                column: name.clone(),
+                ty,
+                options: SequenceOptions::default(),
+                is_identity: false,
+            });
         }
         for option in &tree.options {
             self.column_option(&mut column, option, table, around)?;
         }
         if serial.is_some() && (column.default.is_some() || column.generated.is_some()) {
-            let message = format!("multiple default values specified for column \"{name}\" of table \"{table}\"");
+            let message = format!(
+                "multiple default values specified for column \"{name}\" of table \"{table}\""
+            );
             return Err(Report::new(SqlState::SYNTAX_ERROR, message));
         }
         self.columns.push(column);
@@ -160,7 +187,9 @@ impl TableDraft {
         match &tree.option {
             ColumnOption::Null if column.not_null => return Err(conflicting_null(&name, table)),
             ColumnOption::Null => self.nulls.push(name),
-            ColumnOption::NotNull if self.nulls.contains(&name) => return Err(conflicting_null(&name, table)),
+            ColumnOption::NotNull if self.nulls.contains(&name) => {
+                return Err(conflicting_null(&name, table));
+            }
             ColumnOption::NotNull => column.not_null = true,
             ColumnOption::Default(expr) => {
                 refuse_second(column, Second::Default, table)?;
@@ -169,16 +198,32 @@ impl TableDraft {
             ColumnOption::PrimaryKey(key) => {
                 let timing = timing(key.characteristics.as_ref())?;
                 let columns = vec![name];
-                self.uniques.push(UniqueDraft { name: constraint, is_primary: true, columns, timing, ..UniqueDraft::default() });
+                self.uniques.push(UniqueDraft {
+                    name: constraint,
+                    is_primary: true,
+                    columns,
+                    timing,
+                    ..UniqueDraft::default()
+                });
             }
             ColumnOption::Unique(unique) => {
                 let nulls_not_distinct = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
                 let (columns, timing) = (vec![name], timing(unique.characteristics.as_ref())?);
-                self.uniques.push(UniqueDraft { name: constraint, columns, nulls_not_distinct, timing, ..UniqueDraft::default() });
+                self.uniques.push(UniqueDraft {
+                    name: constraint,
+                    columns,
+                    nulls_not_distinct,
+                    timing,
+                    ..UniqueDraft::default()
+                });
             }
             ColumnOption::Check(check) => self.checks.push(CheckDraft::of(check, constraint)),
-            ColumnOption::Collation(name) => column.collation = column_collation(name, column.ty, &around.settings)?,
-            ColumnOption::ForeignKey(key) => self.foreign_keys.push(ForeignDraft::of(key, constraint, Some(&name))?),
+            ColumnOption::Collation(name) => {
+                column.collation = column_collation(name, column.ty, &around.settings)?
+            }
+            ColumnOption::ForeignKey(key) => {
+                self.foreign_keys.push(ForeignDraft::of(key, constraint, Some(&name))?)
+            }
             ColumnOption::Generated { generation_expr: Some(expr), .. } => {
                 refuse_second(column, Second::Generated, table)?;
                 column.generated = Some(Generated::Stored);
@@ -190,7 +235,12 @@ impl TableDraft {
                 column.generated = Some(identity_kind(column.ty, *generated_as)?);
                 let options = of_parser_options(sequence_options.as_deref().unwrap_or_default());
                 column.not_null = true;
-                self.sequences.push(OwnedSequence { column: name, ty: column.ty, options, is_identity: true });
+                self.sequences.push(OwnedSequence {
+                    column: name,
+                    ty: column.ty,
+                    options,
+                    is_identity: true,
+                });
             }
             other => return Err(Report::unsupported(format!("the column option {other}"))),
         }
@@ -218,7 +268,8 @@ impl TableDraft {
                 let nulls_not_distinct = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
                 let name = unique.name.as_ref().map(folded);
                 let timing = timing(unique.characteristics.as_ref())?;
-                let (include, parameters) = (folded_names(&unique.include), key_parameters(&unique.index_options));
+                let (include, parameters) =
+                    (folded_names(&unique.include), key_parameters(&unique.index_options));
                 self.uniques.push(UniqueDraft {
                     name,
                     is_primary: false,
@@ -231,7 +282,9 @@ impl TableDraft {
                 });
             }
             TableConstraint::Check(check) => self.checks.push(CheckDraft::of(check, None)),
-            TableConstraint::ForeignKey(key) => self.foreign_keys.push(ForeignDraft::of(key, None, None)?),
+            TableConstraint::ForeignKey(key) => {
+                self.foreign_keys.push(ForeignDraft::of(key, None, None)?)
+            }
             TableConstraint::Exclude(tree) => self.uniques.push(UniqueDraft {
                 name: tree.name.as_ref().map(folded),
                 timing: timing(tree.characteristics.as_ref())?,
@@ -255,14 +308,19 @@ impl TableDraft {
 }
 
 fn conflicting_null(column: &str, table: &str) -> Report {
-    let message = format!("conflicting NULL/NOT NULL declarations for column \"{column}\" of table \"{table}\"");
+    let message = format!(
+        "conflicting NULL/NOT NULL declarations for column \"{column}\" of table \"{table}\""
+    );
     Report::new(SqlState::SYNTAX_ERROR, message)
 }
 
 /// 42701 for the name of a column that every table has.
 fn refuse_system_name(name: &str) -> Result<(), Report> {
     if matches!(name, "ctid" | "xmin" | "cmin" | "xmax" | "cmax" | "tableoid") {
-        return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column name \"{name}\" conflicts with a system column name")));
+        return Err(Report::new(
+            SqlState::DUPLICATE_COLUMN,
+            format!("column name \"{name}\" conflicts with a system column name"),
+        ));
     }
     Ok(())
 }
@@ -270,7 +328,10 @@ fn refuse_system_name(name: &str) -> Result<(), Report> {
 /// 42P16 for a column of a type that no value can be kept as.
 pub(crate) fn refuse_pseudo_type(column: &str, ty: SqlType) -> Result<(), Report> {
     if ty.scalar.category() == 'P' || ty.scalar == Scalar::Unknown {
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, format!("column \"{column}\" has pseudo-type {}", ty.plain_name())));
+        return Err(Report::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            format!("column \"{column}\" has pseudo-type {}", ty.plain_name()),
+        ));
     }
     Ok(())
 }
@@ -305,11 +366,18 @@ fn refuse_second(column: &Column, new: Second, table: &str) -> Result<(), Report
         (Second::Default, Second::Default) => "multiple default values specified",
         (Second::Identity, Second::Identity) => "multiple identity specifications",
         (Second::Generated, Second::Generated) => "multiple generation clauses specified",
-        (Second::Default | Second::Identity, Second::Default | Second::Identity) => "both default and identity specified",
-        (Second::Default | Second::Generated, Second::Default | Second::Generated) => "both default and generation expression specified",
+        (Second::Default | Second::Identity, Second::Default | Second::Identity) => {
+            "both default and identity specified"
+        }
+        (Second::Default | Second::Generated, Second::Default | Second::Generated) => {
+            "both default and generation expression specified"
+        }
         _ => "both identity and generation expression specified",
     };
-    Err(Report::new(SqlState::SYNTAX_ERROR, format!("{what} for column \"{}\" of table \"{table}\"", column.name)))
+    Err(Report::new(
+        SqlState::SYNTAX_ERROR,
+        format!("{what} for column \"{}\" of table \"{table}\"", column.name),
+    ))
 }
 
 /// The names of an index column list without expressions.

@@ -1,7 +1,10 @@
-//! The definition of an EXCLUDE constraint: an index that says what is compared, the operators, and the check of written rows.
+//! The definition of an EXCLUDE constraint: an index that says what is compared, the operators, and
+//! the check of written rows.
 
 use catalog::objects::triggers::{Trigger, TriggerFiring};
-use catalog::objects::{Enforcement, IndexColumn, IndexState, Maintenance, Table, UniqueConstraint};
+use catalog::objects::{
+    Enforcement, IndexColumn, IndexState, Maintenance, Table, UniqueConstraint,
+};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
@@ -27,41 +30,84 @@ impl TableBuilder<'_> {
         let table = &new.table;
         let (mut index, operators) = match exclusion {
             Exclusion::Written(tree) => self.written_exclusion(table, tree)?,
-            Exclusion::Like(from, index, operators) => (copied_index(index, from, table, self)?, operators.clone()),
+            Exclusion::Like(from, index, operators) => {
+                (copied_index(index, from, table, self)?, operators.clone())
+            }
         };
-        let shown: Vec<String> = index.columns.iter().filter_map(|column| index_column_name(table, column)).collect();
-        index.name = self.constraint_name(draft.name.clone(), &shown.iter().map(String::as_str).collect::<Vec<_>>(), "excl");
+        let shown: Vec<String> =
+            index.columns.iter().filter_map(|column| index_column_name(table, column)).collect();
+        index.name = self.constraint_name(
+            draft.name.clone(),
+            &shown.iter().map(String::as_str).collect::<Vec<_>>(),
+            "excl",
+        );
         let (index, map) = self.index(table, index)?;
-        let index = catalog::objects::Index { state: if index.has_entries() { state } else { IndexState::Ready }, ..index };
+        let index = catalog::objects::Index {
+            state: if index.has_entries() { state } else { IndexState::Ready },
+            ..index
+        };
         if index.calls_routines() {
-            return Err(Report::unsupported("an EXCLUDE constraint that calls user-defined functions"));
+            return Err(Report::unsupported(
+                "an EXCLUDE constraint that calls user-defined functions",
+            ));
         }
-        let (oid, name, enforced_by) = (self.ids.oid()?, index.name.clone(), Enforcement::Index(index.oid));
+        let (oid, name, enforced_by) =
+            (self.ids.oid()?, index.name.clone(), Enforcement::Index(index.oid));
         let columns = index.columns.iter().map(|column| column.attnum).collect();
-        new.table.uniques.push(UniqueConstraint { oid, name, is_primary: false, columns, enforced_by, operators });
-        new.table.triggers.push(Trigger { firing: TriggerFiring::Always, ..Trigger::of_key(oid, draft.timing.unwrap_or_default()) });
+        new.table.uniques.push(UniqueConstraint {
+            oid,
+            name,
+            is_primary: false,
+            columns,
+            enforced_by,
+            operators,
+        });
+        new.table.triggers.push(Trigger {
+            firing: TriggerFiring::Always,
+            ..Trigger::of_key(oid, draft.timing.unwrap_or_default())
+        });
         new.table.indexes.push(index.oid);
         new.indexes.push(index);
         new.maps.extend(map);
         Ok(())
     }
 
-    fn written_exclusion<'d>(&self, table: &Table, tree: &ExcludeConstraint) -> Result<(IndexDraft<'d>, Vec<String>), Report> {
+    fn written_exclusion<'d>(
+        &self,
+        table: &Table,
+        tree: &ExcludeConstraint,
+    ) -> Result<(IndexDraft<'d>, Vec<String>), Report> {
         let method = tree.index_method.as_ref().map(folded).filter(|method| method != "btree");
         match method.as_deref() {
             None | Some("gist" | "spgist" | "hash") => {}
             Some(name @ ("gin" | "brin")) => {
-                let message = format!("access method \"{name}\" does not support exclusion constraints");
+                let message =
+                    format!("access method \"{name}\" does not support exclusion constraints");
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            Some(name) => return Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"))),
+            Some(name) => {
+                return Err(Report::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("access method \"{name}\" does not exist"),
+                ));
+            }
         }
         let trees: Vec<_> = tree.elements.iter().map(|element| element.column.clone()).collect();
-        let (columns, _) = index_expression::elements(&trees, table, self.settings, method.as_deref())?;
-        let operators = tree.elements.iter().zip(&columns).map(|(element, column)| self.operator(&element.operator, table, column));
+        let (columns, _) =
+            index_expression::elements(&trees, table, self.settings, method.as_deref())?;
+        let operators = tree
+            .elements
+            .iter()
+            .zip(&columns)
+            .map(|(element, column)| self.operator(&element.operator, table, column));
         let operators = operators.collect::<Result<Vec<_>, _>>()?;
         let included = |name: &sqlparser::ast::Ident| {
-            let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{}\" named in key does not exist", folded(name)));
+            let missing = || {
+                Report::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{}\" named in key does not exist", folded(name)),
+                )
+            };
             table.column_named(&folded(name)).map(|column| column.attnum).ok_or_else(missing)
         };
         let draft = IndexDraft {
@@ -74,7 +120,11 @@ impl TableBuilder<'_> {
             clause: None,
             state: IndexState::Ready,
             options: Vec::new(),
-            predicate: tree.where_clause.as_ref().map(|tree| index_expression::predicate(tree, table, self.settings)).transpose()?,
+            predicate: tree
+                .where_clause
+                .as_ref()
+                .map(|tree| index_expression::predicate(tree, table, self.settings))
+                .transpose()?,
             nulls_not_distinct: false,
             method,
             is_ordered: operators.first().is_some_and(|first| first == "=")
@@ -84,19 +134,32 @@ impl TableBuilder<'_> {
         Ok((draft, operators))
     }
 
-    fn operator(&self, tree: &ExcludeConstraintOperator, table: &Table, column: &IndexColumn) -> Result<String, Report> {
+    fn operator(
+        &self,
+        tree: &ExcludeConstraintOperator,
+        table: &Table,
+        column: &IndexColumn,
+    ) -> Result<String, Report> {
         let symbol = match tree {
             ExcludeConstraintOperator::Token(symbol) => symbol.as_str(),
             ExcludeConstraintOperator::PGOperator(parts) => parts.last().map_or("", String::as_str),
         };
         let (symbol, ty) = (if symbol == "!=" { "<>" } else { symbol }, column.ty(table));
         let operand = [("c".to_owned(), ty, None)];
-        binder::bind_expression(&format!("c {symbol} c"), &operand, Scalar::Bool.into(), self.settings)
-            .map_err(|e| Report { position: None, ..e.report() })?;
+        binder::bind_expression(
+            &format!("c {symbol} c"),
+            &operand,
+            Scalar::Bool.into(),
+            self.settings,
+        )
+        .map_err(|e| Report { position: None, ..e.report() })?;
         if !COMMUTATIVE.contains(&symbol) {
             let name = ty.plain_name();
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("operator {symbol}({name},{name}) is not commutative"))
-                .with_detail("Only commutative operators can be used in exclusion constraints."));
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("operator {symbol}({name},{name}) is not commutative"),
+            )
+            .with_detail("Only commutative operators can be used in exclusion constraints."));
         }
         Ok(symbol.to_owned())
     }

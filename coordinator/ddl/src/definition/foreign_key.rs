@@ -1,16 +1,19 @@
-//! FOREIGN KEY in a table definition: resolving the referenced key and checking the columns against it.
+//! FOREIGN KEY in a table definition: resolving the referenced key and checking the columns against
+//! it.
 
 use std::sync::Arc;
 
-use catalog::objects::{Column, Enforcement, ForeignKey, Generated, Index, ReferentialAction, Table};
+use catalog::objects::{
+    Column, Enforcement, ForeignKey, Generated, Index, ReferentialAction, Table,
+};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::foreign_keys::comparison;
 use schema::names::{folded, split_name};
 use sqlparser::ast::{
-    ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial, ForeignKeyConstraint, ObjectName,
-    ReferentialAction as ActionTree,
+    ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
+    ForeignKeyConstraint, ObjectName, ReferentialAction as ActionTree,
 };
 use syntax::rewrite::foreign_key::set_columns;
 
@@ -36,15 +39,24 @@ pub(crate) struct ForeignDraft {
 }
 
 impl ForeignDraft {
-    /// From its syntax tree; `column` is the column that it stands with, and `name` what is written before it there.
-    pub(crate) fn of(tree: &ForeignKeyConstraint, name: Option<String>, column: Option<&str>) -> Result<Self, Report> {
+    /// From its syntax tree; `column` is the column that it stands with, and `name` what is written
+    /// before it there.
+    pub(crate) fn of(
+        tree: &ForeignKeyConstraint,
+        name: Option<String>,
+        column: Option<&str>,
+    ) -> Result<Self, Report> {
         if tree.match_kind == Some(ConstraintReferenceMatchKind::Partial) {
-            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "MATCH PARTIAL not yet implemented"));
+            return Err(Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "MATCH PARTIAL not yet implemented",
+            ));
         }
         let (is_deferrable, initially_deferred) = deferral(tree.characteristics.as_ref())?;
         Ok(Self {
             name: name.or_else(|| tree.name.as_ref().map(folded)),
-            columns: column.map_or_else(|| folded_names(&tree.columns), |column| vec![column.to_owned()]),
+            columns: column
+                .map_or_else(|| folded_names(&tree.columns), |column| vec![column.to_owned()]),
             referenced: tree.foreign_table.clone(),
             referenced_columns: folded_names(&tree.referred_columns),
             is_full: tree.match_kind == Some(ConstraintReferenceMatchKind::Full),
@@ -62,7 +74,10 @@ pub(crate) fn deferral(tree: Option<&ConstraintCharacteristics>) -> Result<(bool
     let (deferrable, initially) = tree.map_or((None, None), |c| (c.deferrable, c.initially));
     let initially_deferred = initially == Some(DeferrableInitial::Deferred);
     if deferrable == Some(false) && initially_deferred {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, "constraint declared INITIALLY DEFERRED must be DEFERRABLE"));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            "constraint declared INITIALLY DEFERRED must be DEFERRABLE",
+        ));
     }
     Ok((deferrable.unwrap_or(initially_deferred), initially_deferred))
 }
@@ -78,11 +93,18 @@ fn action_of(tree: Option<&ActionTree>) -> ReferentialAction {
 }
 
 impl TableBuilder<'_> {
-    /// A foreign key of a table that is being made, or is there; with its indexes that are not in the catalog yet.
-    pub(crate) fn foreign_key(&mut self, new: &NewTable, draft: &ForeignDraft) -> Result<ForeignKey, Report> {
+    /// A foreign key of a table that is being made, or is there; with its indexes that are not in
+    /// the catalog yet.
+    pub(crate) fn foreign_key(
+        &mut self,
+        new: &NewTable,
+        draft: &ForeignDraft,
+    ) -> Result<ForeignKey, Report> {
         let table = &new.table;
         let parent = self.referenced_table(table, &draft.referenced)?;
-        let is_temporary = |table: &Table| self.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some());
+        let is_temporary = |table: &Table| {
+            self.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some())
+        };
         if is_temporary(table) != is_temporary(&parent) {
             let kind = if is_temporary(table) { "temporary" } else { "permanent" };
             let message = format!("constraints on {kind} tables may reference only {kind} tables");
@@ -91,7 +113,10 @@ impl TableBuilder<'_> {
         let columns = constraint_columns(table, &draft.columns)?;
         let set_columns = constraint_columns(table, &draft.set_columns)?;
         if let Some(at) = set_columns.iter().position(|attnum| !columns.contains(attnum)) {
-            let message = format!("column \"{}\" referenced in ON DELETE SET action must be part of foreign key", draft.set_columns[at]);
+            let message = format!(
+                "column \"{}\" referenced in ON DELETE SET action must be part of foreign key",
+                draft.set_columns[at]
+            );
             return Err(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
         let (referenced_columns, unique) = self.referenced_key(new, &parent, draft)?;
@@ -125,7 +150,8 @@ impl TableBuilder<'_> {
 
     fn referenced_table(&self, own: &Table, name: &ObjectName) -> Result<Arc<Table>, Report> {
         let (schema, bare) = split_name(name)?;
-        let path: Vec<String> = schema.map_or_else(|| self.settings.search_path.to_vec(), |schema| vec![schema]);
+        let path: Vec<String> =
+            schema.map_or_else(|| self.settings.search_path.to_vec(), |schema| vec![schema]);
         let own_schema = self.state.schema(own.schema).map(|s| s.name.clone()).unwrap_or_default();
         for schema in path {
             if schema == own_schema && bare == own.name {
@@ -135,28 +161,44 @@ impl TableBuilder<'_> {
                 return Ok(table);
             }
             if self.state.relation_named(&schema, &bare).is_some() {
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("referenced relation \"{bare}\" is not a table")));
+                return Err(Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("referenced relation \"{bare}\" is not a table"),
+                ));
             }
         }
         Err(missing_relation(name))
     }
 
     /// The referenced columns, and what makes them unique.
-    fn referenced_key(&self, new: &NewTable, parent: &Table, draft: &ForeignDraft) -> Result<(Vec<i16>, Oid), Report> {
+    fn referenced_key(
+        &self,
+        new: &NewTable,
+        parent: &Table,
+        draft: &ForeignDraft,
+    ) -> Result<(Vec<i16>, Oid), Report> {
         let by = |unique: &catalog::objects::UniqueConstraint| match unique.enforced_by {
             Enforcement::TableKey => unique.oid,
             Enforcement::Index(index) => index,
         };
-        let refuse_deferrable = |unique: &catalog::objects::UniqueConstraint, what: &str| match parent.timing_of(unique) {
-            Some(_) => {
-                let message = format!("cannot use a deferrable {what} for referenced table \"{}\"", parent.name);
-                Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+        let refuse_deferrable = |unique: &catalog::objects::UniqueConstraint, what: &str| {
+            match parent.timing_of(unique) {
+                Some(_) => {
+                    let message = format!(
+                        "cannot use a deferrable {what} for referenced table \"{}\"",
+                        parent.name
+                    );
+                    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+                }
+                None => Ok(()),
             }
-            None => Ok(()),
         };
         if draft.referenced_columns.is_empty() {
-            let missing = || format!("there is no primary key for referenced table \"{}\"", parent.name);
-            let key = parent.primary_key().ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))?;
+            let missing =
+                || format!("there is no primary key for referenced table \"{}\"", parent.name);
+            let key = parent
+                .primary_key()
+                .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))?;
             refuse_deferrable(key, "primary key")?;
             return Ok((key.columns.clone(), by(key)));
         }
@@ -167,25 +209,38 @@ impl TableBuilder<'_> {
                 return Err(Report::new(SqlState::INVALID_FOREIGN_KEY, message));
             }
         }
-        let is_wanted = |columns: &[i16]| columns.len() == wanted.len() && columns.iter().all(|attnum| wanted.contains(attnum));
+        let is_wanted = |columns: &[i16]| {
+            columns.len() == wanted.len() && columns.iter().all(|attnum| wanted.contains(attnum))
+        };
         if let Some(unique) = parent.keys().find(|unique| is_wanted(&unique.columns)) {
             refuse_deferrable(unique, "unique constraint")?;
             return Ok((wanted, by(unique)));
         }
         let attnums = |index: &Index| index.columns.iter().map(|c| c.attnum).collect::<Vec<_>>();
         let own = new.indexes.iter().filter(|index| index.table == parent.oid);
-        let index =
-            self.state.indexes_of(parent).map(Arc::as_ref).chain(own).find(|i| i.unique && i.predicate.is_none() && is_wanted(&attnums(i)));
-        let missing = || format!("there is no unique constraint matching given keys for referenced table \"{}\"", parent.name);
+        let index = self
+            .state
+            .indexes_of(parent)
+            .map(Arc::as_ref)
+            .chain(own)
+            .find(|i| i.unique && i.predicate.is_none() && is_wanted(&attnums(i)));
+        let missing = || {
+            format!(
+                "there is no unique constraint matching given keys for referenced table \"{}\"",
+                parent.name
+            )
+        };
         let index = index.ok_or_else(|| Report::new(SqlState::INVALID_FOREIGN_KEY, missing()))?.oid;
         Ok((wanted, index))
     }
 
-    /// The name that was given, or one of PostgreSQL's making: no other constraint of the schema has it.
+    /// The name that was given, or one of PostgreSQL's making: no other constraint of the schema
+    /// has it.
     fn foreign_key_name(&mut self, table: &Table, draft: &ForeignDraft) -> Result<String, Report> {
         if let Some(name) = &draft.name {
             if constraint_names(table).any(|taken| taken == name) {
-                let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
+                let message =
+                    format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
             }
             return Ok(name.clone());
@@ -207,13 +262,20 @@ impl TableBuilder<'_> {
 
 fn constraint_columns(table: &Table, names: &[String]) -> Result<Vec<i16>, Report> {
     let find = |name: &String| {
-        let missing = || format!("column \"{name}\" referenced in foreign key constraint does not exist");
-        table.column_named(name).map(|c| c.attnum).ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, missing()))
+        let missing =
+            || format!("column \"{name}\" referenced in foreign key constraint does not exist");
+        table
+            .column_named(name)
+            .map(|c| c.attnum)
+            .ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, missing()))
     };
     names.iter().map(find).collect()
 }
 
-fn refuse_generated<'a>(mut columns: impl Iterator<Item = &'a Column>, draft: &ForeignDraft) -> Result<(), Report> {
+fn refuse_generated<'a>(
+    mut columns: impl Iterator<Item = &'a Column>,
+    draft: &ForeignDraft,
+) -> Result<(), Report> {
     use ReferentialAction::{Cascade, SetDefault, SetNull};
     if !columns.any(|column| column.generated == Some(Generated::Stored)) {
         return Ok(());
@@ -225,7 +287,8 @@ fn refuse_generated<'a>(mut columns: impl Iterator<Item = &'a Column>, draft: &F
     } else {
         return Ok(());
     };
-    let message = format!("invalid ON {event} action for foreign key constraint containing generated column");
+    let message =
+        format!("invalid ON {event} action for foreign key constraint containing generated column");
     Err(Report::new(SqlState::SYNTAX_ERROR, message))
 }
 

@@ -1,4 +1,5 @@
-//! Checks of PostgreSQL's storage and planner options in ALTER. They have no effect here, but must be valid and name existing objects.
+//! Checks of PostgreSQL's storage and planner options in ALTER. They have no effect here, but must
+//! be valid and name existing objects.
 
 use std::sync::Arc;
 
@@ -48,9 +49,12 @@ const OF_AUTOVACUUM: [&str; 15] = [
     "multixact_freeze_table_age",
 ];
 
-/// Whether an index may have this parameter. Those of bloom are the length of its signature and the bits of each column.
+/// Whether an index may have this parameter. Those of bloom are the length of its signature and the
+/// bits of each column.
 pub(crate) fn is_of_indexes(name: &str) -> bool {
-    OF_INDEXES.contains(&name) || name == "length" || name.strip_prefix("col").is_some_and(|number| number.parse::<u8>().is_ok())
+    OF_INDEXES.contains(&name)
+        || name == "length"
+        || name.strip_prefix("col").is_some_and(|number| number.parse::<u8>().is_ok())
 }
 
 /// Those of indexes, whatever their access method.
@@ -80,28 +84,47 @@ const PLACEMENT: [&str; 10] = [
 ];
 
 /// Checks a [`TableAction::Options`] or a [`TableAction::Storage`] of a table.
-pub(crate) fn check_table(state: &CatalogState, table: &Table, action: &TableAction) -> Result<(), Report> {
+pub(crate) fn check_table(
+    state: &CatalogState,
+    table: &Table,
+    action: &TableAction,
+) -> Result<(), Report> {
     match action {
         TableAction::Options(options) => check_parameters(
             options,
             |name| can_be_set(name) || SWITCHES.contains(&name),
             |name| {
                 let name = name.strip_prefix("toast.").unwrap_or(name);
-                OF_TABLES.contains(&name) || name.strip_prefix("autovacuum_").is_some_and(|rest| OF_AUTOVACUUM.contains(&rest))
+                OF_TABLES.contains(&name)
+                    || name
+                        .strip_prefix("autovacuum_")
+                        .is_some_and(|rest| OF_AUTOVACUUM.contains(&rest))
             },
         ),
-        TableAction::Storage { column: Some(column), hint, .. } => column_index(table, &folded(column)).and_then(|_| check_column(hint)),
-        TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
-        TableAction::Storage { hint: StorageHint::AccessMethod(name), .. } if folded(name) != "heap" => {
-            Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{}\" does not exist", folded(name))))
+        TableAction::Storage { column: Some(column), hint, .. } => {
+            column_index(table, &folded(column)).and_then(|_| check_column(hint))
         }
-        TableAction::Storage { hint: StorageHint::ClusterOn(index), .. } => check_cluster_index(state, table, index),
-        TableAction::Storage { hint: StorageHint::ReplicaIdentity(index), .. } => match index_of(state, table, index)? {
-            Some(index) if !index.unique => {
-                Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot use non-unique index \"{}\" as replica identity", index.name)))
+        TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
+        TableAction::Storage { hint: StorageHint::AccessMethod(name), .. }
+            if folded(name) != "heap" =>
+        {
+            Err(Report::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("access method \"{}\" does not exist", folded(name)),
+            ))
+        }
+        TableAction::Storage { hint: StorageHint::ClusterOn(index), .. } => {
+            check_cluster_index(state, table, index)
+        }
+        TableAction::Storage { hint: StorageHint::ReplicaIdentity(index), .. } => {
+            match index_of(state, table, index)? {
+                Some(index) if !index.unique => Err(Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("cannot use non-unique index \"{}\" as replica identity", index.name),
+                )),
+                _ => Ok(()),
             }
-            _ => Ok(()),
-        },
+        }
         _ => Ok(()),
     }
 }
@@ -109,16 +132,21 @@ pub(crate) fn check_table(state: &CatalogState, table: &Table, action: &TableAct
 /// The same of an index.
 pub(crate) fn check_index(name: &str, action: &TableAction) -> Result<(), Report> {
     match action {
-        TableAction::Options(options) => {
-            check_parameters(options, |name| OF_POLICIES.contains(&name) || OF_ENTRIES.contains(&name), |name| OF_INDEXES.contains(&name))
-        }
+        TableAction::Options(options) => check_parameters(
+            options,
+            |name| OF_POLICIES.contains(&name) || OF_ENTRIES.contains(&name),
+            |name| OF_INDEXES.contains(&name),
+        ),
         TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
-        TableAction::Storage { hint: StorageHint::Statistics(target), .. } => check_statistics(*target),
+        TableAction::Storage { hint: StorageHint::Statistics(target), .. } => {
+            check_statistics(*target)
+        }
         other => Err(unsupported_action(other, name, "indexes")),
     }
 }
 
-/// Checks a view's options. Two of them decide about access, so a misspelled one must not pass for off.
+/// Checks a view's options. Two of them decide about access, so a misspelled one must not pass for
+/// off.
 pub(crate) fn check_view_options(options: &[(String, String)]) -> Result<(), Report> {
     options.iter().try_for_each(|(name, value)| match name.as_str() {
         "security_barrier" | "security_invoker" if parse_bool(value).is_none() => {
@@ -130,55 +158,90 @@ pub(crate) fn check_view_options(options: &[(String, String)]) -> Result<(), Rep
 }
 
 /// Checks the index that a table is to be clustered on.
-pub(crate) fn check_cluster_index(state: &CatalogState, table: &Table, name: &Ident) -> Result<(), Report> {
+pub(crate) fn check_cluster_index(
+    state: &CatalogState,
+    table: &Table,
+    name: &Ident,
+) -> Result<(), Report> {
     match index_of(state, table, name)? {
-        Some(index) if index.predicate.is_some() => {
-            Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot cluster on partial index \"{}\"", index.name)))
-        }
+        Some(index) if index.predicate.is_some() => Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot cluster on partial index \"{}\"", index.name),
+        )),
         _ => Ok(()),
     }
 }
 
 /// A table's index by name; `None` for the key by which its rows are stored.
-fn index_of(state: &CatalogState, table: &Table, name: &Ident) -> Result<Option<Arc<Index>>, Report> {
+fn index_of(
+    state: &CatalogState,
+    table: &Table,
+    name: &Ident,
+) -> Result<Option<Arc<Index>>, Report> {
     let name = folded(name);
-    if table.uniques.iter().any(|unique| unique.name == name && unique.enforced_by == Enforcement::TableKey) {
+    if table
+        .uniques
+        .iter()
+        .any(|unique| unique.name == name && unique.enforced_by == Enforcement::TableKey)
+    {
         return Ok(None);
     }
     match state.schema(table.schema).and_then(|schema| state.index_named(&schema.name, &name)) {
         Some(index) if index.table == table.oid => Ok(Some(index)),
-        Some(_) => Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index for table \"{}\"", table.name))),
-        None => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("index \"{name}\" for table \"{}\" does not exist", table.name))),
+        Some(_) => Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{name}\" is not an index for table \"{}\"", table.name),
+        )),
+        None => Err(Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("index \"{name}\" for table \"{}\" does not exist", table.name),
+        )),
     }
 }
 
 fn check_column(hint: &StorageHint) -> Result<(), Report> {
-    let is_among = |name: &Ident, known: &[&str]| known.iter().any(|word| name.value.eq_ignore_ascii_case(word));
+    let is_among = |name: &Ident, known: &[&str]| {
+        known.iter().any(|word| name.value.eq_ignore_ascii_case(word))
+    };
     match hint {
         StorageHint::Statistics(target) => check_statistics(*target),
-        StorageHint::Storage(kind) if !is_among(kind, &["plain", "external", "extended", "main"]) => {
+        StorageHint::Storage(kind)
+            if !is_among(kind, &["plain", "external", "extended", "main"]) =>
+        {
             Err(invalid(format!("invalid storage type \"{}\"", folded(kind))))
         }
         StorageHint::Compression(method) if !is_among(method, &["default", "pglz", "lz4"]) => {
             Err(invalid(format!("invalid compression method \"{}\"", folded(method))))
         }
-        StorageHint::ColumnOptions(names) => match names.iter().find(|name| !is_among(name, &["n_distinct", "n_distinct_inherited"])) {
-            Some(name) => Err(unrecognized(&folded(name))),
-            None => Ok(()),
-        },
+        StorageHint::ColumnOptions(names) => {
+            match names.iter().find(|name| !is_among(name, &["n_distinct", "n_distinct_inherited"]))
+            {
+                Some(name) => Err(unrecognized(&folded(name))),
+                None => Ok(()),
+            }
+        }
         _ => Ok(()),
     }
 }
 
 fn check_statistics(target: i64) -> Result<(), Report> {
-    if target < -1 { Err(invalid(format!("statistics target {target} is too low"))) } else { Ok(()) }
+    if target < -1 {
+        Err(invalid(format!("statistics target {target} is too low")))
+    } else {
+        Ok(())
+    }
 }
 
 fn check_tablespace(name: &Ident) -> Result<(), Report> {
     match folded(name).as_str() {
         "pg_default" => Ok(()),
-        "pg_global" => Err(invalid("only shared relations can be placed in pg_global tablespace".to_owned())),
-        other => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{other}\" does not exist"))),
+        "pg_global" => {
+            Err(invalid("only shared relations can be placed in pg_global tablespace".to_owned()))
+        }
+        other => Err(Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("tablespace \"{other}\" does not exist"),
+        )),
     }
 }
 
@@ -202,7 +265,9 @@ fn check_parameters(
             return Err(unrecognized(&name));
         }
         if name == "fillfactor" {
-            let percent: i64 = value.parse().map_err(|_| invalid(format!("invalid value for integer option \"{name}\": {value}")))?;
+            let percent: i64 = value.parse().map_err(|_| {
+                invalid(format!("invalid value for integer option \"{name}\": {value}"))
+            })?;
             if !(10..=100).contains(&percent) {
                 let report = invalid(format!("value {value} out of bounds for option \"{name}\""));
                 return Err(report.with_detail("Valid values are between \"10\" and \"100\"."));

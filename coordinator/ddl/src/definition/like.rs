@@ -39,9 +39,22 @@ impl Included {
                 "identity" => included.identity = on,
                 "generated" => included.generated = on,
                 "indexes" => included.indexes = on,
-                "all" => included = Self { defaults: on, constraints: on, identity: on, generated: on, indexes: on },
+                "all" => {
+                    included = Self {
+                        defaults: on,
+                        constraints: on,
+                        identity: on,
+                        generated: on,
+                        indexes: on,
+                    }
+                }
                 "comments" | "compression" | "statistics" | "storage" => {}
-                other => return Err(Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{other}\""))),
+                other => {
+                    return Err(Report::new(
+                        SqlState::SYNTAX_ERROR,
+                        format!("syntax error at or near \"{other}\""),
+                    ));
+                }
             }
         }
         Ok(included)
@@ -49,16 +62,31 @@ impl Included {
 }
 
 /// Adds the other table's columns to a table.
-pub(crate) fn expand(draft: &mut TableDraft, like: &Like, around: &DdlContext) -> Result<(), Report> {
+pub(crate) fn expand(
+    draft: &mut TableDraft,
+    like: &Like,
+    around: &DdlContext,
+) -> Result<(), Report> {
     let other = around.table(&like.table)?.ok_or_else(|| missing_relation(&like.table))?;
     let included = Included::of(&like.options)?;
-    if allowed(&around.state, around.settings.role, ObjectClass::Table, other.oid, Privileges::SELECT).is_empty() {
+    if allowed(
+        &around.state,
+        around.settings.role,
+        ObjectClass::Table,
+        other.oid,
+        Privileges::SELECT,
+    )
+    .is_empty()
+    {
         return Err(denied(relation_kind(&around.state, other.oid), &other.name));
     }
     for column in other.visible_columns() {
         let copy = copied(draft, column, &other, included, around)?;
         if draft.columns.iter().any(|c| c.name == copy.name) {
-            return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{}\" specified more than once", copy.name)));
+            return Err(Report::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{}\" specified more than once", copy.name),
+            ));
         }
         draft.columns.push(copy);
     }
@@ -78,15 +106,27 @@ pub(crate) fn expand(draft: &mut TableDraft, like: &Like, around: &DdlContext) -
 
 /// Adds keys and indexes after the model of another table's.
 pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &DdlContext) {
-    let of_constraint = |index: &Index| other.uniques.iter().any(|u| u.enforced_by == Enforcement::Index(index.oid));
+    let of_constraint = |index: &Index| {
+        other.uniques.iter().any(|u| u.enforced_by == Enforcement::Index(index.oid))
+    };
     let indexes = around.state.indexes_of(other).filter(|index| !of_constraint(index));
     draft.indexes.extend(indexes.map(|index| (Arc::clone(other), Arc::clone(index))));
     for unique in &other.uniques {
-        let columns = unique.columns.iter().filter_map(|a| other.column(*a)).map(|c| c.name.clone()).collect();
-        let index = if let Enforcement::Index(index) = unique.enforced_by { around.state.index(index) } else { None };
+        let columns = unique
+            .columns
+            .iter()
+            .filter_map(|a| other.column(*a))
+            .map(|c| c.name.clone())
+            .collect();
+        let index = if let Enforcement::Index(index) = unique.enforced_by {
+            around.state.index(index)
+        } else {
+            None
+        };
         let nulls_not_distinct = index.as_ref().is_some_and(|index| index.nulls_not_distinct);
-        let exclusion =
-            index.filter(|_| unique.is_exclusion()).map(|index| Exclusion::Like(Arc::clone(other), index, unique.operators.clone()));
+        let exclusion = index
+            .filter(|_| unique.is_exclusion())
+            .map(|index| Exclusion::Like(Arc::clone(other), index, unique.operators.clone()));
         let timing = other.timing_of(unique);
         draft.uniques.push(UniqueDraft {
             name: None,
@@ -100,7 +140,13 @@ pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &
     }
 }
 
-fn copied(draft: &mut TableDraft, column: &Column, other: &Table, included: Included, around: &DdlContext) -> Result<Column, Report> {
+fn copied(
+    draft: &mut TableDraft,
+    column: &Column,
+    other: &Table,
+    included: Included,
+    around: &DdlContext,
+) -> Result<Column, Report> {
     let mut copy = Column {
         attnum: attnum(draft.columns.len())?,
         default: None,
@@ -115,16 +161,19 @@ fn copied(draft: &mut TableDraft, column: &Column, other: &Table, included: Incl
             copy.default.clone_from(&column.default);
         }
         Some(generated) if generated.is_identity() && included.identity => {
-            let owned = |s: &&Arc<catalog::objects::Sequence>| s.owner.is_some_and(|o| o.attnum == column.attnum);
-            let options = around.state.sequences_of(other.oid).find(owned).map(|s| SequenceOptions {
-                increment: Some(s.increment),
-                min: Some(Some(s.min)),
-                max: Some(Some(s.max)),
-                start: Some(s.start),
-                cache: Some(s.cache),
-                cycle: Some(s.cycle),
-                ..SequenceOptions::default()
-            });
+            let owned = |s: &&Arc<catalog::objects::Sequence>| {
+                s.owner.is_some_and(|o| o.attnum == column.attnum)
+            };
+            let options =
+                around.state.sequences_of(other.oid).find(owned).map(|s| SequenceOptions {
+                    increment: Some(s.increment),
+                    min: Some(Some(s.min)),
+                    max: Some(Some(s.max)),
+                    start: Some(s.start),
+                    cache: Some(s.cache),
+                    cycle: Some(s.cycle),
+                    ..SequenceOptions::default()
+                });
             copy.generated = Some(generated);
             draft.sequences.push(OwnedSequence {
                 column: column.name.clone(),

@@ -38,9 +38,15 @@ impl TableDraft {
     }
 
     /// Adds the constraints of a column that a type gave the table.
-    pub(crate) fn add_options(&mut self, tree: &ColumnDef, table: &str, around: &DdlContext) -> Result<(), Report> {
+    pub(crate) fn add_options(
+        &mut self,
+        tree: &ColumnDef,
+        table: &str,
+        around: &DdlContext,
+    ) -> Result<(), Report> {
         let name = folded(&tree.name);
-        let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+        let missing =
+            || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
         let at = self.columns.iter().position(|column| column.name == name).ok_or_else(missing)?;
         let mut column = self.columns[at].clone();
         for option in &tree.options {
@@ -52,8 +58,19 @@ impl TableDraft {
 }
 
 /// The definition of a type that CREATE TYPE … AS made.
-pub(crate) fn composite_type(around: &DdlContext, name: &DataType) -> Result<&'static RowDefinition, Report> {
+pub(crate) fn composite_type(
+    around: &DdlContext,
+    name: &DataType,
+) -> Result<&'static RowDefinition, Report> {
     let named = named_type(name, &around.settings).map_err(|e| e.report())?;
-    let of = named.ty.row_definition().filter(|of| named.ty.alias.is_none() && around.state.user_type(of.oid).is_some());
-    of.ok_or_else(|| Report::new(SqlState::WRONG_OBJECT_TYPE, format!("type {} is not a composite type", named.ty.plain_name())))
+    let of = named
+        .ty
+        .row_definition()
+        .filter(|of| named.ty.alias.is_none() && around.state.user_type(of.oid).is_some());
+    of.ok_or_else(|| {
+        Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("type {} is not a composite type", named.ty.plain_name()),
+        )
+    })
 }

@@ -37,38 +37,71 @@ pub(crate) fn partition_key(
         Method::Hash => PartitionStrategy::Hash,
     };
     if is_list && clause.columns.len() > 1 {
-        return Err(invalid_partitioning("cannot use \"list\" partition strategy with more than one column"));
+        return Err(invalid_partitioning(
+            "cannot use \"list\" partition strategy with more than one column",
+        ));
     }
-    let missing =
-        |name: &String| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" named in partition key does not exist"));
+    let missing = |name: &String| {
+        Report::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" named in partition key does not exist"),
+        )
+    };
     let columns = clause.columns.iter().map(|name| match table.column_named(name) {
-        Some(column) if column.generated == Some(Generated::Stored) => {
-            Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, "cannot use generated column in partition key")
-                .with_detail(format!("Column \"{name}\" is a generated column.")))
-        }
+        Some(column) if column.generated == Some(Generated::Stored) => Err(Report::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            "cannot use generated column in partition key",
+        )
+        .with_detail(format!("Column \"{name}\" is a generated column."))),
         None if name.is_empty() => Ok(0),
         column => column.map(|column| column.attnum).ok_or_else(|| missing(name)),
     });
-    let expressions = clause.expressions.iter().map(|tree| key_expression(tree, table, settings)).collect::<Result<_, _>>()?;
-    let key = PartitionKey { strategy, columns: columns.collect::<Result<_, _>>()?, expressions, is_divided: clause.is_declarative() };
+    let expressions = clause
+        .expressions
+        .iter()
+        .map(|tree| key_expression(tree, table, settings))
+        .collect::<Result<_, _>>()?;
+    let key = PartitionKey {
+        strategy,
+        columns: columns.collect::<Result<_, _>>()?,
+        expressions,
+        is_divided: clause.is_declarative(),
+    };
     refuse_keys(table, &key)?;
     Ok(Some(key))
 }
 
-fn key_expression(tree: &Expr, table: &Table, settings: &SessionSettings) -> Result<RowComputation, Report> {
-    let bound = computation(&unqualified(tree, table).to_string(), &table.columns, IndexPart::Expression, settings);
-    let bound =
-        bound.map_err(|report| Report { message: report.message.replace("index expression", "partition key expression"), ..report })?;
+fn key_expression(
+    tree: &Expr,
+    table: &Table,
+    settings: &SessionSettings,
+) -> Result<RowComputation, Report> {
+    let bound = computation(
+        &unqualified(tree, table).to_string(),
+        &table.columns,
+        IndexPart::Expression,
+        settings,
+    );
+    let bound = bound.map_err(|report| Report {
+        message: report.message.replace("index expression", "partition key expression"),
+        ..report
+    })?;
     if bound.calls_routines {
         return Err(Report::unsupported("a partition key that calls user-defined functions"));
     }
     ordered(bound.ty).map(|_| bound)
 }
 
-/// What each partition must know by itself: keys without a column of the partition key would need all of them.
+/// What each partition must know by itself: keys without a column of the partition key would need
+/// all of them.
 pub(crate) fn refuse_keys(table: &Table, key: &PartitionKey) -> Result<(), Report> {
     let names = |unique: &UniqueConstraint| -> Vec<String> {
-        unique.columns.iter().filter_map(|attnum| table.column(*attnum)).map(|column| column.name.clone()).collect()
+        unique
+            .columns
+            .iter()
+            .filter_map(|attnum| table.column(*attnum))
+            .map(|column| column.name.clone())
+            .collect()
     };
     if table.uniques.iter().any(UniqueConstraint::is_exclusion) && key.is_divided {
         return Err(no_exclusion());
@@ -77,16 +110,28 @@ pub(crate) fn refuse_keys(table: &Table, key: &PartitionKey) -> Result<(), Repor
 }
 
 /// 0A000 for a key that lacks a column of the partition key.
-fn refuse_key(table: &Table, key: &PartitionKey, is_primary: bool, columns: &[String]) -> Result<(), Report> {
+fn refuse_key(
+    table: &Table,
+    key: &PartitionKey,
+    is_primary: bool,
+    columns: &[String],
+) -> Result<(), Report> {
     let kind = if is_primary { "PRIMARY KEY" } else { "UNIQUE" };
     if !key.expressions.is_empty() {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("unsupported {kind} constraint with partition key definition"))
-            .with_detail(format!("{kind} constraints cannot be used when partition keys include expressions.")));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("unsupported {kind} constraint with partition key definition"),
+        )
+        .with_detail(format!(
+            "{kind} constraints cannot be used when partition keys include expressions."
+        )));
     }
     let mut parts = key.columns.iter().filter_map(|attnum| table.column(*attnum));
     let Some(column) = parts.find(|column| !columns.contains(&column.name)) else { return Ok(()) };
-    let detail =
-        format!("{kind} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.", table.name, column.name);
+    let detail = format!(
+        "{kind} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
+        table.name, column.name
+    );
     let message = "unique constraint on partitioned table must include all partitioning columns";
     Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
 }
@@ -94,7 +139,10 @@ fn refuse_key(table: &Table, key: &PartitionKey, is_primary: bool, columns: &[St
 /// 0A000 for a unique index that lacks a column of the partition key, or has what is computed.
 pub(crate) fn refuse_unique_index(table: &Table, columns: &[IndexColumn]) -> Result<(), Report> {
     let Some(key) = &table.partition_key else { return Ok(()) };
-    let plain = columns.iter().filter(|column| column.expression.is_none()).filter_map(|column| table.column(column.attnum));
+    let plain = columns
+        .iter()
+        .filter(|column| column.expression.is_none())
+        .filter_map(|column| table.column(column.attnum));
     refuse_key(table, key, false, &plain.map(|column| column.name.clone()).collect::<Vec<_>>())
 }
 
@@ -103,7 +151,10 @@ pub(crate) fn refuse_new_key(table: &Table, new: &UniqueDraft) -> Result<(), Rep
     if new.exclusion.is_some() {
         return if table.is_divided() { Err(no_exclusion()) } else { Ok(()) };
     }
-    table.partition_key.as_ref().map_or(Ok(()), |key| refuse_key(table, key, new.is_primary, &new.columns))
+    table
+        .partition_key
+        .as_ref()
+        .map_or(Ok(()), |key| refuse_key(table, key, new.is_primary, &new.columns))
 }
 
 pub(crate) fn invalid_partitioning(message: impl Into<String>) -> Report {
@@ -111,5 +162,8 @@ pub(crate) fn invalid_partitioning(message: impl Into<String>) -> Report {
 }
 
 fn no_exclusion() -> Report {
-    Report::new(SqlState::FEATURE_NOT_SUPPORTED, "exclusion constraints are not supported on partitioned tables")
+    Report::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        "exclusion constraints are not supported on partitioned tables",
+    )
 }

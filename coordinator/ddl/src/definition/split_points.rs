@@ -13,7 +13,9 @@ use syntax::statement::partition_clause::SplitValue;
 /// The value of the option `partitions` or `buckets`.
 pub(super) fn count(name: &str, value: &str) -> Result<u32, Report> {
     let invalid = |message| Report::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    let number: f64 = value.parse().map_err(|_| invalid(format!("invalid value for integer option \"{name}\": {value}")))?;
+    let number: f64 = value
+        .parse()
+        .map_err(|_| invalid(format!("invalid value for integer option \"{name}\": {value}")))?;
     match value.parse() {
         Ok(count @ 1..=HASH_VALUES) => Ok(count),
         _ => Err(invalid(format!("value {number} out of bounds for option \"{name}\""))
@@ -23,8 +25,11 @@ pub(super) fn count(name: &str, value: &str) -> Result<u32, Report> {
 
 /// An option that has another value than one of those that there are.
 pub(super) fn invalid_choice(name: &str, value: &str, valid: [&str; 2]) -> Report {
-    Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid value for enum option \"{name}\": {value}"))
-        .with_detail(format!("Valid values are \"{}\" and \"{}\".", valid[0], valid[1]))
+    Report::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        format!("invalid value for enum option \"{name}\": {value}"),
+    )
+    .with_detail(format!("Valid values are \"{}\" and \"{}\".", valid[0], valid[1]))
 }
 
 /// The lower bounds of a hashed relation's partitions.
@@ -42,23 +47,32 @@ pub(crate) fn range_lowers(
     let mut lowers = vec![Bytes::new()];
     for split in splits {
         let position = split.first().and_then(|value| value.position);
-        let refused = |message: &str| Report { position, ..Report::new(SqlState::INVALID_TABLE_DEFINITION, message) };
+        let refused = |message: &str| Report {
+            position,
+            ..Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+        };
         if split.len() > key.columns.len() {
             return Err(refused("a split has more values than the key has columns"));
         }
         let mut values = Vec::with_capacity(split.len());
         for (at, (value, column)) in split.iter().zip(&key.columns).enumerate() {
             let bound = binder::bind_expression(&value.value.to_string(), &[], column.ty, settings);
-            let computed = bound
-                .map_err(|e| e.report())
-                .and_then(|bound| RowExpression::compile(&bound.expr, &[], &[], column.ty, settings)?.evaluate(&[], &[]));
+            let computed = bound.map_err(|e| e.report()).and_then(|bound| {
+                RowExpression::compile(&bound.expr, &[], &[], column.ty, settings)?
+                    .evaluate(&[], &[])
+            });
             values.push(computed.map_err(|report| {
                 let message = match report.sqlstate {
                     SqlState::DATATYPE_MISMATCH => {
                         let name = names.get(at).map_or("", String::as_str);
-                        format!("specified value cannot be cast to type {} for column \"{name}\"", column.ty.without_typmod())
+                        format!(
+                            "specified value cannot be cast to type {} for column \"{name}\"",
+                            column.ty.without_typmod()
+                        )
                     }
-                    SqlState::UNDEFINED_COLUMN => "cannot use column reference in partition bound expression".to_owned(),
+                    SqlState::UNDEFINED_COLUMN => {
+                        "cannot use column reference in partition bound expression".to_owned()
+                    }
                     _ => report.message,
                 };
                 Report { position: value.position, ..Report::new(report.sqlstate, message) }
@@ -66,7 +80,8 @@ pub(crate) fn range_lowers(
         }
         let lower = Bytes::from(key.key(&values).map_err(|e| e.report())?);
         if lowers.last().is_some_and(|last| *last >= lower) {
-            return Err(refused("split values must be in ascending order").with_detail("Each must be greater than the one before it."));
+            return Err(refused("split values must be in ascending order")
+                .with_detail("Each must be greater than the one before it."));
         }
         lowers.push(lower);
     }
@@ -80,7 +95,12 @@ pub(crate) fn partition_columns(columns: &[Column], names: &[String]) -> Result<
             .iter()
             .find(|c| c.name == *name && !c.dropped && !c.hidden)
             .map(|c| c.attnum)
-            .ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" named in partition key does not exist")))
+            .ok_or_else(|| {
+                Report::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{name}\" named in partition key does not exist"),
+                )
+            })
     };
     names.iter().map(find).collect()
 }

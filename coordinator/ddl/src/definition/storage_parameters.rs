@@ -1,4 +1,5 @@
-//! Reads and checks the storage parameters of new tables and indexes: their partitioning, co-location, scope and maintenance.
+//! Reads and checks the storage parameters of new tables and indexes: their partitioning,
+//! co-location, scope and maintenance.
 
 use crate::definition::ignored_options;
 use std::sync::Arc;
@@ -10,8 +11,8 @@ use common::sqlstate::SqlState;
 use partition::hash::buckets_to_grow;
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::{
-    BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, OF_POLICIES, PARTITION_BY, PARTITIONS,
-    Parameter, SCOPE, SPLIT_AT, SWITCHES, value,
+    BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES,
+    OF_POLICIES, PARTITION_BY, PARTITIONS, Parameter, SCOPE, SPLIT_AT, SWITCHES, value,
 };
 use sqlparser::ast::{CreateTableOptions, Expr, Ident, ObjectName, SqlOption};
 use syntax::statement::partition_clause::{Method, PartitionClause};
@@ -30,28 +31,39 @@ fn invalid_value(name: &str, value: &str, cause: Report) -> Report {
 }
 
 /// The statement's PARTITION BY clause, or the one that `partition_by` and `split_at` stand for.
-pub(crate) fn clause(written: Option<&PartitionClause>, parameters: &[Parameter]) -> Result<Option<PartitionClause>, Report> {
+pub(crate) fn clause(
+    written: Option<&PartitionClause>,
+    parameters: &[Parameter],
+) -> Result<Option<PartitionClause>, Report> {
     let (key, splits) = (value(parameters, PARTITION_BY), value(parameters, SPLIT_AT));
     if written.is_some() && key.or(splits).is_some() {
-        return Err(invalid("cannot specify both PARTITION BY and the option partition_by or split_at".into()));
+        return Err(invalid(
+            "cannot specify both PARTITION BY and the option partition_by or split_at".into(),
+        ));
     }
-    let parsed =
-        key.map(|key| syntax::statement::partition_clause::parse_key(key).map_err(|cause| invalid_value(PARTITION_BY, key, cause)));
+    let parsed = key.map(|key| {
+        syntax::statement::partition_clause::parse_key(key)
+            .map_err(|cause| invalid_value(PARTITION_BY, key, cause))
+    });
     match (parsed.transpose()?, splits) {
         (None, None) => Ok(written.cloned()),
         (Some(clause), None) => Ok(Some(clause)),
         (Some(clause), Some(splits)) if clause.method == Method::Range => {
-            let splits =
-                syntax::statement::partition_clause::parse_splits(splits).map_err(|cause| invalid_value(SPLIT_AT, splits, cause))?;
+            let splits = syntax::statement::partition_clause::parse_splits(splits)
+                .map_err(|cause| invalid_value(SPLIT_AT, splits, cause))?;
             Ok(Some(PartitionClause { splits, ..clause }))
         }
-        (_, Some(_)) => Err(invalid("option \"split_at\" is for partition_by = 'range (...)'".into())),
+        (_, Some(_)) => {
+            Err(invalid("option \"split_at\" is for partition_by = 'range (...)'".into()))
+        }
     }
 }
 
 /// Storage parameters of tables that PostgreSQL knows and that have no effect here.
 fn is_ignored(name: &str) -> bool {
-    matches!(name, "fillfactor" | "parallel_workers" | "user_catalog_table") || name.starts_with("autovacuum") || name.starts_with("toast")
+    matches!(name, "fillfactor" | "parallel_workers" | "user_catalog_table")
+        || name.starts_with("autovacuum")
+        || name.starts_with("toast")
 }
 
 /// How a new table is to be partitioned.
@@ -60,22 +72,32 @@ pub(crate) fn partition_options<'a>(
     clause: Option<&'a PartitionClause>,
     around: &DdlContext,
 ) -> Result<PartitionOptions<'a>, Report> {
-    let mut wish = PartitionOptions { clause, policy: partition_policy::given(parameters)?, ..PartitionOptions::default() };
+    let mut wish = PartitionOptions {
+        clause,
+        policy: partition_policy::given(parameters)?,
+        ..PartitionOptions::default()
+    };
     for (name, value) in parameters {
         match name.as_str() {
             PARTITIONS => wish.partitions = Some(split_points::count(name, value)?),
             BUCKETS => wish.buckets = Some(split_points::count(name, value)?),
             KEY_COLUMNS => {
-                wish.key_columns =
-                    syntax::statement::partition_clause::parse_columns(value).map_err(|cause| invalid_value(name, value, cause))?;
+                wish.key_columns = syntax::statement::partition_clause::parse_columns(value)
+                    .map_err(|cause| invalid_value(name, value, cause))?;
             }
             COLOCATE_WITH => wish.colocate_with = Some(partner(value, around)?),
             PARTITION_BY | SPLIT_AT | COLOCATION_GROUP => {}
-            known if is_ignored(known) || OF_POLICIES.contains(&known) || SWITCHES.contains(&known) => {}
+            known
+                if is_ignored(known)
+                    || OF_POLICIES.contains(&known)
+                    || SWITCHES.contains(&known) => {}
             other => {
                 let report = invalid(format!("unrecognized parameter \"{other}\""));
                 return Err(match clause {
-                    Some(_) => report.with_hint("A partitioned table has the parameters partitions, colocate_with and policy."),
+                    Some(_) => report.with_hint(
+                        "A partitioned table has the parameters partitions, colocate_with and \
+                         policy.",
+                    ),
                     None => report,
                 });
             }
@@ -85,19 +107,25 @@ pub(crate) fn partition_options<'a>(
         return Err(invalid("option \"partition_by\" of a table must name its columns".into()));
     }
     if wish.colocate_with.is_some() && clause.is_some_and(|clause| !clause.splits.is_empty()) {
-        return Err(invalid("cannot specify both SPLIT AT VALUES and colocate_with".into()).with_hint("Leave out SPLIT AT VALUES."));
+        return Err(invalid("cannot specify both SPLIT AT VALUES and colocate_with".into())
+            .with_hint("Leave out SPLIT AT VALUES."));
     }
     if let Some(group) = value(parameters, COLOCATION_GROUP) {
         if wish.colocate_with.is_some() {
             return Err(invalid("cannot specify both colocation_group and colocate_with".into()));
         }
-        wish.colocate_with = ColocationGroups::of(&around.state).member(group).and_then(|member| around.state.table(member));
+        wish.colocate_with = ColocationGroups::of(&around.state)
+            .member(group)
+            .and_then(|member| around.state.table(member));
     }
     refuse_contradictions(&wish, &around.state)?;
     if wish.colocate_with.is_none() && clause.is_none_or(|clause| clause.method == Method::Hash) {
         let whole = |count: &u32| wish.buckets.is_none_or(|buckets| buckets.is_multiple_of(*count));
-        wish.partitions = wish.partitions.or(partition_policy::first_partitions(wish.policy, &around.state).filter(whole));
-        let grows = wish.policy.is_some_and(|policy| policy != PartitionPolicy::Fixed) && value(parameters, COLOCATION_GROUP).is_none();
+        wish.partitions =
+            wish.partitions
+                .or(partition_policy::first_partitions(wish.policy, &around.state).filter(whole));
+        let grows = wish.policy.is_some_and(|policy| policy != PartitionPolicy::Fixed)
+            && value(parameters, COLOCATION_GROUP).is_none();
         if grows && (clause.is_some() || wish.partitions.is_some()) {
             wish.buckets.get_or_insert(buckets_to_grow(wish.partitions.unwrap_or(1)));
         }
@@ -130,15 +158,23 @@ fn refuse_contradictions(wish: &PartitionOptions<'_>, state: &CatalogState) -> R
             return Err(report.with_hint("The partitions of a range are given by SPLIT AT VALUES."));
         }
         if wish.buckets.is_some_and(|buckets| buckets % wish.partitions.unwrap_or(1) != 0) {
-            return Err(invalid("option \"buckets\" must be a multiple of option \"partitions\"".into()));
+            return Err(invalid(
+                "option \"buckets\" must be a multiple of option \"partitions\"".into(),
+            ));
         }
         return Ok(());
     };
     let count = state.partition_map(other.storage).map_or(1, |map| map.partitions.len());
     let buckets = wish.buckets.filter(|_| other.partitioning.method == PartitionMethod::Hash);
-    for (name, wanted, found) in [(PARTITIONS, wish.partitions, count), (BUCKETS, buckets, other.partitioning.key.hash_buckets as usize)] {
+    for (name, wanted, found) in [
+        (PARTITIONS, wish.partitions, count),
+        (BUCKETS, buckets, other.partitioning.key.hash_buckets as usize),
+    ] {
         if let Some(wanted) = wanted.filter(|wanted| *wanted as usize != found) {
-            let message = format!("cannot have {wanted} {name} colocated with \"{}\", which has {found}", other.name);
+            let message = format!(
+                "cannot have {wanted} {name} colocated with \"{}\", which has {found}",
+                other.name
+            );
             return Err(invalid(message).with_hint(format!("Leave out the option {name}.")));
         }
     }
@@ -162,27 +198,40 @@ pub(crate) fn index_placement(
 ) -> Result<IndexPlacement, Report> {
     let refused = |message: &str| Report::new(SqlState::INVALID_TABLE_DEFINITION, message);
     let clause = clause(written, parameters)?;
-    if clause.as_ref().is_some_and(|clause| clause.method == Method::Hash && clause.columns.is_empty()) {
+    if clause
+        .as_ref()
+        .is_some_and(|clause| clause.method == Method::Hash && clause.columns.is_empty())
+    {
         return Err(invalid("option \"partition_by\" must name the hashed columns".into()));
     }
     let local = match value(parameters, SCOPE) {
         _ if !shape.has_entries => true,
         Some("global") => false,
         Some("local") if !shape.can_be_local(table) => {
-            return Err(refused("a local unique index must contain the table's partition columns").with_hint("Use scope = global."));
+            return Err(refused("a local unique index must contain the table's partition columns")
+                .with_hint("Use scope = global."));
         }
         Some("local") => true,
         Some(other) => return Err(split_points::invalid_choice(SCOPE, other, ["local", "global"])),
         None => clause.is_none() && shape.can_be_local(table),
     };
     let maintenance = match value(parameters, MAINTENANCE) {
-        Some("async") if shape.unique => return Err(refused("a unique index is maintained synchronously")),
-        Some("async") if local => return Err(refused("a local index is maintained synchronously").with_hint("Use scope = global.")),
+        Some("async") if shape.unique => {
+            return Err(refused("a unique index is maintained synchronously"));
+        }
+        Some("async") if local => {
+            return Err(refused("a local index is maintained synchronously")
+                .with_hint("Use scope = global."));
+        }
         Some("async") => Maintenance::Async,
         Some("sync") | None => Maintenance::Sync,
-        Some(other) => return Err(split_points::invalid_choice(MAINTENANCE, other, ["sync", "async"])),
+        Some(other) => {
+            return Err(split_points::invalid_choice(MAINTENANCE, other, ["sync", "async"]));
+        }
     };
-    let partitions = value(parameters, PARTITIONS).map(|text| split_points::count(PARTITIONS, text)).transpose()?;
+    let partitions = value(parameters, PARTITIONS)
+        .map(|text| split_points::count(PARTITIONS, text))
+        .transpose()?;
     let policy = partition_policy::given(parameters)?;
     if local && (partitions.is_some() || policy.is_some()) {
         let report = refused("a local index has the partitions of its table");
@@ -203,17 +252,24 @@ pub(crate) fn index_partitions_max(
     parameters: &[Parameter],
 ) -> Result<usize, Report> {
     let of_table = state.partition_map(table.storage).map_or(1, |map| map.partitions.len());
-    let given = value(parameters, PARTITIONS).map(|text| split_points::count(PARTITIONS, text)).transpose()?;
+    let given = value(parameters, PARTITIONS)
+        .map(|text| split_points::count(PARTITIONS, text))
+        .transpose()?;
     let of_splits = clause(written, parameters)?.map_or(0, |clause| clause.splits.len() + 1);
-    let given = given.or(partition_policy::first_partitions(partition_policy::given(parameters)?, state));
+    let given =
+        given.or(partition_policy::first_partitions(partition_policy::given(parameters)?, state));
     Ok(of_table.max(given.unwrap_or(0) as usize).max(of_splits))
 }
 
 /// Storage parameters as (name, value).
-pub(crate) fn table_parameters(options: &CreateTableOptions) -> Result<Vec<(String, String)>, Report> {
+pub(crate) fn table_parameters(
+    options: &CreateTableOptions,
+) -> Result<Vec<(String, String)>, Report> {
     let list = match options {
         CreateTableOptions::None => return Ok(Vec::new()),
-        CreateTableOptions::With(list) | CreateTableOptions::Options(list) | CreateTableOptions::Plain(list) => list,
+        CreateTableOptions::With(list)
+        | CreateTableOptions::Options(list)
+        | CreateTableOptions::Plain(list) => list,
         CreateTableOptions::TableProperties(_) => return Err(Report::unsupported("TBLPROPERTIES")),
     };
     let named = list.iter().map(|option| match option {
@@ -228,7 +284,10 @@ pub(crate) fn table_parameters(options: &CreateTableOptions) -> Result<Vec<(Stri
             // What is for the table that PostgreSQL keeps long values in.
             Some(("toast", _)) => {}
             Some((space, _)) => {
-                return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized parameter namespace \"{space}\"")));
+                return Err(Report::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("unrecognized parameter namespace \"{space}\""),
+                ));
             }
             None => own.push((name, value)),
         }

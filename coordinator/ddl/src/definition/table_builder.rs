@@ -7,8 +7,9 @@ use binder::pinning::pinned_text;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{
-    Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, PartitionMap, PartitionMethod,
-    PartitionPolicy, Partitioning, RowComputation, Sequence, Table, UniqueConstraint,
+    Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance,
+    Maintenance, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning, RowComputation,
+    Sequence, Table, UniqueConstraint,
 };
 use catalog::placement;
 use catalog::state::CatalogState;
@@ -88,9 +89,14 @@ impl<'a> TableBuilder<'a> {
     }
 
     /// The table with its indexes and maps.
-    pub(crate) fn define(mut self, mut draft: TableDraft, options: Vec<(String, String)>) -> Result<NewTable, Report> {
+    pub(crate) fn define(
+        mut self,
+        mut draft: TableDraft,
+        options: Vec<(String, String)>,
+    ) -> Result<NewTable, Report> {
         if draft.uniques.iter().filter(|u| u.is_primary).count() > 1 {
-            let message = format!("multiple primary keys for table \"{}\" are not allowed", self.name);
+            let message =
+                format!("multiple primary keys for table \"{}\" are not allowed", self.name);
             return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
         let oid = self.ids.oid()?;
@@ -108,7 +114,9 @@ impl<'a> TableBuilder<'a> {
                 let map = self.colocated_map(other, &partitioning, &lowers)?;
                 placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
             }
-            None if partitioning.is_unasked() => placement::place_at_home(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
+            None if partitioning.is_unasked() => {
+                placement::place_at_home(self.state, storage, &lowers, self.ids.run(lowers.len())?)?
+            }
             None => placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
         };
         let mut table = Table {
@@ -118,7 +126,11 @@ impl<'a> TableBuilder<'a> {
             storage,
             columns: draft.columns,
             partitioning,
-            colocated_with: self.wish.colocate_with.as_ref().map(|other| colocation::root(self.state, other)),
+            colocated_with: self
+                .wish
+                .colocate_with
+                .as_ref()
+                .map(|other| colocation::root(self.state, other)),
             checks: Vec::new(),
             uniques: Vec::new(),
             indexes: Vec::new(),
@@ -134,7 +146,11 @@ impl<'a> TableBuilder<'a> {
             mirroring: None,
         };
         check_generated(&mut table.columns, |_| true, self.settings)?;
-        let sequences = draft.sequences.iter().map(|owned| self.owned_sequence(&mut table, owned)).collect::<Result<_, _>>()?;
+        let sequences = draft
+            .sequences
+            .iter()
+            .map(|owned| self.owned_sequence(&mut table, owned))
+            .collect::<Result<_, _>>()?;
         for check in std::mem::take(&mut draft.checks) {
             let check = self.check(&table, check)?;
             table.checks.push(check);
@@ -146,7 +162,8 @@ impl<'a> TableBuilder<'a> {
         for (from, index) in &draft.indexes {
             let draft = copied_index(index, from, &new.table, &mut self)?;
             let (index, map) = self.index(&new.table, draft)?;
-            let index = with_tokens(self.state, &new.table, &index).map_or(index, |index| Index { state: IndexState::Ready, ..index });
+            let index = with_tokens(self.state, &new.table, &index)
+                .map_or(index, |index| Index { state: IndexState::Ready, ..index });
             new.table.indexes.push(index.oid);
             new.indexes.push(index);
             new.maps.extend(map);
@@ -159,17 +176,26 @@ impl<'a> TableBuilder<'a> {
     }
 
     /// How the table is keyed and where it is cut.
-    fn partitioning(&mut self, draft: &mut TableDraft, primary: Option<&[i16]>) -> Result<(Partitioning, Vec<Bytes>), Report> {
+    fn partitioning(
+        &mut self,
+        draft: &mut TableDraft,
+        primary: Option<&[i16]>,
+    ) -> Result<(Partitioning, Vec<Bytes>), Report> {
         let clause = self.wish.clause;
         let named = clause.map(|c| partition_columns(&draft.columns, &c.columns)).transpose()?;
         let columns = match (named, primary, &self.wish.colocate_with) {
             (Some(named), ..) => named,
-            (None, Some(primary), Some(other)) => primary.iter().copied().take(other.partitioning.columns.len()).collect(),
+            (None, Some(primary), Some(other)) => {
+                primary.iter().copied().take(other.partitioning.columns.len()).collect()
+            }
             (None, Some(primary), None) => primary.to_vec(),
             (None, None, _) => Vec::new(),
         };
         let mut key_columns = columns.clone();
-        for attnum in partition_columns(&draft.columns, &self.wish.key_columns)?.iter().chain(primary.unwrap_or_default()) {
+        for attnum in partition_columns(&draft.columns, &self.wish.key_columns)?
+            .iter()
+            .chain(primary.unwrap_or_default())
+        {
             if !key_columns.contains(attnum) {
                 key_columns.push(*attnum);
             }
@@ -188,53 +214,75 @@ impl<'a> TableBuilder<'a> {
         let buckets = match &self.wish.colocate_with {
             Some(other) => other.partitioning.key.hash_buckets,
             None if let Some(buckets) = self.wish.buckets => buckets,
-            // Where nobody asks for partitions there is one bucket, and so the rows are in the order of their key.
+            // Where nobody asks for partitions there is one bucket, and so the rows are in the
+            // order of their key.
             None if clause.is_none() && self.wish.partitions.is_none() => 1,
             None => buckets_for(self.wish.partitions.unwrap_or(1)),
         };
         let key = key_schema(&draft.columns, &key_columns, hashed, buckets)?;
         let lowers = match (&method, clause) {
             (PartitionMethod::Range, Some(clause)) => {
-                let names: Vec<String> = key_columns.iter().map(|a| draft.columns[schema::target_table::place(*a)].name.clone()).collect();
+                let names: Vec<String> = key_columns
+                    .iter()
+                    .map(|a| draft.columns[schema::target_table::place(*a)].name.clone())
+                    .collect();
                 range_lowers(&key, &names, &clause.splits, self.settings)?
             }
             _ => hash_lowers(self.wish.partitions.unwrap_or(1)),
         };
         let fixed = self.wish.partitions.is_some() || clause.is_some();
-        let policy = self.wish.policy.unwrap_or(if fixed { PartitionPolicy::Fixed } else { PartitionPolicy::Dynamic });
+        let policy = self.wish.policy.unwrap_or(if fixed {
+            PartitionPolicy::Fixed
+        } else {
+            PartitionPolicy::Dynamic
+        });
         Ok((Partitioning { method, policy, columns, key_columns, key }, lowers))
     }
 
-    fn colocated_map(&self, other: &Table, partitioning: &Partitioning, lowers: &[Bytes]) -> Result<Arc<PartitionMap>, Report> {
+    fn colocated_map(
+        &self,
+        other: &Table,
+        partitioning: &Partitioning,
+        lowers: &[Bytes],
+    ) -> Result<Arc<PartitionMap>, Report> {
         let theirs = &other.partitioning;
-        let types =
-            |p: &Partitioning| -> Vec<SqlType> { p.key.columns.iter().take(p.columns.len()).map(|c| c.ty.without_typmod()).collect() };
+        let types = |p: &Partitioning| -> Vec<SqlType> {
+            p.key.columns.iter().take(p.columns.len()).map(|c| c.ty.without_typmod()).collect()
+        };
         if types(theirs) != types(partitioning) || theirs.method != partitioning.method {
             return Err(Report::new(
                 SqlState::INVALID_TABLE_DEFINITION,
                 format!("cannot colocate \"{}\" with \"{}\"", self.name, other.name),
             )
             .with_detail(format!(
-                "Colocated tables are partitioned by the same method and by columns of the same types: \"{}\" {}, \"{}\" {}.",
+                "Colocated tables are partitioned by the same method and by columns of the same \
+                 types: \"{}\" {}, \"{}\" {}.",
                 self.name,
                 shape(partitioning),
                 other.name,
                 shape(theirs)
             )));
         }
-        let map = self.state.partition_map(other.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
+        let map = self
+            .state
+            .partition_map(other.storage)
+            .ok_or_else(|| Report::internal("a table has no partition map"))?;
         let has_splits = self.wish.clause.is_some_and(|clause| !clause.splits.is_empty());
         if has_splits && !map.partitions.iter().map(|partition| &partition.lower).eq(lowers) {
             let message = format!("cannot colocate \"{}\" with \"{}\"", self.name, other.name);
-            return Err(
-                Report::new(SqlState::INVALID_TABLE_DEFINITION, message).with_detail("Colocated tables have the same split points.")
-            );
+            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+                .with_detail("Colocated tables have the same split points."));
         }
         Ok(map)
     }
 
     /// A name for a constraint or index: the one that was given, or one of PostgreSQL's making.
-    pub(crate) fn constraint_name(&mut self, given: Option<String>, columns: &[&str], suffix: &str) -> String {
+    pub(crate) fn constraint_name(
+        &mut self,
+        given: Option<String>,
+        columns: &[&str],
+        suffix: &str,
+    ) -> String {
         if let Some(name) = given {
             self.taken.push(name.clone());
             return name;
@@ -251,7 +299,11 @@ impl<'a> TableBuilder<'a> {
     }
 
     /// The sequence of a serial or identity column, which asks it from now on.
-    pub(crate) fn owned_sequence(&mut self, table: &mut Table, owned: &OwnedSequence) -> Result<Sequence, Report> {
+    pub(crate) fn owned_sequence(
+        &mut self,
+        table: &mut Table,
+        owned: &OwnedSequence,
+    ) -> Result<Sequence, Report> {
         let given = owned.options.name.as_ref().map(schema::names::split_name).transpose()?;
         let name = self.constraint_name(given.map(|(_, name)| name), &[&owned.column], "seq");
         let oid = self.ids.oid()?;
@@ -268,14 +320,21 @@ impl<'a> TableBuilder<'a> {
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let expression = stored_expression::unqualified_text(&expression, &table.name)?;
         binder::bind_check(&expression, &columns, self.settings).map_err(|e| e.report())?;
-        let meaning = |text: &str, settings: &SessionSettings| binder::bind_check(text, &columns, settings).ok().map(|bound| bound.expr);
+        let meaning = |text: &str, settings: &SessionSettings| {
+            binder::bind_check(text, &columns, settings).ok().map(|bound| bound.expr)
+        };
         let expression = pinned_text(&expression, self.settings, meaning)?;
         // A check of one column has the column in its name.
         let named = stored_expression::column_names(&expression)?;
-        let used: Vec<&str> =
-            columns.iter().map(|(name, ..)| name.as_str()).filter(|name| named.iter().any(|named| named == name)).collect();
+        let used: Vec<&str> = columns
+            .iter()
+            .map(|(name, ..)| name.as_str())
+            .filter(|name| named.iter().any(|named| named == name))
+            .collect();
         let only = if used.len() == 1 { used } else { Vec::new() };
-        let is_taken = |name: &String| self.taken.contains(name) || constraint_names(table).any(|taken| taken == name);
+        let is_taken = |name: &String| {
+            self.taken.contains(name) || constraint_names(table).any(|taken| taken == name)
+        };
         if let Some(name) = name.as_ref().filter(|name| is_taken(name)) {
             let message = if self.taken.contains(name) {
                 format!("check constraint \"{name}\" already exists")
@@ -289,17 +348,33 @@ impl<'a> TableBuilder<'a> {
         Ok(Check { oid: self.ids.oid()?, name, expression, not_valid, no_inherit, inheritance })
     }
 
-    /// A key or uniqueness constraint, enforced by the table's own key, a local index, or a synchronous global one.
-    pub(crate) fn unique(&mut self, new: &mut NewTable, draft: UniqueDraft, state: IndexState) -> Result<(), Report> {
-        if let Some(name) = draft.name.as_ref().filter(|name| *name == self.name || is_name_taken(self.state, self.schema, name)) {
-            return Err(Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+    /// A key or uniqueness constraint, enforced by the table's own key, a local index, or a
+    /// synchronous global one.
+    pub(crate) fn unique(
+        &mut self,
+        new: &mut NewTable,
+        draft: UniqueDraft,
+        state: IndexState,
+    ) -> Result<(), Report> {
+        if let Some(name) = draft
+            .name
+            .as_ref()
+            .filter(|name| *name == self.name || is_name_taken(self.state, self.schema, name))
+        {
+            return Err(Report::new(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
+            ));
         }
         if let Some(exclusion) = &draft.exclusion {
             return self.exclusion(new, (&draft, exclusion), state);
         }
         let columns = attnums(&new.table.columns, &draft.columns, draft.is_primary)?;
-        let shown: Vec<&str> =
-            if draft.is_primary { Vec::new() } else { draft.columns.iter().chain(&draft.include).map(String::as_str).collect() };
+        let shown: Vec<&str> = if draft.is_primary {
+            Vec::new()
+        } else {
+            draft.columns.iter().chain(&draft.include).map(String::as_str).collect()
+        };
         let suffix = if draft.is_primary { "pkey" } else { "key" };
         let name = self.constraint_name(draft.name, &shown, suffix);
         let oid = self.ids.oid()?;
@@ -314,7 +389,12 @@ impl<'a> TableBuilder<'a> {
             let plain: Vec<IndexColumn> = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
             let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
             let placement = index_placement(&new.table, shape, None, &draft.parameters)?;
-            let included = |name: &String| new.table.column_named(name).map(|c| c.attnum).ok_or_else(|| missing_key_column(name));
+            let included = |name: &String| {
+                new.table
+                    .column_named(name)
+                    .map(|c| c.attnum)
+                    .ok_or_else(|| missing_key_column(name))
+            };
             let (index, map) = self.index(
                 &new.table,
                 IndexDraft {
@@ -340,31 +420,61 @@ impl<'a> TableBuilder<'a> {
             new.maps.extend(map);
             by
         };
-        new.table.uniques.push(UniqueConstraint { oid, name, is_primary: draft.is_primary, columns, enforced_by, operators: Vec::new() });
+        new.table.uniques.push(UniqueConstraint {
+            oid,
+            name,
+            is_primary: draft.is_primary,
+            columns,
+            enforced_by,
+            operators: Vec::new(),
+        });
         new.table.triggers.extend(draft.timing.map(|timing| Trigger::of_key(oid, timing)));
         Ok(())
     }
 
     /// An index with its map, if it has one of its own.
-    pub(crate) fn index(&mut self, table: &Table, draft: IndexDraft<'_>) -> Result<(Index, Option<PartitionMap>), Report> {
+    pub(crate) fn index(
+        &mut self,
+        table: &Table,
+        draft: IndexDraft<'_>,
+    ) -> Result<(Index, Option<PartitionMap>), Report> {
         let mut key_columns = Vec::with_capacity(draft.columns.len());
-        let mut computations = draft.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&draft.predicate);
-        let is_definition = !draft.unique && computations.any(|computation| computation.calls_routines);
-        let has_entries = !is_definition && (draft.is_ordered || Index::has_entries_by(draft.method.as_deref()));
+        let mut computations = draft
+            .columns
+            .iter()
+            .filter_map(|column| column.expression.as_ref())
+            .chain(&draft.predicate);
+        let is_definition =
+            !draft.unique && computations.any(|computation| computation.calls_routines);
+        let has_entries =
+            !is_definition && (draft.is_ordered || Index::has_entries_by(draft.method.as_deref()));
         for column in draft.columns.iter().filter(|_| has_entries) {
             let plain = match &column.expression {
                 Some(expression) => ordered(expression.ty)?,
                 None => key_column(&table.columns, column.attnum)?,
             };
-            key_columns.push(KeyColumn { descending: column.descending, nulls_first: column.nulls_first, ..plain });
+            key_columns.push(KeyColumn {
+                descending: column.descending,
+                nulls_first: column.nulls_first,
+                ..plain
+            });
         }
-        let key = KeySchema { columns: key_columns.clone(), hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
+        let key = KeySchema {
+            columns: key_columns.clone(),
+            hash_columns: 0,
+            hash_buckets: 0,
+            salts: Vec::new(),
+        };
         let storage = self.ids.relation()?;
         let (scope, map) = if draft.local {
             (IndexScope::Local, None)
         } else {
             let (partitioning, lowers) = self.index_partitioning(table, &draft, &key_columns)?;
-            let place = if lowers.len() == 1 && table.partitioning.is_unasked() { placement::place_at_home } else { placement::place };
+            let place = if lowers.len() == 1 && table.partitioning.is_unasked() {
+                placement::place_at_home
+            } else {
+                placement::place
+            };
             let map = place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
             (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))
         };
@@ -390,7 +500,8 @@ impl<'a> TableBuilder<'a> {
         Ok((index, map))
     }
 
-    /// A global index is hashed on its columns, in as many partitions as its table, unless its clause says otherwise.
+    /// A global index is hashed on its columns, in as many partitions as its table, unless its
+    /// clause says otherwise.
     fn index_partitioning(
         &self,
         table: &Table,
@@ -400,30 +511,54 @@ impl<'a> TableBuilder<'a> {
         let attnums: Vec<i16> = draft.columns.iter().map(|c| c.attnum).collect();
         let count = self.state.partition_map(table.storage).map_or(1, |m| m.partitions.len());
         let given = partition_policy::given(&draft.options)?;
-        let follows = draft.partitions.is_none() && table.partitioning.policy != PartitionPolicy::Fixed;
-        let policy = given.unwrap_or(if follows { PartitionPolicy::Dynamic } else { PartitionPolicy::Fixed });
-        let count =
-            draft.partitions.or(partition_policy::first_partitions(given, self.state)).unwrap_or_else(|| u32::try_from(count).unwrap_or(1));
-        let hash_buckets =
-            if given.is_some_and(|given| given != PartitionPolicy::Fixed) { buckets_to_grow(count) } else { buckets_for(count) };
+        let follows =
+            draft.partitions.is_none() && table.partitioning.policy != PartitionPolicy::Fixed;
+        let policy = given.unwrap_or(if follows {
+            PartitionPolicy::Dynamic
+        } else {
+            PartitionPolicy::Fixed
+        });
+        let count = draft
+            .partitions
+            .or(partition_policy::first_partitions(given, self.state))
+            .unwrap_or_else(|| u32::try_from(count).unwrap_or(1));
+        let hash_buckets = if given.is_some_and(|given| given != PartitionPolicy::Fixed) {
+            buckets_to_grow(count)
+        } else {
+            buckets_for(count)
+        };
         let (method, hashed) = match draft.clause {
             Some(clause) if clause.method == Method::Range => (PartitionMethod::Range, 0),
             Some(clause) => {
                 let named = partition_columns(&table.columns, &clause.columns)?;
                 if !attnums.starts_with(&named) {
-                    return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "an index is partitioned by its first columns"));
+                    return Err(Report::new(
+                        SqlState::INVALID_TABLE_DEFINITION,
+                        "an index is partitioned by its first columns",
+                    ));
                 }
                 (PartitionMethod::Hash, named.len())
             }
             None => (PartitionMethod::Hash, attnums.len()),
         };
-        let key = KeySchema { columns: columns.to_vec(), hash_columns: hashed, hash_buckets, salts: Vec::new() };
+        let key = KeySchema {
+            columns: columns.to_vec(),
+            hash_columns: hashed,
+            hash_buckets,
+            salts: Vec::new(),
+        };
         let lowers = match draft.clause {
-            Some(clause) if method == PartitionMethod::Range => range_lowers(&key, &clause.columns, &clause.splits, self.settings)?,
+            Some(clause) if method == PartitionMethod::Range => {
+                range_lowers(&key, &clause.columns, &clause.splits, self.settings)?
+            }
             _ => hash_lowers(count),
         };
-        let partition_columns = if hashed > 0 { attnums[..hashed].to_vec() } else { attnums.clone() };
-        Ok((Partitioning { method, policy, columns: partition_columns, key_columns: attnums, key }, lowers))
+        let partition_columns =
+            if hashed > 0 { attnums[..hashed].to_vec() } else { attnums.clone() };
+        Ok((
+            Partitioning { method, policy, columns: partition_columns, key_columns: attnums, key },
+            lowers,
+        ))
     }
 }
 
@@ -433,7 +568,12 @@ fn shape(partitioning: &Partitioning) -> String {
         PartitionMethod::Hash => "HASH",
         PartitionMethod::Range => "RANGE",
     };
-    let types = partitioning.key.columns.iter().take(partitioning.columns.len()).map(|column| column.ty.without_typmod().to_string());
+    let types = partitioning
+        .key
+        .columns
+        .iter()
+        .take(partitioning.columns.len())
+        .map(|column| column.ty.without_typmod().to_string());
     format!("by {method} ({})", types.collect::<Vec<_>>().join(", "))
 }
 
@@ -480,19 +620,32 @@ pub(crate) fn row_id(attnum: i16) -> Column {
 }
 
 fn missing_key_column(name: &str) -> Report {
-    Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" named in key does not exist"))
+    Report::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("column \"{name}\" named in key does not exist"),
+    )
 }
 
 /// The attnums of named columns.
-pub(crate) fn attnums(columns: &[Column], names: &[String], is_primary: bool) -> Result<Vec<i16>, Report> {
+pub(crate) fn attnums(
+    columns: &[Column],
+    names: &[String],
+    is_primary: bool,
+) -> Result<Vec<i16>, Report> {
     let mut found: Vec<i16> = Vec::with_capacity(names.len());
     for name in names {
-        let column = columns.iter().find(|c| c.name == *name && !c.dropped && !c.hidden).ok_or_else(|| missing_key_column(name))?;
+        let column = columns
+            .iter()
+            .find(|c| c.name == *name && !c.dropped && !c.hidden)
+            .ok_or_else(|| missing_key_column(name))?;
         refuse_loose_key(column.collation)?;
         if found.contains(&column.attnum) {
             return Err(Report::new(
                 SqlState::DUPLICATE_COLUMN,
-                format!("column \"{name}\" appears twice in {} constraint", if is_primary { "primary key" } else { "unique" }),
+                format!(
+                    "column \"{name}\" appears twice in {} constraint",
+                    if is_primary { "primary key" } else { "unique" }
+                ),
             ));
         }
         found.push(column.attnum);
@@ -511,20 +664,41 @@ pub(crate) fn ordered(ty: SqlType) -> Result<KeyColumn, Report> {
     if column.is_ordered() {
         Ok(column)
     } else {
-        let message = format!("data type {} has no default operator class for access method \"btree\"", ty.without_typmod());
-        Err(Report::new(SqlState::UNDEFINED_OBJECT, message)
-            .with_hint("You must specify an operator class for the index or define a default operator class for the data type."))
+        let message = format!(
+            "data type {} has no default operator class for access method \"btree\"",
+            ty.without_typmod()
+        );
+        Err(Report::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+            "You must specify an operator class for the index or define a default operator class \
+             for the data type.",
+        ))
     }
 }
 
 /// A key over these columns, the first `hashed` of them hashed into `buckets`.
-pub(crate) fn key_schema(columns: &[Column], attnums: &[i16], hashed: usize, buckets: u32) -> Result<KeySchema, Report> {
-    let columns: Result<Vec<KeyColumn>, Report> = attnums.iter().map(|a| key_column(columns, *a)).collect();
-    Ok(KeySchema { columns: columns?, hash_columns: hashed, hash_buckets: buckets, salts: Vec::new() })
+pub(crate) fn key_schema(
+    columns: &[Column],
+    attnums: &[i16],
+    hashed: usize,
+    buckets: u32,
+) -> Result<KeySchema, Report> {
+    let columns: Result<Vec<KeyColumn>, Report> =
+        attnums.iter().map(|a| key_column(columns, *a)).collect();
+    Ok(KeySchema {
+        columns: columns?,
+        hash_columns: hashed,
+        hash_buckets: buckets,
+        salts: Vec::new(),
+    })
 }
 
 /// The same index over a table that has copies of the columns.
-pub(crate) fn copied_index<'a>(index: &Index, from: &Table, to: &Table, builder: &mut TableBuilder<'_>) -> Result<IndexDraft<'a>, Report> {
+pub(crate) fn copied_index<'a>(
+    index: &Index,
+    from: &Table,
+    to: &Table,
+    builder: &mut TableBuilder<'_>,
+) -> Result<IndexDraft<'a>, Report> {
     let place = |attnum: i16| {
         let name = from.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
         let copy = to.column_named(name).map(|column| column.attnum);
@@ -533,9 +707,12 @@ pub(crate) fn copied_index<'a>(index: &Index, from: &Table, to: &Table, builder:
     let mut copy = bound_again(index, &to.columns, builder.settings)?;
     let mut plain = copy.columns.iter_mut().filter(|column| column.expression.is_none());
     plain.try_for_each(|column| place(column.attnum).map(|attnum| column.attnum = attnum))?;
-    let shown: Vec<String> = copy.columns.iter().filter_map(|column| index_column_name(to, column)).collect();
-    let name = builder.constraint_name(None, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
-    let has_partition_columns = to.partitioning.columns.iter().all(|a| copy.columns.iter().any(|c| c.attnum == *a));
+    let shown: Vec<String> =
+        copy.columns.iter().filter_map(|column| index_column_name(to, column)).collect();
+    let name =
+        builder.constraint_name(None, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
+    let has_partition_columns =
+        to.partitioning.columns.iter().all(|a| copy.columns.iter().any(|c| c.attnum == *a));
     let maintenance = match &index.scope {
         IndexScope::Local => Maintenance::Sync,
         IndexScope::Global { maintenance, .. } => *maintenance,

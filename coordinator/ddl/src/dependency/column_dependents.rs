@@ -1,4 +1,5 @@
-//! What depends on a column, and the removal of a column with its constraints, indexes, triggers and sequences.
+//! What depends on a column, and the removal of a column with its constraints, indexes, triggers
+//! and sequences.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -17,14 +18,24 @@ use crate::lookup::context::DdlContext;
 
 /// The views that are stored as depending on a column.
 pub(super) fn views_on(around: &DdlContext, table: &Table, attnum: i16) -> Vec<Arc<View>> {
-    let needs = |v: &Arc<View>| v.query.uses.iter().any(|u| u.relation == table.oid && u.needed.contains(&attnum));
+    let needs = |v: &Arc<View>| {
+        v.query.uses.iter().any(|u| u.relation == table.oid && u.needed.contains(&attnum))
+    };
     around.state.views_of(table.oid).into_iter().filter(needs).collect()
 }
 
 /// Takes a column out of a table whose type goes; one that rows are found by cannot go so.
-pub(super) fn drop_plain_column(table: &mut Table, number: i16, around: &DdlContext) -> Result<Vec<Change>, Report> {
-    if table.partitioning.columns.contains(&number) || table.primary_key().is_some_and(|key| key.columns.contains(&number)) {
-        return Err(Report::unsupported("DROP … CASCADE of a type that a primary key's column has"));
+pub(super) fn drop_plain_column(
+    table: &mut Table,
+    number: i16,
+    around: &DdlContext,
+) -> Result<Vec<Change>, Report> {
+    if table.partitioning.columns.contains(&number)
+        || table.primary_key().is_some_and(|key| key.columns.contains(&number))
+    {
+        return Err(Report::unsupported(
+            "DROP … CASCADE of a type that a primary key's column has",
+        ));
     }
     Ok(without_column(table, number, around))
 }
@@ -33,11 +44,16 @@ pub(super) fn drop_plain_column(table: &mut Table, number: i16, around: &DdlCont
 pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext) -> Vec<Change> {
     let bool = Scalar::Bool.into();
     if let Some(column) = table.column(number) {
-        let triggers: Vec<Oid> = triggers_on_column(table, column).map(|trigger| trigger.oid).collect();
+        let triggers: Vec<Oid> =
+            triggers_on_column(table, column).map(|trigger| trigger.oid).collect();
         table.triggers.retain(|trigger| !triggers.contains(&trigger.oid));
     }
-    let checks: Vec<Oid> =
-        table.checks.iter().filter(|c| names_of(&c.expression, table, bool, around).contains(&number)).map(|c| c.oid).collect();
+    let checks: Vec<Oid> = table
+        .checks
+        .iter()
+        .filter(|c| names_of(&c.expression, table, bool, around).contains(&number))
+        .map(|c| c.oid)
+        .collect();
     table.checks.retain(|c| !checks.contains(&c.oid));
     table.uniques.retain(|u| !u.columns.contains(&number));
     table.foreign_keys.retain(|key| {
@@ -46,13 +62,18 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
     });
     let indexes = around.state.indexes_of(table);
     let is_of = |i: &Index| {
-        let computes = table.column(number).is_some_and(|column| index_expression::reads(i, column).unwrap_or(true));
+        let computes = table
+            .column(number)
+            .is_some_and(|column| index_expression::reads(i, column).unwrap_or(true));
         computes || i.columns.iter().any(|c| c.attnum == number) || i.include.contains(&number)
     };
     let gone: Vec<Oid> = indexes.filter(|i| is_of(i)).map(|i| i.oid).collect();
     table.uniques.retain(|unique| !matches!(unique.enforced_by, catalog::objects::Enforcement::Index(index) if gone.contains(&index)));
     table.forget_key_checks();
-    let owned = around.state.sequences_of(table.oid).filter(|s| s.owner.is_some_and(|o| o.attnum == number));
+    let owned = around
+        .state
+        .sequences_of(table.oid)
+        .filter(|s| s.owner.is_some_and(|o| o.attnum == number));
     let mut changes: Vec<Change> = owned.map(|s| Change::DropSequence(s.oid)).collect();
     changes.extend(gone.into_iter().map(Change::DropIndex));
     if let Some(column) = table.columns.iter_mut().find(|c| c.attnum == number) {
@@ -69,21 +90,32 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
 pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, around: &DdlContext) -> Vec<i16> {
     let visible: Vec<&Column> = table.visible_columns().collect();
     let columns: Vec<_> = visible.iter().map(|c| c.named()).collect();
-    let Ok(bound) = binder::bind_expression(text, &columns, ty, &around.settings.for_definition()) else { return Vec::new() };
-    let place = |name: &str| name.parse().ok().and_then(|at: usize| visible.get(at).map(|c| c.attnum));
+    let Ok(bound) = binder::bind_expression(text, &columns, ty, &around.settings.for_definition())
+    else {
+        return Vec::new();
+    };
+    let place =
+        |name: &str| name.parse().ok().and_then(|at: usize| visible.get(at).map(|c| c.attnum));
     bound.expr.column_refs().into_iter().filter_map(|c| place(&c.name)).collect()
 }
 
 /// The triggers of a table that name a column, in WHEN or in UPDATE OF.
-pub(crate) fn triggers_on_column<'a>(table: &'a Table, column: &'a Column) -> impl Iterator<Item = &'a Trigger> {
+pub(crate) fn triggers_on_column<'a>(
+    table: &'a Table,
+    column: &'a Column,
+) -> impl Iterator<Item = &'a Trigger> {
     let is_it = |ident: Option<&Ident>| ident.is_some_and(|ident| folded(ident) == column.name);
     let names = move |text: &String| {
         let Ok(condition) = syntax::parse::parse_expression(text) else { return false };
         let found = visit_expressions(&condition, |part| match part {
-            Expr::CompoundIdentifier(parts) if parts.len() > 1 && is_it(parts.last()) => ControlFlow::Break(()),
+            Expr::CompoundIdentifier(parts) if parts.len() > 1 && is_it(parts.last()) => {
+                ControlFlow::Break(())
+            }
             _ => ControlFlow::Continue(()),
         });
         found.is_break()
     };
-    table.triggers.iter().filter(move |trigger| trigger.columns.contains(&column.attnum) || trigger.condition.as_ref().is_some_and(names))
+    table.triggers.iter().filter(move |trigger| {
+        trigger.columns.contains(&column.attnum) || trigger.condition.as_ref().is_some_and(names)
+    })
 }

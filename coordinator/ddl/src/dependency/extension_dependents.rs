@@ -1,7 +1,8 @@
 //! What depends on an extension, or on a text search configuration or dictionary.
 //!
-//! Stored texts name an extension's functions and types by their plain names, so they are searched for these. An operator whose symbol is also built in, as `%`
-//! is, goes unnoticed: a view that uses one fails with 42883 once the extension has gone.
+//! Stored texts name an extension's functions and types by their plain names, so they are searched
+//! for these. An operator whose symbol is also built in, as `%` is, goes unnoticed: a view that
+//! uses one fails with 42883 once the extension has gone.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -27,53 +28,92 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{describe_relation, routine_signature};
 
 /// Adds what cannot be without an extension.
-pub(crate) fn add(removals: &mut Removals, around: &DdlContext, extension: Extension) -> Result<(), Report> {
+pub(crate) fn add(
+    removals: &mut Removals,
+    around: &DdlContext,
+    extension: Extension,
+) -> Result<(), Report> {
     let (state, on) = (&around.state, format!("extension {}", extension.name()));
     let is_its = |ty: SqlType| Extension::of_type(ty.scalar) == Some(extension);
     let mut found: Found = Vec::new();
     for table in state.tables() {
         let mut lost = Vec::new();
-        for column in table.visible_columns().filter(|column| is_its(column.ty) && column.domain.is_none()) {
+        for column in
+            table.visible_columns().filter(|column| is_its(column.ty) && column.domain.is_none())
+        {
             let views = views_on(around, table, column.attnum).into_iter();
-            found.extend(views.map(|view| (view.oid, describe_relation(around, view.oid), Caller::View(view.oid))));
-            let name = format!("column {} of {}", column.name, describe_relation(around, table.oid));
+            found.extend(views.map(|view| {
+                (view.oid, describe_relation(around, view.oid), Caller::View(view.oid))
+            }));
+            let name =
+                format!("column {} of {}", column.name, describe_relation(around, table.oid));
             found.push((table.oid, name, Caller::Column(Arc::clone(table), column.attnum)));
             lost.push(column.attnum);
         }
-        let stays = |index: &&Arc<Index>| index.columns.iter().all(|column| !lost.contains(&column.attnum));
-        let has_class = |index: &&Arc<Index>| index.columns.iter().any(|column| class_extension(table, index, column) == Some(extension));
+        let stays =
+            |index: &&Arc<Index>| index.columns.iter().all(|column| !lost.contains(&column.attnum));
+        let has_class = |index: &&Arc<Index>| {
+            index
+                .columns
+                .iter()
+                .any(|column| class_extension(table, index, column) == Some(extension))
+        };
         found.extend(
-            state
-                .indexes_of(table)
-                .filter(stays)
-                .filter(has_class)
-                .map(|index| (index.oid, format!("index {}", index.name), Caller::Index(index.oid))),
+            state.indexes_of(table).filter(stays).filter(has_class).map(|index| {
+                (index.oid, format!("index {}", index.name), Caller::Index(index.oid))
+            }),
         );
     }
-    let domains = state.all_user_types().filter(|ty| ty.domain().is_some_and(|domain| is_its(domain.base) && domain.over.is_none()));
-    found.extend(domains.map(|ty| (ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty)))));
+    let domains = state.all_user_types().filter(|ty| {
+        ty.domain().is_some_and(|domain| is_its(domain.base) && domain.over.is_none())
+    });
+    found.extend(domains.map(|ty| {
+        (ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty)))
+    }));
     found.extend(users(around, None, &|text| names(text, extension)));
     removals.add_found(around, found, &on, None)?;
     let names_type = |ty: &RoutineType| matches!(ty, RoutineType::Value(ty) if is_its(*ty) && ty.alias.is_none());
-    for routine in state.routines().filter(|routine| names_type(&routine.result) || routine.arguments.iter().any(|own| names_type(&own.ty)))
-    {
-        removals.add(routine.oid, format!("function {}", routine_signature(routine)), &on, vec![Change::DropRoutine(routine.oid)]);
+    for routine in state.routines().filter(|routine| {
+        names_type(&routine.result) || routine.arguments.iter().any(|own| names_type(&own.ty))
+    }) {
+        removals.add(
+            routine.oid,
+            format!("function {}", routine_signature(routine)),
+            &on,
+            vec![Change::DropRoutine(routine.oid)],
+        );
     }
     let removes_accents = |object: &&Arc<SearchObject>| match &object.kind {
         SearchKind::Dictionary(dictionary) => dictionary.template == Template::Unaccent,
         SearchKind::Configuration(_) => object.dictionaries().any(|oid| oid == UNACCENT),
     };
-    for object in state.search_objects().filter(|_| extension == Extension::Unaccent).filter(removes_accents) {
-        removals.add(object.oid, described(object), &on, vec![Change::DropSearchObject(object.oid)]);
+    for object in
+        state.search_objects().filter(|_| extension == Extension::Unaccent).filter(removes_accents)
+    {
+        removals.add(
+            object.oid,
+            described(object),
+            &on,
+            vec![Change::DropSearchObject(object.oid)],
+        );
         add_of_search_object(removals, around, object)?;
     }
     Ok(())
 }
 
-/// Adds the definitions that name a configuration or a dictionary, and the configurations that use a dictionary.
-pub(crate) fn add_of_search_object(removals: &mut Removals, around: &DdlContext, object: &SearchObject) -> Result<(), Report> {
+/// Adds the definitions that name a configuration or a dictionary, and the configurations that use
+/// a dictionary.
+pub(crate) fn add_of_search_object(
+    removals: &mut Removals,
+    around: &DdlContext,
+    object: &SearchObject,
+) -> Result<(), Report> {
     let (on, literal) = (described(object), format!("'{}'", object.oid.reference()));
-    for user in around.state.search_objects().filter(|user| user.dictionaries().any(|oid| oid == object.oid)) {
+    for user in around
+        .state
+        .search_objects()
+        .filter(|user| user.dictionaries().any(|oid| oid == object.oid))
+    {
         removals.add(user.oid, described(user), &on, vec![Change::DropSearchObject(user.oid)]);
         add_of_search_object(removals, around, user)?;
     }
@@ -81,40 +121,65 @@ pub(crate) fn add_of_search_object(removals: &mut Removals, around: &DdlContext,
 }
 
 pub(crate) fn described(object: &SearchObject) -> String {
-    format!("text search {} {}", if object.is_dictionary() { "dictionary" } else { "configuration" }, object.name)
+    format!(
+        "text search {} {}",
+        if object.is_dictionary() { "dictionary" } else { "configuration" },
+        object.name
+    )
 }
 
 fn class_extension(table: &Table, index: &Index, column: &IndexColumn) -> Option<Extension> {
     let method = index.method.as_deref().filter(|_| !index.has_entries())?;
-    let ty = column.expression.as_ref().map(|expression| expression.ty).or_else(|| Some(table.column(column.attnum)?.ty))?;
+    let ty = column
+        .expression
+        .as_ref()
+        .map(|expression| expression.ty)
+        .or_else(|| Some(table.column(column.attnum)?.ty))?;
     column
         .operator_class
         .as_ref()
-        .map_or_else(|| operator_classes::default_of(method, ty), |name| operator_classes::named(method, name))?
+        .map_or_else(
+            || operator_classes::default_of(method, ty),
+            |name| operator_classes::named(method, name),
+        )?
         .extension
 }
 
 /// Whether a stored expression or query has a name that only this extension gives a meaning.
 fn names(text: &str, extension: Extension) -> bool {
-    let is_only_its = |name: &str| !resolve::operator_exists(name) && extensions_needed(name).any(|known| known == extension);
-    let is_its_type =
-        |name: &str| SCALARS.iter().any(|row| Extension::of_type(row.0) == Some(extension) && name.trim_end_matches("[]").ends_with(row.3));
+    let is_only_its = |name: &str| {
+        !resolve::operator_exists(name) && extensions_needed(name).any(|known| known == extension)
+    };
+    let is_its_type = |name: &str| {
+        SCALARS.iter().any(|row| {
+            Extension::of_type(row.0) == Some(extension)
+                && name.trim_end_matches("[]").ends_with(row.3)
+        })
+    };
     let is_named = |part: &Expr| match part {
-        Expr::Function(call) if !call.name.to_string().contains(common::ids::REFERENCE) => {
-            call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| is_only_its(&folded(name)))
-        }
+        Expr::Function(call) if !call.name.to_string().contains(common::ids::REFERENCE) => call
+            .name
+            .0
+            .last()
+            .and_then(|part| part.as_ident())
+            .is_some_and(|name| is_only_its(&folded(name))),
         Expr::BinaryOp { op, .. } => is_only_its(&OperatorName::of_binary(op).symbol),
-        Expr::Cast { data_type, .. } => {
-            Some(data_type.to_string()).is_some_and(|name| !name.contains(common::ids::REFERENCE) && is_its_type(&name.to_lowercase()))
-        }
+        Expr::Cast { data_type, .. } => Some(data_type.to_string()).is_some_and(|name| {
+            !name.contains(common::ids::REFERENCE) && is_its_type(&name.to_lowercase())
+        }),
         _ => false,
     };
     match syntax::parse::parse_expression(text) {
         Ok(expression) => has_part(&expression, is_named),
-        Err(_) => syntax::parse::parse_query(text).is_ok_and(|query: Query| has_part(&query, is_named)),
+        Err(_) => {
+            syntax::parse::parse_query(text).is_ok_and(|query: Query| has_part(&query, is_named))
+        }
     }
 }
 
 fn has_part(tree: &impl Visit, is_it: impl Fn(&Expr) -> bool) -> bool {
-    visit_expressions(tree, |part| if is_it(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+    visit_expressions(tree, |part| {
+        if is_it(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })
+    .is_break()
 }

@@ -26,7 +26,11 @@ pub(crate) struct DependentKey {
 impl DependentKey {
     /// `constraint … on table …`
     pub(crate) fn described(&self, around: &DdlContext) -> String {
-        format!("constraint {} on {}", quote_ident(&self.key.name), describe_relation(around, self.child.oid))
+        format!(
+            "constraint {} on {}",
+            quote_ident(&self.key.name),
+            describe_relation(around, self.child.oid)
+        )
     }
 
     /// As the detail of a refusal has it.
@@ -44,18 +48,27 @@ pub(crate) fn referencing_keys(
 ) -> Vec<DependentKey> {
     let mut found = Vec::new();
     for (named, child) in around.state.referencing_rows_of(parent) {
-        let keys = child.foreign_keys.iter().filter(|key| key.referenced == named && depends(child, key));
-        found.extend(keys.map(|key| DependentKey { child: Arc::clone(child), key: key.clone(), on: on.to_owned() }));
+        let keys =
+            child.foreign_keys.iter().filter(|key| key.referenced == named && depends(child, key));
+        found.extend(keys.map(|key| DependentKey {
+            child: Arc::clone(child),
+            key: key.clone(),
+            on: on.to_owned(),
+        }));
     }
     found.sort_by_key(|dependent| dependent.key.oid);
     found
 }
 
 /// The changes by which foreign keys go.
-pub(crate) fn drop_foreign_keys(around: &DdlContext, dependents: &[DependentKey]) -> Result<Vec<Change>, Report> {
+pub(crate) fn drop_foreign_keys(
+    around: &DdlContext,
+    dependents: &[DependentKey],
+) -> Result<Vec<Change>, Report> {
     let mut children: BTreeMap<Oid, Table> = BTreeMap::new();
     for dependent in dependents {
-        let child = children.entry(dependent.child.oid).or_insert_with(|| Table::clone(&dependent.child));
+        let child =
+            children.entry(dependent.child.oid).or_insert_with(|| Table::clone(&dependent.child));
         child.foreign_keys.retain(|key| key.oid != dependent.key.oid);
     }
     let mut changes = Vec::with_capacity(2 * children.len());
@@ -66,7 +79,8 @@ pub(crate) fn drop_foreign_keys(around: &DdlContext, dependents: &[DependentKey]
     Ok(changes)
 }
 
-/// 2BP01 when foreign keys depend on what is to go and nobody has said CASCADE; otherwise the notice of it, and the changes.
+/// 2BP01 when foreign keys depend on what is to go and nobody has said CASCADE; otherwise the
+/// notice of it, and the changes.
 pub(crate) fn cascade_to_foreign_keys(
     around: &DdlContext,
     session: &mut SessionState,
@@ -78,13 +92,15 @@ pub(crate) fn cascade_to_foreign_keys(
         return Ok(Vec::new());
     }
     if !cascade {
-        let lines: Vec<String> = dependents.iter().map(|dependent| dependent.line(around)).collect();
+        let lines: Vec<String> =
+            dependents.iter().map(|dependent| dependent.line(around)).collect();
         let message = format!("cannot drop {what} because other objects depend on it");
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(lines.join("\n"))
             .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
-    let names: Vec<String> = dependents.iter().map(|dependent| dependent.described(around)).collect();
+    let names: Vec<String> =
+        dependents.iter().map(|dependent| dependent.described(around)).collect();
     session.notices.push(cascades_to(&names));
     drop_foreign_keys(around, dependents)
 }

@@ -1,4 +1,5 @@
-//! What depends on a relation: views, policies, inheriting tables, and column defaults that use a sequence.
+//! What depends on a relation: views, policies, inheriting tables, and column defaults that use a
+//! sequence.
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ pub(crate) struct DependentView {
     pub(crate) of: Oid,
 }
 
-/// The views that read a relation, directly or not: each is followed by those that read it, as PostgreSQL lists them.
+/// The views that read a relation, directly or not: each is followed by those that read it, as
+/// PostgreSQL lists them.
 pub(crate) fn views_reading(state: &CatalogState, relation: Oid) -> Vec<DependentView> {
     fn collect(state: &CatalogState, of: Oid, found: &mut Vec<DependentView>) {
         for view in state.views_of(of).into_iter().rev() {
@@ -45,8 +47,9 @@ pub(crate) fn drop_view_change(state: &CatalogState, view: Oid) -> Change {
     if state.table(view).is_some() { Change::DropTable(view) } else { Change::DropView(view) }
 }
 
-/// Drops what depends on relations which go: the tables that inherit from them (`heirs`), the foreign keys to all of these, the views that read them. Refuses
-/// when there is any of it and no CASCADE.
+/// Drops what depends on relations which go: the tables that inherit from them (`heirs`), the
+/// foreign keys to all of these, the views that read them. Refuses when there is any of it and no
+/// CASCADE.
 pub(crate) fn drop_dependents(
     around: &DdlContext,
     session: &mut SessionState,
@@ -57,29 +60,50 @@ pub(crate) fn drop_dependents(
     let gone = &[named, heirs].concat();
     let mut lines = Vec::new();
     for heir in heirs.iter().filter_map(|oid| around.state.table(*oid)) {
-        let parent = heir.parents.iter().find(|parent| gone.contains(parent)).copied().unwrap_or(heir.oid);
-        lines.push(format!("{} depends on {}", describe_relation(around, heir.oid), describe_relation(around, parent)));
+        let parent =
+            heir.parents.iter().find(|parent| gone.contains(parent)).copied().unwrap_or(heir.oid);
+        lines.push(format!(
+            "{} depends on {}",
+            describe_relation(around, heir.oid),
+            describe_relation(around, parent)
+        ));
     }
     let mut dropped: Vec<Arc<View>> = Vec::new();
     let mut keys = Vec::new();
     for table in gone.iter().filter_map(|oid| around.state.table(*oid)) {
-        keys.extend(referencing_keys(around, &table, &describe_relation(around, table.oid), |child, _| !gone.contains(&child.oid)));
+        keys.extend(referencing_keys(
+            around,
+            &table,
+            &describe_relation(around, table.oid),
+            |child, _| !gone.contains(&child.oid),
+        ));
     }
     lines.extend(keys.iter().map(|key| key.line(around)));
     for relation in gone {
         for dependent in views_reading(&around.state, *relation) {
-            if gone.contains(&dependent.view.oid) || dropped.iter().any(|v| v.oid == dependent.view.oid) {
+            if gone.contains(&dependent.view.oid)
+                || dropped.iter().any(|v| v.oid == dependent.view.oid)
+            {
                 continue;
             }
-            lines.push(format!("{} depends on {}", describe_relation(around, dependent.view.oid), describe_relation(around, dependent.of)));
+            lines.push(format!(
+                "{} depends on {}",
+                describe_relation(around, dependent.view.oid),
+                describe_relation(around, dependent.of)
+            ));
             dropped.push(dependent.view);
         }
     }
     let mut reading: Vec<Arc<Policy>> = Vec::new();
     for relation in gone.iter().copied().chain(dropped.iter().map(|view| view.oid)) {
         for policy in policies_reading(&around.state, relation, None) {
-            if !gone.contains(&policy.table) && !reading.iter().any(|known| known.oid == policy.oid) {
-                lines.push(format!("{} depends on {}", describe_policy(around, &policy), describe_relation(around, relation)));
+            if !gone.contains(&policy.table) && !reading.iter().any(|known| known.oid == policy.oid)
+            {
+                lines.push(format!(
+                    "{} depends on {}",
+                    describe_policy(around, &policy),
+                    describe_relation(around, relation)
+                ));
                 reading.push(policy);
             }
         }
@@ -94,14 +118,18 @@ pub(crate) fn drop_dependents(
         };
         return Err(Report::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            format!("cannot drop {what} because other objects depend on {}", if named.len() == 1 { "it" } else { "them" }),
+            format!(
+                "cannot drop {what} because other objects depend on {}",
+                if named.len() == 1 { "it" } else { "them" }
+            ),
         )
         .with_detail(lines.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
     let heir_names = heirs.iter().map(|heir| describe_relation(around, *heir));
-    let names =
-        heir_names.chain(keys.iter().map(|key| key.described(around))).chain(dropped.iter().map(|v| describe_relation(around, v.oid)));
+    let names = heir_names
+        .chain(keys.iter().map(|key| key.described(around)))
+        .chain(dropped.iter().map(|v| describe_relation(around, v.oid)));
     let names = names.chain(reading.iter().map(|policy| describe_policy(around, policy)));
     session.notices.push(cascades_to(&names.collect::<Vec<_>>()));
     changes.extend(reading.iter().map(|policy| RoleChange::DropPolicy(policy.oid).into()));
@@ -112,8 +140,14 @@ pub(crate) fn drop_dependents(
 }
 
 /// The policies of other tables that read a relation; of one column, all that need it.
-pub(crate) fn policies_reading(state: &CatalogState, relation: Oid, column: Option<i16>) -> Vec<Arc<Policy>> {
-    let needs = |used: &ViewUse| used.relation == relation && column.is_none_or(|column| used.needed.contains(&column));
+pub(crate) fn policies_reading(
+    state: &CatalogState,
+    relation: Oid,
+    column: Option<i16>,
+) -> Vec<Arc<Policy>> {
+    let needs = |used: &ViewUse| {
+        used.relation == relation && column.is_none_or(|column| used.needed.contains(&column))
+    };
     let reads = |query: &Option<ViewQuery>| query.iter().flat_map(|query| &query.uses).any(needs);
     let is_other = |policy: &Policy| column.is_some() || policy.table != relation;
     state
@@ -123,9 +157,12 @@ pub(crate) fn policies_reading(state: &CatalogState, relation: Oid, column: Opti
         .collect()
 }
 
-/// The tables that inherit from some that are dropped, and go with them: each is followed by its own children.
+/// The tables that inherit from some that are dropped, and go with them: each is followed by its
+/// own children.
 pub(crate) fn heirs(around: &DdlContext, gone: &[Oid]) -> Vec<Oid> {
-    let children = |table: &Oid| around.state.children(*table).map(|child| child.oid).rev().collect::<Vec<_>>();
+    let children = |table: &Oid| {
+        around.state.children(*table).map(|child| child.oid).rev().collect::<Vec<_>>()
+    };
     let mut heirs: Vec<Oid> = Vec::new();
     let mut waiting: Vec<Oid> = gone.iter().rev().flat_map(children).collect();
     while let Some(heir) = waiting.pop() {
@@ -139,7 +176,8 @@ pub(crate) fn heirs(around: &DdlContext, gone: &[Oid]) -> Vec<Oid> {
 
 /// Adds the partitions of tables that are dropped: they are a part of their table.
 pub(crate) fn add_partitions(around: &DdlContext, gone: &mut Vec<Oid>) {
-    let divided = gone.iter().filter(|oid| around.state.table(**oid).is_some_and(|table| table.is_divided()));
+    let divided =
+        gone.iter().filter(|oid| around.state.table(**oid).is_some_and(|table| table.is_divided()));
     let partitions: Vec<Oid> = divided.flat_map(|table| heirs(around, &[*table])).collect();
     for partition in partitions {
         if !gone.contains(&partition) {
@@ -148,15 +186,27 @@ pub(crate) fn add_partitions(around: &DdlContext, gone: &mut Vec<Oid>) {
     }
 }
 
-/// The tables beside those that go which have a sequence in a default: without these defaults, and with their names.
-pub(crate) fn defaults_using(around: &DdlContext, sequence: Oid, gone: &[Oid]) -> Vec<(Table, Vec<String>)> {
+/// The tables beside those that go which have a sequence in a default: without these defaults, and
+/// with their names.
+pub(crate) fn defaults_using(
+    around: &DdlContext,
+    sequence: Oid,
+    gone: &[Oid],
+) -> Vec<(Table, Vec<String>)> {
     let asks = format!("'{sequence}'::regclass");
     let mut found = Vec::new();
-    for table in around.state.tables_mentioning(sequence).filter(|table| !gone.contains(&table.oid)) {
+    for table in around.state.tables_mentioning(sequence).filter(|table| !gone.contains(&table.oid))
+    {
         let mut altered = Table::clone(table);
         let mut names = Vec::new();
-        for column in altered.columns.iter_mut().filter(|column| column.default.as_deref().is_some_and(|default| default.contains(&asks))) {
-            names.push(format!("default value for column {} of {}", quote_ident(&column.name), describe_relation(around, table.oid)));
+        for column in altered.columns.iter_mut().filter(|column| {
+            column.default.as_deref().is_some_and(|default| default.contains(&asks))
+        }) {
+            names.push(format!(
+                "default value for column {} of {}",
+                quote_ident(&column.name),
+                describe_relation(around, table.oid)
+            ));
             column.default = None;
         }
         if !names.is_empty() {

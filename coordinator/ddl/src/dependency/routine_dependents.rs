@@ -1,7 +1,8 @@
 //! What depends on a user-defined function or operator.
 //!
-//! Views, defaults, checks, indexes, domains and trigger conditions call it in stored text, which names it by oid ([`binder::pinning`]).
-//! Operators, casts, aggregates and triggers refer to the function that implements them.
+//! Views, defaults, checks, indexes, domains and trigger conditions call it in stored text, which
+//! names it by oid ([`binder::pinning`]). Operators, casts, aggregates and triggers refer to the
+//! function that implements them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,10 @@ use executor::session::SessionState;
 use crate::dependency::column_dependents::drop_plain_column;
 use crate::dependency::relation_dependents::{drop_view_change, views_reading};
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::{cascades_to, describe_cast, describe_policy, describe_relation, operator_signature, routine_signature};
+use crate::lookup::descriptions::{
+    cascades_to, describe_cast, describe_policy, describe_relation, operator_signature,
+    routine_signature,
+};
 
 /// Something that goes with a function.
 pub(crate) enum Caller {
@@ -61,7 +65,11 @@ impl Removals {
     /// Without these objects and their parts.
     pub(crate) fn sparing(gone: &[Oid], state: &CatalogState) -> Self {
         let parts = gone.iter().filter_map(|oid| state.table(*oid)).flat_map(|table| {
-            let of_constraints = table.checks.iter().map(|check| check.oid).chain(table.triggers.iter().map(|trigger| trigger.oid));
+            let of_constraints = table
+                .checks
+                .iter()
+                .map(|check| check.oid)
+                .chain(table.triggers.iter().map(|trigger| trigger.oid));
             of_constraints.chain(table.indexes.iter().copied()).collect::<Vec<_>>()
         });
         Self { spared: parts.chain(gone.iter().copied()).collect(), ..Self::default() }
@@ -76,22 +84,42 @@ impl Removals {
     }
 
     /// What calls something; behind `made`, where that is an operator that goes with its function.
-    pub(crate) fn add_callers(&mut self, around: &DdlContext, called: &Called, made: Option<Oid>) -> Result<(), Report> {
-        self.add_found(around, users(around, Some(called.oid), &|text| uses(text, called.oid)), &called.described, made)
+    pub(crate) fn add_callers(
+        &mut self,
+        around: &DdlContext,
+        called: &Called,
+        made: Option<Oid>,
+    ) -> Result<(), Report> {
+        self.add_found(
+            around,
+            users(around, Some(called.oid), &|text| uses(text, called.oid)),
+            &called.described,
+            made,
+        )
     }
 
     /// The same for definitions that were found in another way.
-    pub(crate) fn add_found(&mut self, around: &DdlContext, mut callers: Found, on: &str, made: Option<Oid>) -> Result<(), Report> {
+    pub(crate) fn add_found(
+        &mut self,
+        around: &DdlContext,
+        mut callers: Found,
+        on: &str,
+        made: Option<Oid>,
+    ) -> Result<(), Report> {
         callers.sort_by_key(|(oid, ..)| *oid);
         for (oid, name, caller) in callers {
-            let is_known = |lines: &[(String, String)]| lines.iter().any(|(known, _)| *known == name);
+            let is_known =
+                |lines: &[(String, String)]| lines.iter().any(|(known, _)| *known == name);
             if self.spared.contains(&oid) || self.found.iter().any(|(_, lines)| is_known(lines)) {
                 continue;
             }
             let mut lines = vec![(name, on.to_owned())];
             if let Caller::View(view) = &caller {
                 for dependent in views_reading(&around.state, *view) {
-                    lines.push((describe_relation(around, dependent.view.oid), describe_relation(around, dependent.of)));
+                    lines.push((
+                        describe_relation(around, dependent.view.oid),
+                        describe_relation(around, dependent.of),
+                    ));
                     self.changes.push(drop_view_change(&around.state, dependent.view.oid));
                 }
             }
@@ -118,14 +146,19 @@ impl Removals {
         match caller {
             Caller::Default(table, attnum) => {
                 let columns = &mut self.table(&table).columns;
-                columns.iter_mut().filter(|column| column.attnum == attnum).for_each(|column| column.default = None);
+                columns
+                    .iter_mut()
+                    .filter(|column| column.attnum == attnum)
+                    .for_each(|column| column.default = None);
             }
             Caller::Column(table, attnum) => {
                 let more = drop_plain_column(self.table(&table), attnum, around)?;
                 self.changes.extend(more);
             }
             Caller::Check(table, check) => self.table(&table).checks.retain(|own| own.oid != check),
-            Caller::Trigger(table, trigger) => self.table(&table).triggers.retain(|own| own.oid != trigger),
+            Caller::Trigger(table, trigger) => {
+                self.table(&table).triggers.retain(|own| own.oid != trigger)
+            }
             Caller::Index(index) => self.changes.push(Change::DropIndex(index)),
             Caller::Policy(policy) => self.changes.push(RoleChange::DropPolicy(policy).into()),
             Caller::View(view) => self.changes.push(drop_view_change(&around.state, view)),
@@ -144,7 +177,12 @@ impl Removals {
     }
 
     /// The changes that drop it all, unless it stays without CASCADE.
-    pub(crate) fn decided(self, session: &mut SessionState, what: &str, cascade: bool) -> Result<Vec<Change>, Report> {
+    pub(crate) fn decided(
+        self,
+        session: &mut SessionState,
+        what: &str,
+        cascade: bool,
+    ) -> Result<Vec<Change>, Report> {
         if self.found.is_empty() {
             return Ok(self.into_changes());
         }
@@ -176,7 +214,11 @@ impl Removals {
 
     /// The changes that drop it, each once.
     pub(crate) fn into_changes(self) -> Vec<Change> {
-        let altered = self.tables.into_values().map(Change::AlterTable).chain(self.types.into_values().map(Change::AlterType));
+        let altered = self
+            .tables
+            .into_values()
+            .map(Change::AlterTable)
+            .chain(self.types.into_values().map(Change::AlterType));
         let mut changes: Vec<Change> = Vec::with_capacity(self.changes.len());
         for change in self.changes.into_iter().chain(altered) {
             if !changes.contains(&change) {
@@ -189,19 +231,33 @@ impl Removals {
 
 pub(crate) type Found = Vec<(Oid, String, Caller)>;
 
-/// The definitions with a text that `uses` something: among those that mention an object, or among all.
-pub(crate) fn users(around: &DdlContext, mentioned: Option<Oid>, uses: &dyn Fn(&str) -> bool) -> Found {
+/// The definitions with a text that `uses` something: among those that mention an object, or among
+/// all.
+pub(crate) fn users(
+    around: &DdlContext,
+    mentioned: Option<Oid>,
+    uses: &dyn Fn(&str) -> bool,
+) -> Found {
     let state = &around.state;
     macro_rules! among {
         ($mentioning:ident, $all:ident) => {
-            mentioned.map_or_else(|| state.$all().collect::<Vec<_>>(), |oid| state.$mentioning(oid).collect()).into_iter()
+            mentioned
+                .map_or_else(
+                    || state.$all().collect::<Vec<_>>(),
+                    |oid| state.$mentioning(oid).collect(),
+                )
+                .into_iter()
         };
     }
     let mut found = Vec::new();
     for table in among!(tables_mentioning, tables) {
         match &table.materialized {
             Some(view) if uses(&view.query.text) => {
-                found.push((table.oid, describe_relation(around, table.oid), Caller::View(table.oid)));
+                found.push((
+                    table.oid,
+                    describe_relation(around, table.oid),
+                    Caller::View(table.oid),
+                ));
             }
             Some(_) => {}
             None => of_table(around, table, uses, &mut found),
@@ -210,49 +266,90 @@ pub(crate) fn users(around: &DdlContext, mentioned: Option<Oid>, uses: &dyn Fn(&
     for view in among!(views_mentioning, views).filter(|view| uses(&view.query.text)) {
         found.push((view.oid, describe_relation(around, view.oid), Caller::View(view.oid)));
     }
-    for policy in
-        among!(policies_mentioning, policies).filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text)))
+    for policy in among!(policies_mentioning, policies)
+        .filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text)))
     {
         found.push((policy.oid, describe_policy(around, policy), Caller::Policy(policy.oid)));
     }
     for ty in among!(types_mentioning, all_user_types) {
         let Some(domain) = ty.domain() else { continue };
         if domain.default.as_ref().is_some_and(|text| uses(text)) {
-            found.push((ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty))));
+            found.push((
+                ty.oid,
+                format!("type {}", ty.value_type().plain_name()),
+                Caller::Type(Arc::clone(ty)),
+            ));
             continue;
         }
         let checks = domain.checks.iter().filter(|check| uses(&check.expression));
-        found.extend(checks.map(|check| (check.oid, format!("constraint {}", check.name), Caller::TypeCheck(Arc::clone(ty), check.oid))));
+        found.extend(checks.map(|check| {
+            (
+                check.oid,
+                format!("constraint {}", check.name),
+                Caller::TypeCheck(Arc::clone(ty), check.oid),
+            )
+        }));
     }
     found
 }
 
-fn of_table(around: &DdlContext, table: &Arc<Table>, uses: &dyn Fn(&str) -> bool, found: &mut Found) {
+fn of_table(
+    around: &DdlContext,
+    table: &Arc<Table>,
+    uses: &dyn Fn(&str) -> bool,
+    found: &mut Found,
+) {
     let name = describe_relation(around, table.oid);
-    for column in table.visible_columns().filter(|column| column.default.as_ref().is_some_and(|text| uses(text))) {
+    for column in table
+        .visible_columns()
+        .filter(|column| column.default.as_ref().is_some_and(|text| uses(text)))
+    {
         if column.generated == Some(Generated::Stored) {
-            found.push((table.oid, format!("column {} of {name}", column.name), Caller::Column(Arc::clone(table), column.attnum)));
+            found.push((
+                table.oid,
+                format!("column {} of {name}", column.name),
+                Caller::Column(Arc::clone(table), column.attnum),
+            ));
         } else {
             let what = format!("default value for column {} of {name}", column.name);
             found.push((table.oid, what, Caller::Default(Arc::clone(table), column.attnum)));
         }
     }
     for check in table.checks.iter().filter(|check| uses(&check.expression)) {
-        found.push((check.oid, format!("constraint {} on {name}", check.name), Caller::Check(Arc::clone(table), check.oid)));
+        found.push((
+            check.oid,
+            format!("constraint {} on {name}", check.name),
+            Caller::Check(Arc::clone(table), check.oid),
+        ));
     }
     for index in around.state.indexes_of(table) {
-        let mut parts = index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate);
+        let mut parts = index
+            .columns
+            .iter()
+            .filter_map(|column| column.expression.as_ref())
+            .chain(&index.predicate);
         if parts.any(|part| uses(&part.text)) {
             found.push((index.oid, format!("index {}", index.name), Caller::Index(index.oid)));
         }
     }
-    for trigger in table.triggers.iter().filter(|trigger| trigger.condition.as_ref().is_some_and(|text| uses(text))) {
-        found.push((trigger.oid, format!("trigger {} on {name}", trigger.name), Caller::Trigger(Arc::clone(table), trigger.oid)));
+    for trigger in table
+        .triggers
+        .iter()
+        .filter(|trigger| trigger.condition.as_ref().is_some_and(|text| uses(text)))
+    {
+        found.push((
+            trigger.oid,
+            format!("trigger {} on {name}", trigger.name),
+            Caller::Trigger(Arc::clone(table), trigger.oid),
+        ));
     }
 }
 
 /// The triggers that call a function, with their tables.
-pub(crate) fn triggers_calling(around: &DdlContext, function: Oid) -> Vec<(Arc<Table>, Oid, String)> {
+pub(crate) fn triggers_calling(
+    around: &DdlContext,
+    function: Oid,
+) -> Vec<(Arc<Table>, Oid, String)> {
     let of_table = |table: &Arc<Table>| -> Vec<(Arc<Table>, Oid, String)> {
         let calling = table.triggers.iter().filter(|trigger| trigger.function == function);
         calling.map(|trigger| (Arc::clone(table), trigger.oid, trigger.name.clone())).collect()
@@ -261,16 +358,29 @@ pub(crate) fn triggers_calling(around: &DdlContext, function: Oid) -> Vec<(Arc<T
 }
 
 /// What is made of a function: each with its name in messages, and the change that drops it.
-pub(crate) fn objects_built_on(around: &DdlContext, routine: Oid) -> Vec<(Oid, String, Vec<Change>)> {
+pub(crate) fn objects_built_on(
+    around: &DdlContext,
+    routine: Oid,
+) -> Vec<(Oid, String, Vec<Change>)> {
     let mut found: Vec<(Oid, String, Vec<Change>)> = Vec::new();
-    for operator in around.state.operators().filter(|operator| operator.function.as_ref().is_some_and(|function| function.oid == routine)) {
-        found.push((operator.oid, format!("operator {}", operator_signature(around, operator)), drop_operator_changes(around, operator)));
+    for operator in around.state.operators().filter(|operator| {
+        operator.function.as_ref().is_some_and(|function| function.oid == routine)
+    }) {
+        found.push((
+            operator.oid,
+            format!("operator {}", operator_signature(around, operator)),
+            drop_operator_changes(around, operator),
+        ));
     }
     for cast in around.state.casts().filter(|cast| cast.method == CastMethod::Function(routine)) {
         found.push((cast.oid, describe_cast(cast), vec![Change::DropCast(cast.oid)]));
     }
     for aggregate in aggregates_using(around, routine) {
-        found.push((aggregate.oid, format!("function {}", routine_signature(aggregate)), vec![Change::DropRoutine(aggregate.oid)]));
+        found.push((
+            aggregate.oid,
+            format!("function {}", routine_signature(aggregate)),
+            vec![Change::DropRoutine(aggregate.oid)],
+        ));
     }
     found
 }
@@ -278,17 +388,26 @@ pub(crate) fn objects_built_on(around: &DdlContext, routine: Oid) -> Vec<(Oid, S
 /// The aggregates that call a function.
 fn aggregates_using(around: &DdlContext, function: Oid) -> impl Iterator<Item = &Arc<Routine>> {
     around.state.routines_mentioning(function).filter(move |routine| {
-        let steps = routine.aggregate.iter().flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last));
+        let steps = routine
+            .aggregate
+            .iter()
+            .flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last));
         steps.into_iter().any(|step| step.oid == function)
     })
 }
 
 pub(crate) fn drop_operator_changes(around: &DdlContext, operator: &Operator) -> Vec<Change> {
     // Nobody speaks of it any more.
-    let speaks = |other: &&Arc<Operator>| other.oid != operator.oid && [other.commutator, other.negator].contains(&Some(operator.oid));
+    let speaks = |other: &&Arc<Operator>| {
+        other.oid != operator.oid && [other.commutator, other.negator].contains(&Some(operator.oid))
+    };
     let without = |other: &Arc<Operator>| {
         let kept = |partner: Option<Oid>| partner.filter(|partner| *partner != operator.oid);
-        Change::PutOperator(Operator { commutator: kept(other.commutator), negator: kept(other.negator), ..Operator::clone(other) })
+        Change::PutOperator(Operator {
+            commutator: kept(other.commutator),
+            negator: kept(other.negator),
+            ..Operator::clone(other)
+        })
     };
     let mut changes: Vec<Change> = around.state.operators().filter(speaks).map(without).collect();
     changes.push(Change::DropOperator(operator.oid));

@@ -1,6 +1,8 @@
-//! What depends on a type, directly or indirectly: domains, columns, functions. DROP … CASCADE drops them with it.
+//! What depends on a type, directly or indirectly: domains, columns, functions. DROP … CASCADE
+//! drops them with it.
 //!
-//! The order is PostgreSQL's: oldest first, each followed by its own dependents, and a table's later columns before its earlier ones.
+//! The order is PostgreSQL's: oldest first, each followed by its own dependents, and a table's
+//! later columns before its earlier ones.
 
 use std::sync::Arc;
 
@@ -64,11 +66,18 @@ impl Object {
         match self {
             Self::Type(ty) => described(ty),
             Self::Attribute(ty, at) => {
-                let name = ty.rows().and_then(|of| of.definition().attributes.get(*at)).map_or("", |attribute| attribute.name.as_str());
+                let name = ty
+                    .rows()
+                    .and_then(|of| of.definition().attributes.get(*at))
+                    .map_or("", |attribute| attribute.name.as_str());
                 format!("column {name} of composite type {}", ty.value_type().plain_name())
             }
             Self::Column(table, attnum) => {
-                format!("column {} of table {}", table.column(*attnum).map_or("", |column| column.name.as_str()), table.name)
+                format!(
+                    "column {} of table {}",
+                    table.column(*attnum).map_or("", |column| column.name.as_str()),
+                    table.name
+                )
             }
             Self::Table(table) => format!("table {}", table.name),
             Self::View(_, name) => name.clone(),
@@ -99,8 +108,13 @@ impl DdlContext {
     /// Rows that are stored in other tables keep their form.
     pub(crate) fn refuse_used_rows(&self, table: &Table) -> Result<(), Report> {
         let row = self.state.user_types().of_relation(table.oid);
-        let Some((user, column)) = row.and_then(|row| self.first_column_of(row)) else { return Ok(()) };
-        let message = format!("cannot alter table \"{}\" because column \"{user}.{column}\" uses its row type", table.name);
+        let Some((user, column)) = row.and_then(|row| self.first_column_of(row)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "cannot alter table \"{}\" because column \"{user}.{column}\" uses its row type",
+            table.name
+        );
         Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
@@ -136,34 +150,57 @@ impl DdlContext {
     }
 
     /// The views on a column, each with those on it.
-    fn add_views(&self, object: &Object, table: &Table, attnum: i16, gone: &[Oid], out: &mut Dependents) {
+    fn add_views(
+        &self,
+        object: &Object,
+        table: &Table,
+        attnum: i16,
+        gone: &[Oid],
+        out: &mut Dependents,
+    ) {
         for view in views_on(self, table, attnum) {
             let ty = table.column(attnum).map(|column| column.ty);
             let above = views_reading(&self.state, view.oid).into_iter().map(|above| {
                 let on = describe_relation(self, above.of);
                 // A column of a view is of the type as well.
-                let shown = self.state.view(above.of).map(|of| of.columns.clone()).unwrap_or_default();
-                let uses = above.view.query.uses.iter().filter(|used| used.relation == above.of).flat_map(|used| &used.needed);
-                let mut uses = uses.filter_map(|attnum| shown.get(usize::try_from(*attnum).ok()?.checked_sub(1)?));
-                let column = uses.find(|(_, shown)| Some(*shown) == ty).map(|(name, _)| format!("column {name} of "));
+                let shown =
+                    self.state.view(above.of).map(|of| of.columns.clone()).unwrap_or_default();
+                let uses = above
+                    .view
+                    .query
+                    .uses
+                    .iter()
+                    .filter(|used| used.relation == above.of)
+                    .flat_map(|used| &used.needed);
+                let mut uses = uses
+                    .filter_map(|attnum| shown.get(usize::try_from(*attnum).ok()?.checked_sub(1)?));
+                let column = uses
+                    .find(|(_, shown)| Some(*shown) == ty)
+                    .map(|(name, _)| format!("column {name} of "));
                 (Arc::clone(&above.view), column.unwrap_or_default() + &on)
             });
-            for (view, on) in std::iter::once((Arc::clone(&view), object.described())).chain(above) {
+            for (view, on) in std::iter::once((Arc::clone(&view), object.described())).chain(above)
+            {
                 let object = Object::View(Arc::clone(&view), describe_relation(self, view.oid));
-                if !gone.contains(&view.oid) && !out.found.iter().any(|(known, _)| known.place() == object.place()) {
+                if !gone.contains(&view.oid)
+                    && !out.found.iter().any(|(known, _)| known.place() == object.place())
+                {
                     out.found.push((object, on));
                 }
             }
         }
     }
 
-    /// The column of a table whose values are of a type, or have values of it in them, that PostgreSQL finds first: the names of both.
+    /// The column of a table whose values are of a type, or have values of it in them, that
+    /// PostgreSQL finds first: the names of both.
     pub(crate) fn first_column_of(&self, ty: &UserType) -> Option<(String, String)> {
         let columns = [ty.array_oid, ty.oid].into_iter().find_map(|named| {
             let mut direct = self.direct_dependents(named, &[]);
             direct.sort_by_key(|object| (object.place().0, object.place().1.0));
             direct.into_iter().find_map(|object| match object {
-                Object::Column(table, attnum) => Some((table.name.clone(), table.column(attnum)?.name.clone())),
+                Object::Column(table, attnum) => {
+                    Some((table.name.clone(), table.column(attnum)?.name.clone()))
+                }
                 Object::Type(of) | Object::Attribute(of, _) => self.first_column_of(&of),
                 Object::Table(_) | Object::Routine(_) | Object::View(..) => None,
             })
@@ -171,10 +208,17 @@ impl DdlContext {
         columns.or_else(|| self.first_column_of(&*multirange_of(self, ty)?))
     }
 
-    /// The columns of a domain, and of domains made over it; an error when values of it are in columns of other types.
-    pub(crate) fn columns_of_domain(&self, ty: &UserType) -> Result<Vec<(Arc<Table>, i16)>, Report> {
+    /// The columns of a domain, and of domains made over it; an error when values of it are in
+    /// columns of other types.
+    pub(crate) fn columns_of_domain(
+        &self,
+        ty: &UserType,
+    ) -> Result<Vec<(Arc<Table>, i16)>, Report> {
         let refused = |(table, column): (String, String)| {
-            let message = format!("cannot alter type \"{}\" because column \"{table}.{column}\" uses it", ty.name);
+            let message = format!(
+                "cannot alter type \"{}\" because column \"{table}.{column}\" uses it",
+                ty.name
+            );
             Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
         };
         let mut out = Vec::new();
@@ -186,8 +230,12 @@ impl DdlContext {
                         let column = table.column(attnum).map(|column| column.name.clone());
                         return Err(refused((table.name.clone(), column.unwrap_or_default())));
                     }
-                    Object::Type(over) if named == ty.oid && over.domain().is_some() => out.extend(self.columns_of_domain(&over)?),
-                    Object::Type(of) | Object::Attribute(of, _) => self.first_column_of(&of).map_or(Ok(()), |found| Err(refused(found)))?,
+                    Object::Type(over) if named == ty.oid && over.domain().is_some() => {
+                        out.extend(self.columns_of_domain(&over)?)
+                    }
+                    Object::Type(of) | Object::Attribute(of, _) => {
+                        self.first_column_of(&of).map_or(Ok(()), |found| Err(refused(found)))?
+                    }
                     Object::Table(_) | Object::Routine(_) | Object::View(..) => {}
                 }
             }
@@ -201,16 +249,25 @@ impl DdlContext {
         let mut out = Vec::new();
         for other in self.state.types_mentioning(named) {
             match &other.kind {
-                UserTypeKind::Domain(domain) if is_it(domain.base) => out.push(Object::Type(Arc::clone(other))),
+                UserTypeKind::Domain(domain) if is_it(domain.base) => {
+                    out.push(Object::Type(Arc::clone(other)))
+                }
                 UserTypeKind::Composite(of) => {
-                    let parts = of.definition().visible().filter(|(_, attribute)| is_it(attribute.ty));
+                    let parts =
+                        of.definition().visible().filter(|(_, attribute)| is_it(attribute.ty));
                     out.extend(parts.map(|(at, _)| Object::Attribute(Arc::clone(other), at)));
                 }
-                UserTypeKind::Range(of) if is_it(of.definition().element) => out.push(Object::Type(Arc::clone(other))),
-                UserTypeKind::Domain(_) | UserTypeKind::Enum(_) | UserTypeKind::Range(_) | UserTypeKind::Multirange(_) => {}
+                UserTypeKind::Range(of) if is_it(of.definition().element) => {
+                    out.push(Object::Type(Arc::clone(other)))
+                }
+                UserTypeKind::Domain(_)
+                | UserTypeKind::Enum(_)
+                | UserTypeKind::Range(_)
+                | UserTypeKind::Multirange(_) => {}
             }
         }
-        for table in self.state.tables_mentioning(named).filter(|table| !gone.contains(&table.oid)) {
+        for table in self.state.tables_mentioning(named).filter(|table| !gone.contains(&table.oid))
+        {
             if table.of_type == Some(named) {
                 out.push(Object::Table(Arc::clone(table)));
                 continue;
@@ -218,11 +275,20 @@ impl DdlContext {
             let columns = table.visible_columns().filter(|column| is_it(column.ty));
             out.extend(columns.map(|column| Object::Column(Arc::clone(table), column.attnum)));
         }
-        let views = self.state.views_mentioning(named).filter(|view| !gone.contains(&view.oid) && uses(&view.query.text, named));
-        out.extend(views.map(|view| Object::View(Arc::clone(view), describe_relation(self, view.oid))));
+        let views = self
+            .state
+            .views_mentioning(named)
+            .filter(|view| !gone.contains(&view.oid) && uses(&view.query.text, named));
+        out.extend(
+            views.map(|view| Object::View(Arc::clone(view), describe_relation(self, view.oid))),
+        );
         let names_it = |ty: &RoutineType| matches!(ty, RoutineType::Value(ty) if is_it(*ty));
-        for routine in self.state.routines_mentioning(named).filter(|routine| constructed(routine).is_none()) {
-            if names_it(&routine.result) || routine.arguments.iter().any(|argument| names_it(&argument.ty)) {
+        for routine in
+            self.state.routines_mentioning(named).filter(|routine| constructed(routine).is_none())
+        {
+            if names_it(&routine.result)
+                || routine.arguments.iter().any(|argument| names_it(&argument.ty))
+            {
                 out.push(Object::Routine(Arc::clone(routine)));
             }
         }
@@ -248,7 +314,10 @@ impl Dependents {
 
     /// What hangs on what.
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.found.iter().map(|(object, on)| format!("{} depends on {on}", object.described())).collect()
+        self.found
+            .iter()
+            .map(|(object, on)| format!("{} depends on {on}", object.described()))
+            .collect()
     }
 
     /// As notices name them.
@@ -270,10 +339,11 @@ impl Dependents {
                 Object::View(view, _) => first.push(drop_view_change(&around.state, view.oid)),
                 Object::Table(table) => last.push(Change::DropTable(table.oid)),
                 Object::Column(of, attnum) => {
-                    let at = tables.iter().position(|table| table.oid == of.oid).unwrap_or_else(|| {
-                        tables.push(Table::clone(of));
-                        tables.len() - 1
-                    });
+                    let at =
+                        tables.iter().position(|table| table.oid == of.oid).unwrap_or_else(|| {
+                            tables.push(Table::clone(of));
+                            tables.len() - 1
+                        });
                     first.extend(drop_plain_column(&mut tables[at], *attnum, around)?);
                 }
                 Object::Attribute(of, place) => {
@@ -290,7 +360,12 @@ impl Dependents {
             }
         }
         let tables = tables.into_iter().map(Change::AlterTable);
-        Ok(first.into_iter().chain(tables).chain(types.into_iter().map(Change::AlterType)).chain(last).collect())
+        Ok(first
+            .into_iter()
+            .chain(tables)
+            .chain(types.into_iter().map(Change::AlterType))
+            .chain(last)
+            .collect())
     }
 }
 
@@ -298,12 +373,19 @@ impl Dependents {
 pub(crate) fn dropped_with(around: &DdlContext, ty: &UserType) -> Vec<Change> {
     let Some(multirange) = multirange_of(around, ty) else { return Vec::new() };
 
-    let constructors = around.state.routines_mentioning(ty.oid).filter(|routine| constructed(routine) == Some(ty.oid));
-    constructors.map(|routine| Change::DropRoutine(routine.oid)).chain([Change::DropType(multirange.oid)]).collect()
+    let constructors = around
+        .state
+        .routines_mentioning(ty.oid)
+        .filter(|routine| constructed(routine) == Some(ty.oid));
+    constructors
+        .map(|routine| Change::DropRoutine(routine.oid))
+        .chain([Change::DropType(multirange.oid)])
+        .collect()
 }
 
 /// What drops the casts from and to a type.
 pub(crate) fn casts_of_type(around: &DdlContext, ty: Oid) -> impl Iterator<Item = Change> {
-    let is_of = move |cast: &&Arc<Cast>| [cast.from, cast.to].iter().any(|side| side.element().oid() == ty);
+    let is_of =
+        move |cast: &&Arc<Cast>| [cast.from, cast.to].iter().any(|side| side.element().oid() == ty);
     around.state.casts().filter(is_of).map(|cast| Change::DropCast(cast.oid))
 }

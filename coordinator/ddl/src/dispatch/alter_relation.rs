@@ -1,5 +1,7 @@
-//! ALTER TABLE and its like for views, indexes, sequences and materialized views: which actions a relation has, and in which order they are carried out. What an
-//! action does to a table is in [`crate::table::alter_table`], and where tables inherit from each other in [`crate::table::alter_children`].
+//! ALTER TABLE and its like for views, indexes, sequences and materialized views: which actions a
+//! relation has, and in which order they are carried out. What an action does to a table is in
+//! [`crate::table::alter_table`], and where tables inherit from each other in
+//! [`crate::table::alter_children`].
 
 use std::sync::Arc;
 
@@ -31,14 +33,21 @@ use crate::table::{alter_children, repartition};
 use crate::user_type::domains;
 use crate::view::views;
 
-pub(super) async fn execute(session: &mut SessionState, alter: &AlterTable) -> Result<StatementResult, Report> {
+pub(super) async fn execute(
+    session: &mut SessionState,
+    alter: &AlterTable,
+) -> Result<StatementResult, Report> {
     if let Some(domain) = domain_name(&alter.name) {
         return domains::alter(session, &domain, &alter.actions).await;
     }
     let (kind, if_exists, name) = (alter.kind, alter.if_exists, &alter.name);
     match alter.actions.as_slice() {
-        [TableAction::Rename(to)] => rename::execute(session, kind, if_exists, name, &rename::To::Name(folded(to))).await?,
-        [TableAction::SetSchema(to)] => rename::execute(session, kind, if_exists, name, &rename::To::Schema(folded(to))).await?,
+        [TableAction::Rename(to)] => {
+            rename::execute(session, kind, if_exists, name, &rename::To::Name(folded(to))).await?
+        }
+        [TableAction::SetSchema(to)] => {
+            rename::execute(session, kind, if_exists, name, &rename::To::Schema(folded(to))).await?
+        }
         [TableAction::OwnerTo(to)] => {
             let object = OwnedObject::Relation { kind, if_exists, name: name.clone() };
             roles::work_through(session, 0, |work, _| owners::change(work, &object, to)).await?;
@@ -51,11 +60,15 @@ pub(super) async fn execute(session: &mut SessionState, alter: &AlterTable) -> R
 /// Whether the statement only makes rows or index entries again, and can do so while others write.
 pub(super) fn is_online(session: &SessionState, alter: &AlterTable) -> bool {
     let around = DdlContext::of(session);
-    let is_shared = |table: Arc<Table>| !is_temporary(&around.state, &table) && require_protocol(&around.state).is_ok();
+    let is_shared = |table: Arc<Table>| {
+        !is_temporary(&around.state, &table) && require_protocol(&around.state).is_ok()
+    };
     let is_shared = around.table(&alter.name).ok().flatten().map(is_shared);
     match (alter.actions.as_slice(), is_shared) {
         ([TableAction::PartitionBy { .. }], Some(is_shared)) => is_shared,
-        ([TableAction::Options(options)], Some(is_shared)) => is_shared && repartition::moves_rows(options),
+        ([TableAction::Options(options)], Some(is_shared)) => {
+            is_shared && repartition::moves_rows(options)
+        }
         ([TableAction::Options(options)], None) => placement::changes_entries(options),
         _ => false,
     }
@@ -65,9 +78,15 @@ pub(super) fn is_online(session: &SessionState, alter: &AlterTable) -> bool {
 async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Report> {
     let (around, name) = (DdlContext::of(session), &alter.name);
     let bare = split_name(name)?.1;
-    let must_be = |kinds: &[ObjectKind]| if kinds.contains(&alter.kind) { Ok(()) } else { Err(wrong_kind(name, alter.kind)) };
+    let must_be = |kinds: &[ObjectKind]| {
+        if kinds.contains(&alter.kind) { Ok(()) } else { Err(wrong_kind(name, alter.kind)) }
+    };
     if let Some(table) = around.table(name)? {
-        must_be(if table.materialized.is_some() { &[ObjectKind::Table, ObjectKind::MaterializedView] } else { &[ObjectKind::Table] })?;
+        must_be(if table.materialized.is_some() {
+            &[ObjectKind::Table, ObjectKind::MaterializedView]
+        } else {
+            &[ObjectKind::Table]
+        })?;
         return of_table(session, alter, &table).await;
     }
     if around.view(name)?.is_some() {
@@ -88,9 +107,14 @@ async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Re
             other => Err(unsupported_action(other, &bare, "sequences")),
         });
     }
-    if let Some(ty) = around.user_type(name)?.filter(|ty| ty.rows().is_some() && around.state.user_type(ty.oid).is_some()) {
+    if let Some(ty) = around
+        .user_type(name)?
+        .filter(|ty| ty.rows().is_some() && around.state.user_type(ty.oid).is_some())
+    {
         let message = format!("\"{}\" is a composite type", ty.name);
-        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("Use ALTER TYPE instead."));
+        return Err(
+            Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("Use ALTER TYPE instead.")
+        );
     }
     if !alter.if_exists {
         return Err(around.missing(name));
@@ -99,18 +123,33 @@ async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Re
     Ok(())
 }
 
-async fn of_index(session: &mut SessionState, alter: &AlterTable, bare: &str) -> Result<(), Report> {
+async fn of_index(
+    session: &mut SessionState,
+    alter: &AlterTable,
+    bare: &str,
+) -> Result<(), Report> {
     for action in &alter.actions {
         let around = DdlContext::of(session);
         match action {
-            TableAction::AttachPartition { partition, bound: None } => partition_indexes::attach(&around, &alter.name, partition)?,
-            TableAction::Options(_) | TableAction::Storage { .. } => ignored_options::check_index(bare, action)?,
+            TableAction::AttachPartition { partition, bound: None } => {
+                partition_indexes::attach(&around, &alter.name, partition)?
+            }
+            TableAction::Options(_) | TableAction::Storage { .. } => {
+                ignored_options::check_index(bare, action)?
+            }
             other => return Err(unsupported_action(other, bare, "indexes")),
         }
         let TableAction::Options(options) = action else { continue };
-        let gone = || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" has no partitions of its own"));
+        let gone = || {
+            Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{bare}\" has no partitions of its own"),
+            )
+        };
         if placement::changes_entries(options) {
-            let index = around.index(&alter.name)?.ok_or_else(|| gone().with_detail("The table's rows are stored by this key."))?;
+            let index = around
+                .index(&alter.name)?
+                .ok_or_else(|| gone().with_detail("The table's rows are stored by this key."))?;
             Box::pin(placement::change(session, &index, options)).await?;
         } else if options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str())) {
             let found = around.index(&alter.name)?.ok_or_else(gone)?;
@@ -122,17 +161,27 @@ async fn of_index(session: &mut SessionState, alter: &AlterTable, bare: &str) ->
     Ok(())
 }
 
-async fn of_table(session: &mut SessionState, alter: &AlterTable, table: &Arc<Table>) -> Result<(), Report> {
+async fn of_table(
+    session: &mut SessionState,
+    alter: &AlterTable,
+    table: &Arc<Table>,
+) -> Result<(), Report> {
     let mut actions: Vec<&TableAction> = alter.actions.iter().collect();
     actions.sort_by_key(|action| pass(action));
     for action in &actions {
         refuse_by_kind(table, action)?;
     }
-    let renames = |action: &&TableAction| matches!(renamed(action), Some(AlterTableOperation::RenameColumn { .. }));
+    let renames = |action: &&TableAction| {
+        matches!(renamed(action), Some(AlterTableOperation::RenameColumn { .. }))
+    };
     if !actions.iter().all(renames) {
         refuse_pending(session, table, "ALTER TABLE")?;
     }
-    let mode = if session.schema_changes.is_some() { LockMode::AccessExclusive } else { LockMode::ShareUpdateExclusive };
+    let mode = if session.schema_changes.is_some() {
+        LockMode::AccessExclusive
+    } else {
+        LockMode::ShareUpdateExclusive
+    };
     let oid = table.oid;
     let table = locked_as(session, oid, mode).await?;
     for action in actions {
@@ -152,11 +201,16 @@ fn renamed(action: &TableAction) -> Option<&AlterTableOperation> {
     if let TableAction::Plain(operation) = action { Some(operation) } else { None }
 }
 
-/// Materialized views have what is said of their storage; the columns of a table that CREATE TABLE … OF made are its type's.
+/// Materialized views have what is said of their storage; the columns of a table that CREATE TABLE
+/// … OF made are its type's.
 fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
     let is_kept = match action {
-        TableAction::Plain(operation) => matches!(operation.as_ref(), AlterTableOperation::RenameColumn { .. }),
-        TableAction::Storage { words, .. } => !matches!(*words, "SET LOGGED" | "SET UNLOGGED" | "SET WITHOUT OIDS"),
+        TableAction::Plain(operation) => {
+            matches!(operation.as_ref(), AlterTableOperation::RenameColumn { .. })
+        }
+        TableAction::Storage { words, .. } => {
+            !matches!(*words, "SET LOGGED" | "SET UNLOGGED" | "SET WITHOUT OIDS")
+        }
         TableAction::OwnerTo(_) | TableAction::Options(_) | TableAction::PartitionBy { .. } => true,
         _ => false,
     };
@@ -177,12 +231,15 @@ fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
         _ => return Ok(()),
     };
     match table.of_type {
-        Some(_) => Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot {what} typed table"))),
+        Some(_) => {
+            Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot {what} typed table")))
+        }
         None => Ok(()),
     }
 }
 
-/// When an action's turn is among those of its statement, as in PostgreSQL: what goes goes before what comes, and what is new may refer to what has changed.
+/// When an action's turn is among those of its statement, as in PostgreSQL: what goes goes before
+/// what comes, and what is new may refer to what has changed.
 fn pass(action: &TableAction) -> u8 {
     match action {
         TableAction::DropIdentity { .. } | TableAction::DropExpression { .. } => 0,
@@ -191,11 +248,19 @@ fn pass(action: &TableAction) -> u8 {
         TableAction::Plain(operation) => match operation.as_ref() {
             AlterTableOperation::DropColumn { .. }
             | AlterTableOperation::DropConstraint { .. }
-            | AlterTableOperation::AlterColumn { op: AlterColumnOperation::DropDefault | AlterColumnOperation::DropNotNull, .. } => 0,
+            | AlterTableOperation::AlterColumn {
+                op: AlterColumnOperation::DropDefault | AlterColumnOperation::DropNotNull,
+                ..
+            } => 0,
             AlterTableOperation::AddColumn { .. } => 2,
             AlterTableOperation::AlterColumn { op: AlterColumnOperation::SetNotNull, .. } => 3,
-            AlterTableOperation::AddConstraint { constraint: TableConstraint::PrimaryKey(_) | TableConstraint::Unique(_), .. } => 4,
-            AlterTableOperation::AddConstraint { .. } | AlterTableOperation::AlterColumn { .. } => 5,
+            AlterTableOperation::AddConstraint {
+                constraint: TableConstraint::PrimaryKey(_) | TableConstraint::Unique(_),
+                ..
+            } => 4,
+            AlterTableOperation::AddConstraint { .. } | AlterTableOperation::AlterColumn { .. } => {
+                5
+            }
             _ => 6,
         },
         _ => 6,

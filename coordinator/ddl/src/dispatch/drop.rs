@@ -20,7 +20,9 @@ use crate::change::transaction::refuse_pending;
 use crate::database::drop_schema;
 use crate::database::schemas::create_schema;
 use crate::dependency::key_dependents::{cascade_to_foreign_keys, referencing_keys};
-use crate::dependency::relation_dependents::{add_partitions, defaults_using, drop_dependents, heirs};
+use crate::dependency::relation_dependents::{
+    add_partitions, defaults_using, drop_dependents, heirs,
+};
 use crate::index::partition_indexes;
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
@@ -30,9 +32,14 @@ use crate::lookup::type_names::missing_type;
 use crate::sequence;
 use crate::user_type::type_statements;
 
-pub(super) async fn execute(session: &mut SessionState, tree: &Statement) -> Result<StatementResult, Report> {
+pub(super) async fn execute(
+    session: &mut SessionState,
+    tree: &Statement,
+) -> Result<StatementResult, Report> {
     match tree {
-        Statement::CreateSchema { schema_name, if_not_exists, .. } => create_schema(session, schema_name, *if_not_exists).await,
+        Statement::CreateSchema { schema_name, if_not_exists, .. } => {
+            create_schema(session, schema_name, *if_not_exists).await
+        }
         Statement::Drop { object_type, if_exists, names, cascade, .. } => {
             let verb = match object_type {
                 ObjectType::Table => "DROP TABLE",
@@ -51,26 +58,61 @@ pub(super) async fn execute(session: &mut SessionState, tree: &Statement) -> Res
                 let mut gone = Vec::new();
                 for name in names {
                     match object_type {
-                        ObjectType::Type => drop_type(&around, name, (*if_exists, *cascade), None, session, &mut changes)?,
-                        ObjectType::Sequence => sequence(&around, name, *if_exists, *cascade, session, &mut changes)?,
-                        ObjectType::Table => gone.extend(found_table(&around, name, false, *if_exists, session)?),
-                        ObjectType::MaterializedView => gone.extend(found_table(&around, name, true, *if_exists, session)?),
-                        ObjectType::View => gone.extend(found_view(&around, name, *if_exists, session)?),
+                        ObjectType::Type => drop_type(
+                            &around,
+                            name,
+                            (*if_exists, *cascade),
+                            None,
+                            session,
+                            &mut changes,
+                        )?,
+                        ObjectType::Sequence => {
+                            sequence(&around, name, *if_exists, *cascade, session, &mut changes)?
+                        }
+                        ObjectType::Table => {
+                            gone.extend(found_table(&around, name, false, *if_exists, session)?)
+                        }
+                        ObjectType::MaterializedView => {
+                            gone.extend(found_table(&around, name, true, *if_exists, session)?)
+                        }
+                        ObjectType::View => {
+                            gone.extend(found_view(&around, name, *if_exists, session)?)
+                        }
                         ObjectType::Collation => match around.drop_collation(name, *cascade)? {
                             Some(change) => changes.push(change),
-                            None if *if_exists => session.notices.push(skipped_object("collation", &plain_name(name))),
+                            None if *if_exists => {
+                                session.notices.push(skipped_object("collation", &plain_name(name)))
+                            }
                             None => {
-                                let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", plain_name(name));
+                                let message = format!(
+                                    "collation \"{}\" for encoding \"UTF8\" does not exist",
+                                    plain_name(name)
+                                );
                                 return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
                             }
                         },
-                        ObjectType::Index => drop_index(&around, name, (*if_exists, *cascade), session, &mut changes)?,
-                        _ => drop_schema::drop_schema(&around, name, *if_exists, *cascade, session, &mut changes)?,
+                        ObjectType::Index => drop_index(
+                            &around,
+                            name,
+                            (*if_exists, *cascade),
+                            session,
+                            &mut changes,
+                        )?,
+                        _ => drop_schema::drop_schema(
+                            &around,
+                            name,
+                            *if_exists,
+                            *cascade,
+                            session,
+                            &mut changes,
+                        )?,
                     }
                 }
                 add_partitions(&around, &mut gone);
                 let heirs = heirs(&around, &gone);
-                if !are_locked(session, &around, &gone).await? || !are_locked(session, &around, &heirs).await? {
+                if !are_locked(session, &around, &gone).await?
+                    || !are_locked(session, &around, &heirs).await?
+                {
                     continue;
                 }
                 drop_dependents(&around, session, (&gone, &heirs), *cascade, &mut changes)?;
@@ -81,7 +123,9 @@ pub(super) async fn execute(session: &mut SessionState, tree: &Statement) -> Res
                     _ => Change::DropTable(*oid),
                 }));
                 changes.extend(partitioned_tables(&around.state, &gone)?);
-                if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+                if changes.is_empty()
+                    || propose(session, around.state.version(), &changes).await?.is_some()
+                {
                     return Ok(StatementResult::Command(verb.into()));
                 }
             }
@@ -92,21 +136,36 @@ pub(super) async fn execute(session: &mut SessionState, tree: &Statement) -> Res
     }
 }
 
-/// The tables that lose partitions and stay: a snapshot from before has the partitions' rows in them ([`query::access::table_tree`]).
+/// The tables that lose partitions and stay: a snapshot from before has the partitions' rows in
+/// them ([`query::access::table_tree`]).
 fn partitioned_tables(state: &CatalogState, gone: &[Oid]) -> Result<Vec<Change>, Report> {
-    let of_partition = |oid: &Oid| state.table(*oid).filter(|table| table.partition_bound.is_some())?.parents.first().copied();
-    let whole: BTreeSet<Oid> = gone.iter().filter_map(of_partition).filter(|whole| !gone.contains(whole)).collect();
+    let of_partition = |oid: &Oid| {
+        state.table(*oid).filter(|table| table.partition_bound.is_some())?.parents.first().copied()
+    };
+    let whole: BTreeSet<Oid> =
+        gone.iter().filter_map(of_partition).filter(|whole| !gone.contains(whole)).collect();
     let tables = whole.into_iter().filter_map(|whole| state.table(whole));
     tables.map(|table| with_next_epochs(state, &table).map(Change::PutPartitionMap)).collect()
 }
 
-async fn drop_domain(session: &mut SessionState, drop: &DropDomain) -> Result<StatementResult, Report> {
+async fn drop_domain(
+    session: &mut SessionState,
+    drop: &DropDomain,
+) -> Result<StatementResult, Report> {
     let cascade = matches!(drop.drop_behavior, Some(DropBehavior::Cascade));
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let mut changes = Vec::new();
-        drop_type(&around, &drop.name, (drop.if_exists, cascade), Some("domain"), session, &mut changes)?;
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+        drop_type(
+            &around,
+            &drop.name,
+            (drop.if_exists, cascade),
+            Some("domain"),
+            session,
+            &mut changes,
+        )?;
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        {
             return Ok(StatementResult::Command("DROP DOMAIN".into()));
         }
     }
@@ -114,7 +173,11 @@ async fn drop_domain(session: &mut SessionState, drop: &DropDomain) -> Result<St
 }
 
 /// Locks the tables that go; `false` when they have changed before they were locked.
-async fn are_locked(session: &mut SessionState, around: &DdlContext, gone: &[Oid]) -> Result<bool, Report> {
+async fn are_locked(
+    session: &mut SessionState,
+    around: &DdlContext,
+    gone: &[Oid],
+) -> Result<bool, Report> {
     for table in gone.iter().filter_map(|oid| around.state.table(*oid)) {
         refuse_pending(session, &table, "DROP TABLE")?;
         if !session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table)) {
@@ -135,14 +198,17 @@ fn used_rows(
     cascade: bool,
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
-    for (relation, ty) in gone.iter().filter_map(|oid| Some((oid, around.state.user_types().of_relation(*oid)?))) {
+    for (relation, ty) in
+        gone.iter().filter_map(|oid| Some((oid, around.state.user_types().of_relation(*oid)?)))
+    {
         let used = around.dependents(ty, gone);
         if used.is_empty() {
             continue;
         }
         if !cascade {
             let kind = if around.state.view(*relation).is_some() { "view" } else { "table" };
-            let message = format!("cannot drop {kind} {} because other objects depend on it", ty.name);
+            let message =
+                format!("cannot drop {kind} {} because other objects depend on it", ty.name);
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_detail(used.lines().join("\n"))
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
@@ -175,8 +241,15 @@ fn used_sequences(
         return Ok(());
     }
     if !cascade {
-        let what = if let [only] = gone { describe_relation(around, *only) } else { "desired object(s)".to_owned() };
-        let message = format!("cannot drop {what} because other objects depend on {}", if gone.len() == 1 { "it" } else { "them" });
+        let what = if let [only] = gone {
+            describe_relation(around, *only)
+        } else {
+            "desired object(s)".to_owned()
+        };
+        let message = format!(
+            "cannot drop {what} because other objects depend on {}",
+            if gone.len() == 1 { "it" } else { "them" }
+        );
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(lines.join("\n"))
             .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
@@ -196,13 +269,19 @@ fn drop_type(
 ) -> Result<(), Report> {
     match around.user_type(name)? {
         Some(ty) if kind.is_some() && ty.domain().is_none() => {
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a domain", plain_name(name))));
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is not a domain", plain_name(name)),
+            ));
         }
         Some(ty) => changes.extend(type_statements::drop_type(around, session, &ty, cascade)?),
         None if if_exists => session.notices.push(skipped_object("type", &plain_name(name))),
         None => {
             let own = built_in_objects::own_type(name).and_then(SqlType::from_oid);
-            return Err(own.map_or_else(|| missing_type(name), |ty| built_in_objects::required(&format!("type {}", ty.plain_name()))));
+            return Err(own.map_or_else(
+                || missing_type(name),
+                |ty| built_in_objects::required(&format!("type {}", ty.plain_name())),
+            ));
         }
     }
     Ok(())
@@ -236,14 +315,20 @@ fn found_table(
     }
 }
 
-fn found_view(around: &DdlContext, name: &ObjectName, if_exists: bool, session: &mut SessionState) -> Result<Option<Oid>, Report> {
+fn found_view(
+    around: &DdlContext,
+    name: &ObjectName,
+    if_exists: bool,
+    session: &mut SessionState,
+) -> Result<Option<Oid>, Report> {
     match around.view(name)? {
         Some(view) => Ok(Some(view.oid)),
         None => not_found(around, name, ("view", "a"), if_exists, session),
     }
 }
 
-/// What there is in place of the object that was to be dropped: something of another kind, or nothing.
+/// What there is in place of the object that was to be dropped: something of another kind, or
+/// nothing.
 fn not_found(
     around: &DdlContext,
     name: &ObjectName,
@@ -266,16 +351,24 @@ fn not_found(
         None
     };
     if let Some((verb, what)) = other {
-        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not {article} {kind}"))
-            .with_hint(format!("Use DROP {verb} to remove {what}.")));
+        return Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{bare}\" is not {article} {kind}"),
+        )
+        .with_hint(format!("Use DROP {verb} to remove {what}.")));
     }
     let schema = schema.map(|schema| around.settings.schema_meant(&schema).to_owned());
-    if let Some(schema) = schema.filter(|s| around.state.schema_named(s).is_none() && !lookup::schema_exists(s)) {
+    if let Some(schema) =
+        schema.filter(|s| around.state.schema_named(s).is_none() && !lookup::schema_exists(s))
+    {
         if if_exists {
             session.notices.push(skipped_object("schema", &schema));
             return Ok(None);
         }
-        return Err(Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")));
+        return Err(Report::new(
+            SqlState::INVALID_SCHEMA_NAME,
+            format!("schema \"{schema}\" does not exist"),
+        ));
     }
     if if_exists {
         session.notices.push(skipped_object(kind, &bare));
@@ -297,17 +390,29 @@ fn drop_index(
     match around.index(name)? {
         Some(index) => {
             let owner = around.state.table(index.table);
-            let constraint =
-                owner.as_ref().and_then(|t| t.uniques.iter().find(|u| u.enforced_by == catalog::objects::Enforcement::Index(index.oid)));
+            let constraint = owner.as_ref().and_then(|t| {
+                t.uniques
+                    .iter()
+                    .find(|u| u.enforced_by == catalog::objects::Enforcement::Index(index.oid))
+            });
             if let (Some(table), Some(constraint)) = (&owner, constraint) {
-                let message =
-                    format!("cannot drop index {} because constraint {} on table {} requires it", index.name, constraint.name, table.name);
+                let message = format!(
+                    "cannot drop index {} because constraint {} on table {} requires it",
+                    index.name, constraint.name, table.name
+                );
                 return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_hint(format!("You can drop constraint {} on table {} instead.", constraint.name, table.name)));
+                    .with_hint(format!(
+                        "You can drop constraint {} on table {} instead.",
+                        constraint.name, table.name
+                    )));
             }
             if let Some(table) = &owner {
                 partition_indexes::refuse_part(around, table, &index)?;
-                changes.extend(partition_indexes::parts(around, table, &index).into_iter().map(Change::DropIndex));
+                changes.extend(
+                    partition_indexes::parts(around, table, &index)
+                        .into_iter()
+                        .map(Change::DropIndex),
+                );
                 let what = format!("index {}", index.name);
                 let keys = referencing_keys(around, table, &what, |_, key| key.unique == index.oid);
                 changes.extend(cascade_to_foreign_keys(around, session, &what, &keys, cascade)?);
@@ -317,13 +422,23 @@ fn drop_index(
         None => {
             if let Some((table, _)) = key_constraint(around, name)? {
                 let index = split_name(name)?.1;
-                let message = format!("cannot drop index {index} because constraint {index} on table {} requires it", table.name);
+                let message = format!(
+                    "cannot drop index {index} because constraint {index} on table {} requires it",
+                    table.name
+                );
                 return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_hint(format!("You can drop constraint {index} on table {} instead.", table.name)));
+                    .with_hint(format!(
+                        "You can drop constraint {index} on table {} instead.",
+                        table.name
+                    )));
             }
-            not_found(around, name, ("index", "an"), if_exists, session).map_err(|error| match error.sqlstate {
-                SqlState::UNDEFINED_TABLE => Report { sqlstate: SqlState::UNDEFINED_OBJECT, ..error },
-                _ => error,
+            not_found(around, name, ("index", "an"), if_exists, session).map_err(|error| {
+                match error.sqlstate {
+                    SqlState::UNDEFINED_TABLE => {
+                        Report { sqlstate: SqlState::UNDEFINED_OBJECT, ..error }
+                    }
+                    _ => error,
+                }
             })?;
         }
     }

@@ -40,7 +40,8 @@ pub(super) async fn execute(
             session.notices.push(skipped_relation(name));
             return Ok(());
         };
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        {
             return Ok(());
         }
     }
@@ -48,10 +49,17 @@ pub(super) async fn execute(
 }
 
 /// The changes of a relation; `None` when there is none of the name.
-fn relation(around: &DdlContext, kind: ObjectKind, name: &ObjectName, to: &To) -> Result<Option<Vec<Change>>, Report> {
+fn relation(
+    around: &DdlContext,
+    kind: ObjectKind,
+    name: &ObjectName,
+    to: &To,
+) -> Result<Option<Vec<Change>>, Report> {
     // PostgreSQL lets ALTER INDEX give a new name to anything.
     let renames = kind == ObjectKind::Index && matches!(to, To::Name(_));
-    let must_be = |kinds: &[ObjectKind]| if renames || kinds.contains(&kind) { Ok(()) } else { Err(wrong_kind(name, kind)) };
+    let must_be = |kinds: &[ObjectKind]| {
+        if renames || kinds.contains(&kind) { Ok(()) } else { Err(wrong_kind(name, kind)) }
+    };
     if let Some(sequence) = around.sequence(name)? {
         must_be(&[ObjectKind::Sequence, ObjectKind::Table])?;
         return Ok(Some(sequence_changes(around, &sequence, to)?));
@@ -68,24 +76,38 @@ fn relation(around: &DdlContext, kind: ObjectKind, name: &ObjectName, to: &To) -
         };
     }
     if let Some(table) = around.table(name)? {
-        must_be(if table.materialized.is_some() { &[ObjectKind::Table, ObjectKind::MaterializedView] } else { &[ObjectKind::Table] })?;
+        must_be(if table.materialized.is_some() {
+            &[ObjectKind::Table, ObjectKind::MaterializedView]
+        } else {
+            &[ObjectKind::Table]
+        })?;
         return Ok(Some(table_changes(around, &table, to)?));
     }
     match key_constraint(around, name)? {
-        Some((table, oid)) if kind == ObjectKind::Index => Ok(Some(key_changes(around, &table, oid, to)?)),
+        Some((table, oid)) if kind == ObjectKind::Index => {
+            Ok(Some(key_changes(around, &table, oid, to)?))
+        }
         Some(_) => Err(wrong_kind(name, kind)),
         None => Ok(None),
     }
 }
 
 /// A schema that something moves to, in which its name must be free.
-fn target_schema(around: &DdlContext, schema: &str, name: &str, from: Oid) -> Result<Option<Oid>, Report> {
-    let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"));
+fn target_schema(
+    around: &DdlContext,
+    schema: &str,
+    name: &str,
+    from: Oid,
+) -> Result<Option<Oid>, Report> {
+    let missing = || {
+        Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
+    };
     let found = around.state.schema_named(schema).ok_or_else(missing)?.oid;
     if found == from {
         return Ok(None);
     }
-    let is_temporary = |oid: Oid| around.state.schema(oid).is_some_and(|schema| schema.owner.is_some());
+    let is_temporary =
+        |oid: Oid| around.state.schema(oid).is_some_and(|schema| schema.owner.is_some());
     if is_temporary(found) || is_temporary(from) {
         let message = "cannot move objects into or out of temporary schemas";
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -97,7 +119,10 @@ fn target_schema(around: &DdlContext, schema: &str, name: &str, from: Oid) -> Re
             Some(_) => ("relation", SqlState::DUPLICATE_TABLE),
             None => ("type", SqlState::DUPLICATE_OBJECT),
         };
-        return Err(Report::new(code, format!("{what} \"{name}\" already exists in schema \"{schema}\"")));
+        return Err(Report::new(
+            code,
+            format!("{what} \"{name}\" already exists in schema \"{schema}\""),
+        ));
     }
     Ok(Some(found))
 }
@@ -107,10 +132,17 @@ fn refuse_taken_there(around: &DdlContext, schema: Oid, name: &str) -> Result<()
         return Ok(());
     }
     let schema = around.state.schema(schema).map(|schema| schema.name.clone()).unwrap_or_default();
-    Err(Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists in schema \"{schema}\"")))
+    Err(Report::new(
+        SqlState::DUPLICATE_TABLE,
+        format!("relation \"{name}\" already exists in schema \"{schema}\""),
+    ))
 }
 
-fn sequence_changes(around: &DdlContext, sequence: &Sequence, to: &To) -> Result<Vec<Change>, Report> {
+fn sequence_changes(
+    around: &DdlContext,
+    sequence: &Sequence,
+    to: &To,
+) -> Result<Vec<Change>, Report> {
     let mut changed = sequence.clone();
     match to {
         To::Name(name) => {
@@ -119,9 +151,19 @@ fn sequence_changes(around: &DdlContext, sequence: &Sequence, to: &To) -> Result
         }
         To::Schema(schema) => {
             if sequence.owner.is_some() {
-                let table = sequence.owner.and_then(|o| around.state.table(o.table)).map(|t| t.name.clone()).unwrap_or_default();
-                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot move an owned sequence into another schema")
-                    .with_detail(format!("Sequence \"{}\" is linked to table \"{table}\".", sequence.name)));
+                let table = sequence
+                    .owner
+                    .and_then(|o| around.state.table(o.table))
+                    .map(|t| t.name.clone())
+                    .unwrap_or_default();
+                return Err(Report::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot move an owned sequence into another schema",
+                )
+                .with_detail(format!(
+                    "Sequence \"{}\" is linked to table \"{table}\".",
+                    sequence.name
+                )));
             }
             match target_schema(around, schema, &sequence.name, sequence.schema)? {
                 Some(schema) => changed.schema = schema,
@@ -163,7 +205,12 @@ fn index_changes(around: &DdlContext, index: &Index, to: &To) -> Result<Vec<Chan
     Ok(changes)
 }
 
-fn key_changes(around: &DdlContext, table: &Table, constraint: Oid, to: &To) -> Result<Vec<Change>, Report> {
+fn key_changes(
+    around: &DdlContext,
+    table: &Table,
+    constraint: Oid,
+    to: &To,
+) -> Result<Vec<Change>, Report> {
     let To::Name(name) = to else { return Ok(Vec::new()) };
     refuse_taken_name(around, table.schema, name)?;
     let mut table = table.clone();
@@ -173,7 +220,8 @@ fn key_changes(around: &DdlContext, table: &Table, constraint: Oid, to: &To) -> 
     Ok(vec![Change::AlterTable(table)])
 }
 
-/// A table takes its indexes and sequences along to another schema. Who has planned to write it by its old name plans again.
+/// A table takes its indexes and sequences along to another schema. Who has planned to write it by
+/// its old name plans again.
 fn table_changes(around: &DdlContext, table: &Table, to: &To) -> Result<Vec<Change>, Report> {
     let mut changed = table.clone();
     let epochs = Change::PutPartitionMap(with_next_epochs(&around.state, table)?);
@@ -188,12 +236,26 @@ fn table_changes(around: &DdlContext, table: &Table, to: &To) -> Result<Vec<Chan
             None => return Ok(Vec::new()),
         },
     };
-    let (indexes, sequences) = (around.state.indexes_of(table), around.state.sequences_of(table.oid));
-    let names = table.uniques.iter().map(|unique| &unique.name).chain(indexes.map(|index| &index.name));
-    names.chain(sequences.map(|sequence| &sequence.name)).try_for_each(|name| refuse_taken_there(around, schema, name))?;
+    let (indexes, sequences) =
+        (around.state.indexes_of(table), around.state.sequences_of(table.oid));
+    let names =
+        table.uniques.iter().map(|unique| &unique.name).chain(indexes.map(|index| &index.name));
+    names
+        .chain(sequences.map(|sequence| &sequence.name))
+        .try_for_each(|name| refuse_taken_there(around, schema, name))?;
     changed.schema = schema;
     let mut changes = vec![Change::AlterTable(changed), epochs];
-    changes.extend(around.state.indexes_of(table).map(|i| Change::AlterIndex(Index { schema, ..Index::clone(i) })));
-    changes.extend(around.state.sequences_of(table.oid).map(|s| Change::PutSequence(Sequence { schema, ..Sequence::clone(s) })));
+    changes.extend(
+        around
+            .state
+            .indexes_of(table)
+            .map(|i| Change::AlterIndex(Index { schema, ..Index::clone(i) })),
+    );
+    changes.extend(
+        around
+            .state
+            .sequences_of(table.oid)
+            .map(|s| Change::PutSequence(Sequence { schema, ..Sequence::clone(s) })),
+    );
     Ok(changes)
 }

@@ -12,58 +12,107 @@ use crate::expression::stored_expression::{self, stored_text};
 use crate::lookup::context::DdlContext;
 
 /// The text of a default of a column or a domain, once it is known to fit its type.
-pub(crate) fn default_text(expr: &Expr, name: &str, ty: SqlType, around: &DdlContext) -> Result<String, Report> {
+pub(crate) fn default_text(
+    expr: &Expr,
+    name: &str,
+    ty: SqlType,
+    around: &DdlContext,
+) -> Result<String, Report> {
     let names_relation = ty == Scalar::Regclass.into() && matches!(expr, Expr::Value(_));
-    let typed = || Expr::Cast { kind: CastKind::DoubleColon, expr: Box::new(expr.clone()), data_type: DataType::Regclass, format: None };
-    let text = if names_relation { stored_text(&typed(), around)? } else { stored_text(expr, around)? };
+    let typed = || Expr::Cast {
+        kind: CastKind::DoubleColon,
+        expr: Box::new(expr.clone()),
+        data_type: DataType::Regclass,
+        format: None,
+    };
+    let text =
+        if names_relation { stored_text(&typed(), around)? } else { stored_text(expr, around)? };
     if stored_expression::names_columns(expr) {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use column reference in DEFAULT expression"));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use column reference in DEFAULT expression",
+        ));
     }
     let bound = binder::bind_expression(&text, &[], ty, &around.settings).map_err(|e| {
         let report = default_error(e.report(), name, ty);
-        Report { message: report.message.replace("this expression", "DEFAULT expressions"), ..report }
+        Report {
+            message: report.message.replace("this expression", "DEFAULT expressions"),
+            ..report
+        }
     })?;
     refuse_subquery(&bound.expr, "DEFAULT expression")?;
-    let meaning = |text: &str, settings: &SessionSettings| binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
+    let meaning = |text: &str, settings: &SessionSettings| {
+        binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr)
+    };
     pinned_text(&text, &around.settings, meaning)
 }
 
-/// The default of a column; `None` for NULL, which is the same as none unless a domain or a cast to the column's length has a say.
-pub(crate) fn column_default(expr: &Expr, column: &Column, around: &DdlContext) -> Result<Option<String>, Report> {
+/// The default of a column; `None` for NULL, which is the same as none unless a domain or a cast to
+/// the column's length has a say.
+pub(crate) fn column_default(
+    expr: &Expr,
+    column: &Column,
+    around: &DdlContext,
+) -> Result<Option<String>, Report> {
     let text = default_text(expr, &column.name, column.ty, around)?;
     let is_null = matches!(expr, Expr::Value(value) if value.value == sqlparser::ast::Value::Null);
-    Ok((!is_null || column.domain.is_some() || column.ty != column.ty.without_typmod()).then_some(text))
+    Ok((!is_null || column.domain.is_some() || column.ty != column.ty.without_typmod())
+        .then_some(text))
 }
 
 fn refuse_subquery(expr: &datafusion::logical_expr::Expr, place: &str) -> Result<(), Report> {
     match functions::effects::has_subquery(expr) {
-        true => Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {place}"))),
+        true => Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot use subquery in {place}"),
+        )),
         false => Ok(()),
     }
 }
 
-/// Checks the generation expressions of a table's new columns, and brings them into the form that the catalog keeps.
-pub(crate) fn check_generated(columns: &mut [Column], is_new: impl Fn(&Column) -> bool, settings: &SessionSettings) -> Result<(), Report> {
-    let visible: Vec<Column> = columns.iter().filter(|c| !c.dropped && !c.hidden).cloned().collect();
+/// Checks the generation expressions of a table's new columns, and brings them into the form that
+/// the catalog keeps.
+pub(crate) fn check_generated(
+    columns: &mut [Column],
+    is_new: impl Fn(&Column) -> bool,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
+    let visible: Vec<Column> =
+        columns.iter().filter(|c| !c.dropped && !c.hidden).cloned().collect();
     let names: Vec<_> = visible.iter().map(|c| c.named()).collect();
-    for column in columns.iter_mut().filter(|c| !c.dropped && !c.hidden && c.generated == Some(Generated::Stored) && is_new(c)) {
+    for column in columns
+        .iter_mut()
+        .filter(|c| !c.dropped && !c.hidden && c.generated == Some(Generated::Stored) && is_new(c))
+    {
         let text = column.default.as_deref().unwrap_or("NULL");
-        let bound = binder::bind_expression(text, &names, column.ty, settings).map_err(|e| generation_error(e.report(), column))?;
+        let bound = binder::bind_expression(text, &names, column.ty, settings)
+            .map_err(|e| generation_error(e.report(), column))?;
         refuse_subquery(&bound.expr, "column generation expression")?;
         let used = bound.expr.column_refs();
-        let generated =
-            |name: &str| name.parse().ok().and_then(|at: usize| visible.get(at)).filter(|c| c.generated == Some(Generated::Stored));
+        let generated = |name: &str| {
+            name.parse()
+                .ok()
+                .and_then(|at: usize| visible.get(at))
+                .filter(|c| c.generated == Some(Generated::Stored))
+        };
         if let Some(other) = used.iter().find_map(|c| generated(&c.name)) {
-            let message = format!("cannot use generated column \"{}\" in column generation expression", other.name);
+            let message = format!(
+                "cannot use generated column \"{}\" in column generation expression",
+                other.name
+            );
             return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message)
                 .with_detail("A generated column cannot reference another generated column."));
         }
         if !functions::routines::is_immutable(&bound.expr, &settings.routines) {
-            return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
+            return Err(Report::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                "generation expression is not immutable",
+            ));
         }
         let ty = column.ty;
-        let meaning =
-            |text: &str, settings: &SessionSettings| binder::bind_expression(text, &names, ty, settings).ok().map(|bound| bound.expr);
+        let meaning = |text: &str, settings: &SessionSettings| {
+            binder::bind_expression(text, &names, ty, settings).ok().map(|bound| bound.expr)
+        };
         column.default = Some(pinned_text(text, settings, meaning)?);
     }
     Ok(())
@@ -71,14 +120,28 @@ pub(crate) fn check_generated(columns: &mut [Column], is_new: impl Fn(&Column) -
 
 fn generation_error(report: Report, column: &Column) -> Report {
     let mut report = default_error(report, &column.name, column.ty);
-    report.message = report.message.replace("but default expression is of type", "but generation expression is of type");
+    report.message = report
+        .message
+        .replace("but default expression is of type", "but generation expression is of type");
     report
 }
 
 fn default_error(report: Report, column: &str, ty: SqlType) -> Report {
     if report.sqlstate == SqlState::DATATYPE_MISMATCH && report.message.starts_with("column ") {
-        let expression = report.message.rsplit(" is of type ").next().and_then(|m| m.rsplit(' ').next()).unwrap_or("?").to_owned();
-        return Report { message: format!("column \"{column}\" is of type {ty} but default expression is of type {expression}"), ..report };
+        let expression = report
+            .message
+            .rsplit(" is of type ")
+            .next()
+            .and_then(|m| m.rsplit(' ').next())
+            .unwrap_or("?")
+            .to_owned();
+        return Report {
+            message: format!(
+                "column \"{column}\" is of type {ty} but default expression is of type \
+                 {expression}"
+            ),
+            ..report
+        };
     }
     report
 }

@@ -1,4 +1,5 @@
-//! What an index computes of rows: its expressions and its condition, from text to what the catalog keeps.
+//! What an index computes of rows: its expressions and its condition, from text to what the catalog
+//! keeps.
 
 use binder::IndexPart;
 use binder::expr::collation::named_collation;
@@ -27,7 +28,12 @@ pub(crate) fn elements(
     for tree in trees {
         let column = element(tree, table, settings, &shown, is_ordered)?;
         if let Some(method) = method.filter(|_| !is_ordered) {
-            operator_classes::check(method, column.operator_class.as_deref(), column.ty(table), settings.types.extensions())?;
+            operator_classes::check(
+                method,
+                column.operator_class.as_deref(),
+                column.ty(table),
+                settings.types.extensions(),
+            )?;
         }
         shown.extend(index_column_name(table, &column));
         columns.push(column);
@@ -47,7 +53,9 @@ fn element(
     let descending = matches!(options.sort, Some(sqlparser::ast::OrderBySort::Desc));
     let unqualified = unqualified(&tree.column.expr, table);
     let (expression, collation) = match bare(&unqualified) {
-        Expr::Collate { expr, collation } => (bare(expr), Some(named_collation(collation, settings).map_err(|e| e.report())?)),
+        Expr::Collate { expr, collation } => {
+            (bare(expr), Some(named_collation(collation, settings).map_err(|e| e.report())?))
+        }
         other => (other, None),
     };
     let plain = IndexColumn {
@@ -64,17 +72,31 @@ fn element(
     };
     if let Expr::Identifier(ident) = expression {
         let name = schema::names::folded(ident);
-        let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
-        return Ok(IndexColumn { attnum: table.column_named(&name).ok_or_else(missing)?.attnum, ..plain });
+        let missing =
+            || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+        return Ok(IndexColumn {
+            attnum: table.column_named(&name).ok_or_else(missing)?.attnum,
+            ..plain
+        });
     }
-    let mut computation = computation(&expression.to_string(), &table.columns, IndexPart::Expression, settings)?;
+    let mut computation =
+        computation(&expression.to_string(), &table.columns, IndexPart::Expression, settings)?;
     computation.name = free_name(name_of(expression), taken);
     Ok(IndexColumn { expression: Some(computation), ..plain })
 }
 
 /// The condition of a partial index.
-pub(crate) fn predicate(tree: &Expr, table: &Table, settings: &SessionSettings) -> Result<RowComputation, Report> {
-    computation(&unqualified(bare(tree), table).to_string(), &table.columns, IndexPart::Predicate, settings)
+pub(crate) fn predicate(
+    tree: &Expr,
+    table: &Table,
+    settings: &SessionSettings,
+) -> Result<RowComputation, Report> {
+    computation(
+        &unqualified(bare(tree), table).to_string(),
+        &table.columns,
+        IndexPart::Predicate,
+        settings,
+    )
 }
 
 fn bare(expr: &Expr) -> &Expr {
@@ -88,13 +110,30 @@ fn bare_name(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
     schema::names::split_name(name).map(|(_, name)| name)
 }
 
-/// The name of an operator class of btree. None of them changes what an index can do: text is ordered by its bytes in any case.
+/// The name of an operator class of btree. None of them changes what an index can do: text is
+/// ordered by its bytes in any case.
 fn ordering_class(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
     let name = bare_name(name)?;
-    let pattern = ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops", "name_pattern_ops"].contains(&name.as_str());
+    let pattern =
+        ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops", "name_pattern_ops"]
+            .contains(&name.as_str());
     let base = name.strip_suffix("_ops").unwrap_or_default();
-    let known =
-        ["int2", "int4", "int8", "text", "varchar", "bpchar", "name", "bool", "bytea", "uuid", "date", "time", "timetz", "timestamp"];
+    let known = [
+        "int2",
+        "int4",
+        "int8",
+        "text",
+        "varchar",
+        "bpchar",
+        "name",
+        "bool",
+        "bytea",
+        "uuid",
+        "date",
+        "time",
+        "timetz",
+        "timestamp",
+    ];
     let more = [
         "timestamptz",
         "numeric",
@@ -113,18 +152,29 @@ fn ordering_class(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
         "range",
         "char",
     ];
-    if pattern || known.contains(&base) || more.contains(&base) || operator_classes::named("btree", &name).is_some() {
+    if pattern
+        || known.contains(&base)
+        || more.contains(&base)
+        || operator_classes::named("btree", &name).is_some()
+    {
         return Ok(name);
     }
-    Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("operator class \"{name}\" does not exist for access method \"btree\"")))
+    Err(Report::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("operator class \"{name}\" does not exist for access method \"btree\""),
+    ))
 }
 
 /// How PostgreSQL names an index's column that is an expression.
 fn name_of(expr: &Expr) -> String {
     match bare(expr) {
-        Expr::Function(call) => {
-            call.name.0.last().and_then(|part| part.as_ident()).map(schema::names::folded).unwrap_or_else(|| "expr".into())
-        }
+        Expr::Function(call) => call
+            .name
+            .0
+            .last()
+            .and_then(|part| part.as_ident())
+            .map(schema::names::folded)
+            .unwrap_or_else(|| "expr".into()),
         Expr::Identifier(ident) => schema::names::folded(ident),
         Expr::Cast { expr, data_type, .. } => match name_of(expr) {
             name if name == "expr" => type_name(data_type),
@@ -149,15 +199,21 @@ fn free_name(name: String, taken: &[String]) -> String {
 }
 
 /// Binds an expression over the stored row.
-pub(crate) fn computation(text: &str, columns: &[Column], part: IndexPart, settings: &SessionSettings) -> Result<RowComputation, Report> {
+pub(crate) fn computation(
+    text: &str,
+    columns: &[Column],
+    part: IndexPart,
+    settings: &SessionSettings,
+) -> Result<RowComputation, Report> {
     let stored = schema::sync_index::stored_columns(columns);
     let bound = binder::bind_index_part(text, &stored, part, settings).map_err(|e| e.report())?;
     if !is_immutable(&bound.expr, &settings.routines) {
         let message = format!("functions in {} must be marked IMMUTABLE", part.singular());
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    let meaning =
-        |text: &str, settings: &SessionSettings| binder::bind_index_part(text, &stored, part, settings).ok().map(|bound| bound.expr);
+    let meaning = |text: &str, settings: &SessionSettings| {
+        binder::bind_index_part(text, &stored, part, settings).ok().map(|bound| bound.expr)
+    };
     let text = pinned_text(text, settings, meaning)?;
     Ok(RowComputation {
         name: String::new(),
@@ -168,8 +224,13 @@ pub(crate) fn computation(text: &str, columns: &[Column], part: IndexPart, setti
     })
 }
 
-/// The index over other columns at the same places: of other types, or with other names in the texts.
-pub(crate) fn bound_again(index: &Index, columns: &[Column], settings: &SessionSettings) -> Result<Index, Report> {
+/// The index over other columns at the same places: of other types, or with other names in the
+/// texts.
+pub(crate) fn bound_again(
+    index: &Index,
+    columns: &[Column],
+    settings: &SessionSettings,
+) -> Result<Index, Report> {
     let (mut new, reader) = (index.clone(), settings.for_definition());
     for expression in new.columns.iter_mut().filter_map(|column| column.expression.as_mut()) {
         let fresh = computation(&expression.text, columns, IndexPart::Expression, &reader)?;
@@ -184,10 +245,14 @@ pub(crate) fn bound_again(index: &Index, columns: &[Column], settings: &SessionS
     Ok(new)
 }
 
-/// Workers maintain an index whose functions were inlined, and could not go on with one that was replaced by another kind.
+/// Workers maintain an index whose functions were inlined, and could not go on with one that was
+/// replaced by another kind.
 fn keep_kind(old: &RowComputation, calls_routines: bool) -> Result<(), Report> {
     if calls_routines && !old.calls_routines {
-        let report = Report::unsupported(format!("rebuilding an index on {} after its function has changed", old.text));
+        let report = Report::unsupported(format!(
+            "rebuilding an index on {} after its function has changed",
+            old.text
+        ));
         return Err(report.with_hint("Drop the index and create it again."));
     }
     Ok(())
@@ -197,15 +262,23 @@ fn keep_kind(old: &RowComputation, calls_routines: bool) -> Result<(), Report> {
 pub(crate) fn reads(index: &Index, column: &Column) -> Result<bool, Report> {
     let place = schema::target_table::place(column.attnum);
     for computation in index.computations() {
-        if stored_expression::places(&stored_expression::decode(&computation.code)?).contains(&place) {
+        if stored_expression::places(&stored_expression::decode(&computation.code)?)
+            .contains(&place)
+        {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// The indexes of a table that compute something of a column, with the column's new name in their texts.
-pub(crate) fn with_new_name(around: &DdlContext, table: &Table, column: &Column, new: &str) -> Result<Vec<Index>, Report> {
+/// The indexes of a table that compute something of a column, with the column's new name in their
+/// texts.
+pub(crate) fn with_new_name(
+    around: &DdlContext,
+    table: &Table,
+    column: &Column,
+    new: &str,
+) -> Result<Vec<Index>, Report> {
     let mut changed = Vec::new();
     for index in around.state.indexes_of(table) {
         if !reads(index, column)? {

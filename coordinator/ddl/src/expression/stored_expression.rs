@@ -1,4 +1,5 @@
-//! Expressions as the catalog keeps them: SQL text in which sequences stand by oid, so that they may be renamed.
+//! Expressions as the catalog keeps them: SQL text in which sequences stand by oid, so that they
+//! may be renamed.
 
 use catalog::objects::Table;
 use std::ops::ControlFlow;
@@ -7,8 +8,8 @@ use common::error::{Report, SqlError};
 use schema::built_in::lookup;
 use schema::names::folded;
 use sqlparser::ast::{
-    CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Query, Value, VisitMut, VisitorMut,
-    visit_expressions, visit_expressions_mut,
+    CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
+    Query, Value, VisitMut, VisitorMut, visit_expressions, visit_expressions_mut,
 };
 use types::text::quoting::quote_ident;
 
@@ -17,9 +18,11 @@ use crate::lookup::context::DdlContext;
 /// The text of a default, a check or a generation expression.
 pub(crate) fn stored_text(expr: &Expr, around: &DdlContext) -> Result<String, Report> {
     let mut expr = expr.clone();
-    let found = visit_expressions_mut(&mut expr, |part| match with_oid(part, around).and_then(|()| with_type_name(part, around)) {
-        Ok(()) => ControlFlow::Continue(()),
-        Err(report) => ControlFlow::Break(report),
+    let found = visit_expressions_mut(&mut expr, |part| {
+        match with_oid(part, around).and_then(|()| with_type_name(part, around)) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(report) => ControlFlow::Break(report),
+        }
     });
     match found {
         ControlFlow::Break(report) => Err(report),
@@ -27,7 +30,8 @@ pub(crate) fn stored_text(expr: &Expr, around: &DdlContext) -> Result<String, Re
     }
 }
 
-/// An expression over a table's rows with `table.column` as `column`, so that the table may be renamed.
+/// An expression over a table's rows with `table.column` as `column`, so that the table may be
+/// renamed.
 pub(crate) fn unqualified(expr: &Expr, table: &Table) -> Expr {
     without_qualifier(expr, &table.name)
 }
@@ -69,7 +73,10 @@ pub(super) fn names_columns(expr: &Expr) -> bool {
         "current_schema",
     ];
     let found = visit_expressions(expr, |part| match part {
-        Expr::Identifier(ident) if ident.quote_style.is_some() || !FUNCTIONS.contains(&ident.value.to_ascii_lowercase().as_str()) => {
+        Expr::Identifier(ident)
+            if ident.quote_style.is_some()
+                || !FUNCTIONS.contains(&ident.value.to_ascii_lowercase().as_str()) =>
+        {
             ControlFlow::Break(())
         }
         Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
@@ -104,25 +111,36 @@ pub(super) fn with_oids(query: &mut Query, around: &DdlContext) -> Result<(), Re
     }
 }
 
-/// Writes the type of a cast as PostgreSQL does: the parser would write what was written, in capitals.
+/// Writes the type of a cast as PostgreSQL does: the parser would write what was written, in
+/// capitals.
 fn with_type_name(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
     // Which fields an interval has is not in its type's name.
-    let has_fields =
-        |ty: &DataType| matches!(ty, DataType::Interval { fields: Some(_), .. } | DataType::Interval { precision: Some(_), .. });
+    let has_fields = |ty: &DataType| {
+        matches!(
+            ty,
+            DataType::Interval { fields: Some(_), .. }
+                | DataType::Interval { precision: Some(_), .. }
+        )
+    };
     if let Expr::Cast { data_type, .. } = part
         && !matches!(data_type, DataType::Custom(..) | DataType::Regclass)
         && !has_fields(data_type)
     {
-        let named = binder::expr::type_name::named_type(data_type, &around.settings).map_err(|e| e.report())?;
+        let named = binder::expr::type_name::named_type(data_type, &around.settings)
+            .map_err(|e| e.report())?;
         // The name of a user-defined type may need its schema; pinning replaces it.
         if named.ty.oid() < common::ids::FIRST_USER_OID {
-            *data_type = DataType::Custom(ObjectName::from(vec![Ident::new(named.ty.to_string())]), Vec::new());
+            *data_type = DataType::Custom(
+                ObjectName::from(vec![Ident::new(named.ty.to_string())]),
+                Vec::new(),
+            );
         }
     }
     Ok(())
 }
 
-/// Puts the oid in place of the name in `nextval('name')` and its relatives, and in `'name'::regclass`.
+/// Puts the oid in place of the name in `nextval('name')` and its relatives, and in
+/// `'name'::regclass`.
 fn with_oid(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
     if let Expr::Cast { expr, data_type: DataType::Regclass, .. } = part
         && let Expr::Value(value) = expr.as_mut()
@@ -140,7 +158,9 @@ fn with_oid(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
         return Ok(());
     }
     let FunctionArguments::List(list) = &mut call.args else { return Ok(()) };
-    let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))) = list.args.first_mut() else { return Ok(()) };
+    let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))) = list.args.first_mut() else {
+        return Ok(());
+    };
     let literal = match &*argument {
         Expr::Cast { expr, data_type: DataType::Regclass, .. } => expr.as_ref(),
         value @ Expr::Value(_) => value,
@@ -154,7 +174,12 @@ fn with_oid(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
         match around.sequence(&relation_name(text)?)? {
             Some(sequence) => sequence.oid.to_string(),
             // Binding tells what is wrong with it.
-            None => return Err(Report::new(common::sqlstate::SqlState::UNDEFINED_TABLE, format!("relation \"{text}\" does not exist"))),
+            None => {
+                return Err(Report::new(
+                    common::sqlstate::SqlState::UNDEFINED_TABLE,
+                    format!("relation \"{text}\" does not exist"),
+                ));
+            }
         }
     };
     *argument = Expr::Cast {
@@ -169,7 +194,9 @@ fn with_oid(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
 /// The name that a text has in it.
 fn relation_name(text: &str) -> Result<ObjectName, Report> {
     let parts = schema::names::split(text)?;
-    Ok(ObjectName::from(parts.into_iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>()))
+    Ok(ObjectName::from(
+        parts.into_iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>(),
+    ))
 }
 
 pub(crate) fn renamed_in(text: &str, old: &str, new: &str) -> Result<String, Report> {

@@ -18,11 +18,22 @@ use syntax::ident::is_only;
 use crate::expression::stored_expression;
 use crate::lookup::context::DdlContext;
 
-/// The query in the form that the catalog keeps: its relations by oid, and nothing that depends on the settings of who reads it.
-pub(crate) fn stored_query(session: &SessionState, around: &DdlContext, query: &Query) -> Result<ViewQuery, Report> {
+/// The query in the form that the catalog keeps: its relations by oid, and nothing that depends on
+/// the settings of who reads it.
+pub(crate) fn stored_query(
+    session: &SessionState,
+    around: &DdlContext,
+    query: &Query,
+) -> Result<ViewQuery, Report> {
     let mut query = query.clone();
     stored_expression::with_oids(&mut query, around)?;
-    let mut references = References { around, uses: Vec::new(), known: Vec::new(), of_parts: HashMap::new(), is_call: false };
+    let mut references = References {
+        around,
+        uses: Vec::new(),
+        known: Vec::new(),
+        of_parts: HashMap::new(),
+        is_call: false,
+    };
     if let ControlFlow::Break(report) = query.visit(&mut references) {
         return Err(report);
     }
@@ -34,17 +45,29 @@ pub(crate) fn stored_query(session: &SessionState, around: &DdlContext, query: &
 
 /// The query with exactly the columns that it depends on; as it is if it cannot be bound now.
 fn with_needed_columns(session: &SessionState, mut query: ViewQuery) -> ViewQuery {
-    if let Ok(needed) = columns_used(query_info(&query), session.view().as_ref(), &session.expression_settings()) {
+    if let Ok(needed) =
+        columns_used(query_info(&query), session.view().as_ref(), &session.expression_settings())
+    {
         for used in &mut query.uses {
-            used.needed =
-                used.columns.iter().map(|(attnum, _)| *attnum).filter(|attnum| needed.contains(&(used.relation, *attnum))).collect();
+            used.needed = used
+                .columns
+                .iter()
+                .map(|(attnum, _)| *attnum)
+                .filter(|attnum| needed.contains(&(used.relation, *attnum)))
+                .collect();
         }
     }
     query
 }
 
-/// Whether a view or a policy depends on a column. The query is bound again, because earlier releases stored a guess from its text.
-pub(crate) fn needs_column(session: &SessionState, query: &ViewQuery, relation: Oid, attnum: i16) -> bool {
+/// Whether a view or a policy depends on a column. The query is bound again, because earlier
+/// releases stored a guess from its text.
+pub(crate) fn needs_column(
+    session: &SessionState,
+    query: &ViewQuery,
+    relation: Oid,
+    attnum: i16,
+) -> bool {
     let query = with_needed_columns(session, query.clone());
     query.uses.iter().any(|used| used.relation == relation && used.needed.contains(&attnum))
 }
@@ -53,9 +76,11 @@ pub(crate) fn needs_column(session: &SessionState, query: &ViewQuery, relation: 
 struct References<'a> {
     around: &'a DdlContext,
     uses: Vec<ViewUse>,
-    /// For each query that is being visited, the innermost last: the names of the WITH queries that its parts see.
+    /// For each query that is being visited, the innermost last: the names of the WITH queries that
+    /// its parts see.
     known: Vec<Vec<String>>,
-    /// What the queries of a WITH see, by their places in memory: those before them, and in WITH RECURSIVE all.
+    /// What the queries of a WITH see, by their places in memory: those before them, and in WITH
+    /// RECURSIVE all.
     of_parts: HashMap<*const Query, Vec<String>>,
     /// The name that comes next is that of a function in FROM, which a relation may have too.
     is_call: bool,
@@ -68,10 +93,12 @@ impl VisitorMut for References<'_> {
         let of_part = self.of_parts.remove(&std::ptr::from_ref(query));
         let mut known = of_part.or_else(|| self.known.last().cloned()).unwrap_or_default();
         if let Some(with) = &query.with {
-            let all: Vec<String> = with.cte_tables.iter().map(|cte| folded(&cte.alias.name)).collect();
+            let all: Vec<String> =
+                with.cte_tables.iter().map(|cte| folded(&cte.alias.name)).collect();
             for (at, cte) in with.cte_tables.iter().enumerate() {
                 let before = if with.recursive { &all[..] } else { &all[..at] };
-                self.of_parts.insert(std::ptr::from_ref(&*cte.query), [known.as_slice(), before].concat());
+                self.of_parts
+                    .insert(std::ptr::from_ref(&*cte.query), [known.as_slice(), before].concat());
             }
             known.extend(all);
         }
@@ -124,7 +151,12 @@ fn found_relation(around: &DdlContext, name: &ObjectName) -> Result<Option<Oid>,
         bare.0.remove(0);
     }
     let (schema, name) = split_name(&bare)?;
-    let find = |schema: &str| around.state.relation_named(schema, &name).or_else(|| lookup::oid_of(&around.state, schema, &name));
+    let find = |schema: &str| {
+        around
+            .state
+            .relation_named(schema, &name)
+            .or_else(|| lookup::oid_of(&around.state, schema, &name))
+    };
     Ok(match schema {
         Some(schema) => find(around.settings.schema_meant(&schema)),
         None => around.settings.relation_schemas().find_map(find),
@@ -136,7 +168,14 @@ fn used(state: &CatalogState, oid: Oid) -> ViewUse {
     let (name, columns) = if let Some(table) = state.table(oid) {
         (table.name.clone(), table.visible_columns().map(|c| (c.attnum, c.name.clone())).collect())
     } else if let Some(view) = state.view(oid) {
-        (view.name.clone(), view.columns.iter().zip(1..).map(|((name, _), attnum)| (attnum, name.clone())).collect())
+        (
+            view.name.clone(),
+            view.columns
+                .iter()
+                .zip(1..)
+                .map(|((name, _), attnum)| (attnum, name.clone()))
+                .collect(),
+        )
     } else {
         let named = lookup::name_of(state, oid).map(|(_, name)| name);
         let sequence = state.sequence(oid).map(|s| s.name.clone());

@@ -1,15 +1,19 @@
 //! CREATE INDEX.
 //!
-//! An index over a table that may have rows comes in three steps. It is proposed as *building*, and the epochs of the table's partitions rise with
-//! it, so that every write planned without the index is refused and planned again. Then its entries are made: a local index's by the workers, a
-//! synchronous global one's here (each row locked while its entry is written), an asynchronous one's by its feed. At last it is *ready*.
+//! An index over a table that may have rows comes in three steps. It is proposed as *building*, and
+//! the epochs of the table's partitions rise with it, so that every write planned without the index
+//! is refused and planned again. Then its entries are made: a local index's by the workers, a
+//! synchronous global one's here (each row locked while its entry is written), an asynchronous
+//! one's by its feed. At last it is *ready*.
 
 use common::user_types::extensions::Extension;
 use executor::routine_calls::answering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::objects::{Enforcement, Index, IndexScope, IndexState, Maintenance, PartitionMap, Table};
+use catalog::objects::{
+    Enforcement, Index, IndexScope, IndexState, Maintenance, PartitionMap, Table,
+};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -19,7 +23,10 @@ use executor::constraints::unique_keys::duplicated;
 use executor::locks::lock_rows::try_lock_keys;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockWait, LockedRow, PartitionRef, Precondition, ReadAt, ReadContext, WaitLimit};
+use rpc::worker_api::{
+    FoundRow, GetRequest, LockMode, LockWait, LockedRow, PartitionRef, Precondition, ReadAt,
+    ReadContext, WaitLimit,
+};
 use schema::names::folded;
 use schema::storage_parameters::IndexShape;
 use schema::sync_index::SyncIndex;
@@ -32,7 +39,9 @@ use txn::transaction::{Committed, Transaction};
 
 use crate::change::ids::Ids;
 use crate::change::name_locks;
-use crate::change::proposal::{ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs};
+use crate::change::proposal::{
+    ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs,
+};
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::end_alone;
 use crate::definition::inverted::with_tokens;
@@ -67,18 +76,33 @@ pub(crate) async fn execute(
     let create = &CreateIndex { table_name: without_only(&create.table_name), ..create.clone() };
     let found = DdlContext::of(session).table(&create.table_name)?.filter(|_| !is_alone);
     let done = execute_alone(session, create, clause).await?;
-    let partitions = found.filter(|table| table.is_divided()).map(|table| session.state().descendants(table.oid)).unwrap_or_default();
+    let partitions = found
+        .filter(|table| table.is_divided())
+        .map(|table| session.state().descendants(table.oid))
+        .unwrap_or_default();
     for partition in partitions {
         let around = DdlContext::of(session);
         let whole = around.table(&create.table_name)?;
         // One that is there already becomes a part of it.
-        let new = whole.as_ref().and_then(|whole| around.state.indexes_of(whole).max_by_key(|index| index.oid).zip(Some(whole)));
-        if new.is_some_and(|(index, whole)| partition_indexes::has_all(&around, &partition, whole, index)) {
+        let new = whole.as_ref().and_then(|whole| {
+            around.state.indexes_of(whole).max_by_key(|index| index.oid).zip(Some(whole))
+        });
+        if new.is_some_and(|(index, whole)| {
+            partition_indexes::has_all(&around, &partition, whole, index)
+        }) {
             continue;
         }
-        let schema = session.state().schema(partition.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+        let schema = session
+            .state()
+            .schema(partition.schema)
+            .map(|schema| schema.name.clone())
+            .unwrap_or_default();
         let name = [schema, partition.name.clone()].map(|part| Ident::with_quote('"', part));
-        let create = CreateIndex { name: None, table_name: ObjectName::from(name.to_vec()), ..create.clone() };
+        let create = CreateIndex {
+            name: None,
+            table_name: ObjectName::from(name.to_vec()),
+            ..create.clone()
+        };
         execute_alone(session, &create, clause).await?;
     }
     Ok(done)
@@ -89,7 +113,8 @@ async fn execute_alone(
     create: &CreateIndex,
     clause: Option<&PartitionClause>,
 ) -> Result<StatementResult, Report> {
-    // By itself it has a transaction for its lock alone: the others write meanwhile, and the table stays what it is.
+    // By itself it has a transaction for its lock alone: the others write meanwhile, and the table
+    // stays what it is.
     let is_alone = session.open_block(true);
     let mode = if is_alone { LockMode::ShareUpdateExclusive } else { LockMode::Share };
     let done = execute_locking(session, create, clause, mode).await;
@@ -105,15 +130,27 @@ async fn execute_locking(
     let done = || StatementResult::Command("CREATE INDEX".into());
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
-        let table = around.table(&create.table_name)?.ok_or_else(|| missing_relation(&create.table_name))?;
-        let schema_name = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-        let given = create.name.as_ref().map(|n| schema::names::split_name(n).map(|(_, name)| name)).transpose()?;
+        let table = around
+            .table(&create.table_name)?
+            .ok_or_else(|| missing_relation(&create.table_name))?;
+        let schema_name =
+            around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+        let given = create
+            .name
+            .as_ref()
+            .map(|n| schema::names::split_name(n).map(|(_, name)| name))
+            .transpose()?;
         if let Some(name) = &given
             && around.state.relation_named(&schema_name, name).is_some()
         {
-            let report = Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"));
+            let report = Report::new(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
+            );
             if create.if_not_exists {
-                session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+                session
+                    .notices
+                    .push(Report { message: format!("{}, skipping", report.message), ..report });
                 return Ok(done());
             }
             return Err(report);
@@ -122,10 +159,19 @@ async fn execute_locking(
             name_locks::claim(session, &schema_name, name).await?;
         }
         let is_moved = locked_in(session, table.oid, mode).await?.is_none_or(|now| now != table);
-        if is_moved || given.as_ref().is_some_and(|name| session.state().relation_named(&schema_name, name).is_some()) {
+        if is_moved
+            || given
+                .as_ref()
+                .is_some_and(|name| session.state().relation_named(&schema_name, name).is_some())
+        {
             continue;
         }
-        let partitions = storage_parameters::index_partitions_max(&around.state, &table, clause, &options(create))?;
+        let partitions = storage_parameters::index_partitions_max(
+            &around.state,
+            &table,
+            clause,
+            &options(create),
+        )?;
         let mut ids = Ids::take(session, 4 + partitions).await?;
         let (index, map) = define(create, clause, &around, &table, given, &mut ids)?;
         if index.unique {
@@ -137,7 +183,8 @@ async fn execute_locking(
         changes.push(Change::PutPartitionMap(with_next_epochs(&around.state, &table)?));
         let effects = session.connected.effects.count();
         if let Some(version) = propose(session, around.state.version(), &changes).await? {
-            let command = if create.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
+            let command =
+                if create.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
             if !is_built && let Err(error) = build(session, version, oid, command).await {
                 if session.state().index(oid).is_none() {
                     session.connected.effects.take_back_to(effects);
@@ -150,25 +197,54 @@ async fn execute_locking(
     Err(too_many_attempts())
 }
 
-/// Gives a table that becomes a partition those indexes of the partitioned table that it lacks, apart from those of constraints.
-pub(crate) async fn add_missing(session: &mut SessionState, whole: &Table, table: Oid) -> Result<(), Report> {
+/// Gives a table that becomes a partition those indexes of the partitioned table that it lacks,
+/// apart from those of constraints.
+pub(crate) async fn add_missing(
+    session: &mut SessionState,
+    whole: &Table,
+    table: Oid,
+) -> Result<(), Report> {
     let state = session.state();
-    let of_constraint = |index: &Index| whole.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(index.oid));
+    let of_constraint = |index: &Index| {
+        whole.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(index.oid))
+    };
     for model in state.indexes_of(whole).filter(|index| !of_constraint(index)) {
         let around = DdlContext::of(session);
-        let Some(table) = around.state.table(table).filter(|table| !partition_indexes::has_all(&around, table, whole, model)) else {
+        let Some(table) = around
+            .state
+            .table(table)
+            .filter(|table| !partition_indexes::has_all(&around, table, whole, model))
+        else {
             continue;
         };
-        let mut ids =
-            Ids::take(session, 4 + storage_parameters::index_partitions_max(&around.state, &table, None, &model.options)?).await?;
+        let mut ids = Ids::take(
+            session,
+            4 + storage_parameters::index_partitions_max(
+                &around.state,
+                &table,
+                None,
+                &model.options,
+            )?,
+        )
+        .await?;
         let mut builder = TableBuilder::of(&around, &table, &mut ids);
         let draft = copied_index(model, whole, &table, &mut builder)?;
         let (index, map) = builder.index(&table, draft)?;
-        let plain = Index { state: if index.has_entries() { IndexState::Building } else { IndexState::Ready }, ..index };
+        let plain = Index {
+            state: if index.has_entries() { IndexState::Building } else { IndexState::Ready },
+            ..index
+        };
         let index = with_tokens(&around.state, &table, &plain).unwrap_or(plain);
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
-        let maps = map.into_iter().chain([with_next_epochs(&around.state, &table)?]).map(Change::PutPartitionMap);
-        propose_now(session, &std::iter::once(Change::CreateIndex(index)).chain(maps).collect::<Vec<_>>()).await?;
+        let maps = map
+            .into_iter()
+            .chain([with_next_epochs(&around.state, &table)?])
+            .map(Change::PutPartitionMap);
+        propose_now(
+            session,
+            &std::iter::once(Change::CreateIndex(index)).chain(maps).collect::<Vec<_>>(),
+        )
+        .await?;
         if !is_built {
             build(session, session.state().version(), oid, "ALTER TABLE").await?;
         }
@@ -179,7 +255,9 @@ pub(crate) async fn add_missing(session: &mut SessionState, whole: &Table, table
 /// The options of `WITH (name = value, …)`.
 fn options(create: &CreateIndex) -> Vec<(String, String)> {
     let pair = |expr: &Expr| match expr {
-        Expr::BinaryOp { left, right, .. } => Some((left.to_string().to_lowercase(), option_value(right))),
+        Expr::BinaryOp { left, right, .. } => {
+            Some((left.to_string().to_lowercase(), option_value(right)))
+        }
         Expr::Identifier(name) => Some((folded(name), "true".to_owned())),
         _ => None,
     };
@@ -195,18 +273,35 @@ fn define(
     ids: &mut Ids,
 ) -> Result<(Index, Option<PartitionMap>), Report> {
     let method = access_method(create, around)?;
-    let (columns, shown) = index_expression::elements(&create.columns, table, &around.settings, method.as_deref())?;
+    let (columns, shown) =
+        index_expression::elements(&create.columns, table, &around.settings, method.as_deref())?;
     for column in columns.iter().filter(|_| create.unique) {
-        refuse_loose_key(column.collation.or(table.column(column.attnum).and_then(|column| column.collation)))?;
+        refuse_loose_key(
+            column.collation.or(table.column(column.attnum).and_then(|column| column.collation)),
+        )?;
     }
-    let predicate = create.predicate.as_ref().map(|tree| index_expression::predicate(tree, table, &around.settings)).transpose()?;
-    let calls_routines = columns.iter().filter_map(|column| column.expression.as_ref()).chain(&predicate).any(|part| part.calls_routines);
-    let has_entries = Index::has_entries_by(method.as_deref()) && (create.unique || !calls_routines);
-    let include: Result<Vec<i16>, Report> = folded_names(&create.include).iter().map(|name| column_of(table, name)).collect();
+    let predicate = create
+        .predicate
+        .as_ref()
+        .map(|tree| index_expression::predicate(tree, table, &around.settings))
+        .transpose()?;
+    let calls_routines = columns
+        .iter()
+        .filter_map(|column| column.expression.as_ref())
+        .chain(&predicate)
+        .any(|part| part.calls_routines);
+    let has_entries =
+        Index::has_entries_by(method.as_deref()) && (create.unique || !calls_routines);
+    let include: Result<Vec<i16>, Report> =
+        folded_names(&create.include).iter().map(|name| column_of(table, name)).collect();
     let shape = IndexShape { columns: &columns, unique: create.unique, has_entries };
     let placement = storage_parameters::index_placement(table, shape, clause, &options(create))?;
     let mut builder = TableBuilder::of(around, table, ids);
-    let name = builder.constraint_name(given, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
+    let name = builder.constraint_name(
+        given,
+        &shown.iter().map(String::as_str).collect::<Vec<_>>(),
+        "idx",
+    );
     let draft = IndexDraft {
         name,
         columns,
@@ -227,18 +322,28 @@ fn define(
     Ok((with_tokens(&around.state, table, &index).unwrap_or(index), map))
 }
 
-/// The access method, if it is none but the usual one. Those whose indexes find no more than ordinary ones do are taken for these; those that look
-/// into values are known ([`Index::has_entries`]).
+/// The access method, if it is none but the usual one. Those whose indexes find no more than
+/// ordinary ones do are taken for these; those that look into values are known
+/// ([`Index::has_entries`]).
 fn access_method(create: &CreateIndex, around: &DdlContext) -> Result<Option<String>, Report> {
     let Some(using) = &create.using else { return Ok(None) };
     let name = using.to_string().to_lowercase();
-    let refused =
-        |what: &str| Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("access method \"{name}\" does not support {what}")));
+    let refused = |what: &str| {
+        Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("access method \"{name}\" does not support {what}"),
+        ))
+    };
     match name.as_str() {
         "btree" => return Ok(None),
         "hash" | "brin" | "gin" | "gist" | "spgist" => {}
         "bloom" if around.settings.types.extensions().has(Some(Extension::Bloom)) => {}
-        _ => return Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"))),
+        _ => {
+            return Err(Report::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("access method \"{name}\" does not exist"),
+            ));
+        }
     }
     if create.unique {
         return refused("unique indexes");
@@ -259,14 +364,21 @@ fn access_method(create: &CreateIndex, around: &DdlContext) -> Result<Option<Str
 }
 
 fn column_of(table: &Table, name: &str) -> Result<i16, Report> {
-    let column =
-        table.column_named(name).ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))?;
+    let column = table.column_named(name).ok_or_else(|| {
+        Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+    })?;
     Ok(column.attnum)
 }
 
 /// Makes the entries of a proposed index and lets readers use it; drops it when that fails.
-pub(crate) async fn build(session: &mut SessionState, version: CatalogVersion, index: Oid, command: &str) -> Result<(), Report> {
-    let _shown = session.state().index(index).map(|index| Progress::begin(session, &index, command));
+pub(crate) async fn build(
+    session: &mut SessionState,
+    version: CatalogVersion,
+    index: Oid,
+    command: &str,
+) -> Result<(), Report> {
+    let _shown =
+        session.state().index(index).map(|index| Progress::begin(session, &index, command));
     if session.schema_changes.is_some() {
         // A failure ends the transaction, and the index with it.
         own_entries(session, version, index).await?;
@@ -288,7 +400,9 @@ pub(crate) async fn build(session: &mut SessionState, version: CatalogVersion, i
             if partitions(&state, index) != before {
                 continue;
             }
-            if let Err(second) = session.coordinator.propose(state.version(), &[Change::DropIndex(index)]).await {
+            if let Err(second) =
+                session.coordinator.propose(state.version(), &[Change::DropIndex(index)]).await
+            {
                 tracing::warn!(error = %second, "an index that could not be built could not be dropped");
             }
         }
@@ -300,21 +414,30 @@ pub(crate) async fn build(session: &mut SessionState, version: CatalogVersion, i
 /// The partitions of an index and of its table. A move, a split and a merge change them.
 fn partitions(state: &CatalogState, oid: Oid) -> Vec<PartitionId> {
     let Some(index) = state.index(oid) else { return Vec::new() };
-    let relations = state.table(index.table).map(|table| table.storage).into_iter().chain([index.storage]);
+    let relations =
+        state.table(index.table).map(|table| table.storage).into_iter().chain([index.storage]);
     let maps: Vec<_> = relations.filter_map(|relation| state.partition_map(relation)).collect();
     maps.iter().flat_map(|map| &map.partitions).map(|partition| partition.id).collect()
 }
 
-/// Makes the entries of an index that the open transaction has made, while nobody else writes to the table.
-async fn own_entries(session: &mut SessionState, version: CatalogVersion, oid: Oid) -> Result<(), Report> {
+/// Makes the entries of an index that the open transaction has made, while nobody else writes to
+/// the table.
+async fn own_entries(
+    session: &mut SessionState,
+    version: CatalogVersion,
+    oid: Oid,
+) -> Result<(), Report> {
     let state = session.state();
     let index = state.index(oid).ok_or_else(|| Report::internal("the new index has gone"))?;
-    let table = state.table(index.table).ok_or_else(|| Report::internal("the table of the new index has gone"))?;
+    let table = state
+        .table(index.table)
+        .ok_or_else(|| Report::internal("the table of the new index has gone"))?;
     let is_own = session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table));
     let is_written = session.transaction.has_written(table.storage);
     match &index.scope {
         _ if is_own && !is_written => Ok(()),
-        // Its feed begins when the transaction has committed; until it is complete, the table is read instead.
+        // Its feed begins when the transaction has committed; until it is complete, the table is
+        // read instead.
         IndexScope::Global { maintenance: Maintenance::Async, .. } => Ok(()),
         IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
             transactional_build::write_entries(session, &state, &table, &index).await
@@ -328,18 +451,28 @@ async fn own_entries(session: &mut SessionState, version: CatalogVersion, oid: O
     }
 }
 
-/// Answers false, and changes nothing, if the entries were made in other [`partitions`] than there are now.
-async fn set_ready(session: &SessionState, oid: Oid, built_in: Option<&[PartitionId]>) -> Result<bool, Report> {
+/// Answers false, and changes nothing, if the entries were made in other [`partitions`] than there
+/// are now.
+async fn set_ready(
+    session: &SessionState,
+    oid: Oid,
+    built_in: Option<&[PartitionId]>,
+) -> Result<bool, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let state = session.state();
-        let Some(index) = state.index(oid) else { return Err(Report::internal("the index has gone while it was built")) };
+        let Some(index) = state.index(oid) else {
+            return Err(Report::internal("the index has gone while it was built"));
+        };
         if built_in.is_some_and(|built_in| built_in != partitions(&state, oid)) {
             return Ok(false);
         }
         let ready = Index { state: IndexState::Ready, ..Index::clone(&index) };
-        let table = state.table(index.table).ok_or_else(|| Report::internal("the table of the new index has gone"))?;
+        let table = state
+            .table(index.table)
+            .ok_or_else(|| Report::internal("the table of the new index has gone"))?;
         // Older snapshots must not read through the index.
-        let changes = [Change::AlterIndex(ready), Change::PutPartitionMap(with_next_epochs(&state, &table)?)];
+        let changes =
+            [Change::AlterIndex(ready), Change::PutPartitionMap(with_next_epochs(&state, &table)?)];
         if propose(session, state.version(), &changes).await?.is_some() {
             return Ok(true);
         }
@@ -347,10 +480,16 @@ async fn set_ready(session: &SessionState, oid: Oid, built_in: Option<&[Partitio
     Err(too_many_attempts())
 }
 
-async fn entries(session: &mut SessionState, version: CatalogVersion, oid: Oid) -> Result<(), Report> {
+async fn entries(
+    session: &mut SessionState,
+    version: CatalogVersion,
+    oid: Oid,
+) -> Result<(), Report> {
     let state = session.state();
     let index = state.index(oid).ok_or_else(|| Report::internal("the new index has gone"))?;
-    let table = state.table(index.table).ok_or_else(|| Report::internal("the table of the new index has gone"))?;
+    let table = state
+        .table(index.table)
+        .ok_or_else(|| Report::internal("the table of the new index has gone"))?;
     if session.schema_changes.is_none() && !index.is_asynchronous() {
         // What they have inserted would be missed.
         progress::advance(session, progress::WAITING, 0);
@@ -367,25 +506,40 @@ async fn entries(session: &mut SessionState, version: CatalogVersion, oid: Oid) 
             }
             Ok(())
         }
-        IndexScope::Global { maintenance: Maintenance::Sync, .. } => sync_entries(session, &state, &table, &index).await,
-        IndexScope::Global { maintenance: Maintenance::Async, .. } => async_entries(session, &state, &index).await,
+        IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
+            sync_entries(session, &state, &table, &index).await
+        }
+        IndexScope::Global { maintenance: Maintenance::Async, .. } => {
+            async_entries(session, &state, &index).await
+        }
     }
 }
 
 /// Names a key that is there twice, as PostgreSQL does; which one is for the rows to tell.
-async fn not_unique(session: &mut SessionState, state: &CatalogState, table: &Table, index: &Index) -> Report {
+async fn not_unique(
+    session: &mut SessionState,
+    state: &CatalogState,
+    table: &Table,
+    index: &Index,
+) -> Report {
     let detail = match duplicated(session, state, table, index, "true").await {
         Ok(Some(key)) => format!("{key} is duplicated."),
         Ok(None) | Err(_) => "The rows of the table have the same key twice.".to_owned(),
     };
-    let mut report =
-        Report::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{}\"", index.name)).with_detail(detail);
+    let mut report = Report::new(
+        SqlState::UNIQUE_VIOLATION,
+        format!("could not create unique index \"{}\"", index.name),
+    )
+    .with_detail(detail);
     report.constraint = Some(index.name.clone());
     report
 }
 
 /// 23505 when the rows of a table have a key twice that a new deferrable constraint is about.
-pub(crate) async fn refuse_duplicates(session: &mut SessionState, index: Oid) -> Result<(), Report> {
+pub(crate) async fn refuse_duplicates(
+    session: &mut SessionState,
+    index: Oid,
+) -> Result<(), Report> {
     let state = session.state();
     let Some(index) = state.index(index) else { return Ok(()) };
     let Some(table) = state.table(index.table) else { return Ok(()) };
@@ -395,8 +549,14 @@ pub(crate) async fn refuse_duplicates(session: &mut SessionState, index: Oid) ->
     }
 }
 
-/// Reads the table piece by piece; each row is locked while its entry is written, so that no change slips between.
-async fn sync_entries(session: &mut SessionState, state: &CatalogState, table: &Arc<Table>, index: &Arc<Index>) -> Result<(), Report> {
+/// Reads the table piece by piece; each row is locked while its entry is written, so that no change
+/// slips between.
+async fn sync_entries(
+    session: &mut SessionState,
+    state: &CatalogState,
+    table: &Arc<Table>,
+    index: &Arc<Index>,
+) -> Result<(), Report> {
     let target = Arc::new(TargetTable::new(state, table, &session.expression_settings())?);
     let entry = SyncIndex::new(state, index, table, &session.expression_settings())?;
     let mut pieces = RowBatches::new(&target);
@@ -408,7 +568,10 @@ async fn sync_entries(session: &mut SessionState, state: &CatalogState, table: &
         progress::advance(session, progress::BUILDING, rows.len() as u64);
         // A piece that waited for a lock while it held others could deadlock with a writer.
         let (keys, wait) = (rows.into_iter().map(|(key, _)| key).collect(), session.lock_wait());
-        for key in write_entries(session, state, (&target, &entry), keys, wait.with_limit(WaitLimit::Skip)).await? {
+        for key in
+            write_entries(session, state, (&target, &entry), keys, wait.with_limit(WaitLimit::Skip))
+                .await?
+        {
             write_entries(session, state, (&target, &entry), vec![key], wait).await?;
         }
     }
@@ -423,7 +586,15 @@ async fn write_entries(
     wait: LockWait,
 ) -> Result<Vec<bytes::Bytes>, Report> {
     let mut own = Transaction::begin(&session.coordinator).await?;
-    let rows = try_lock_keys(&mut own, target.version, target.destination(), &keys, LockMode::ForShare, wait).await?;
+    let rows = try_lock_keys(
+        &mut own,
+        target.version,
+        target.destination(),
+        &keys,
+        LockMode::ForShare,
+        wait,
+    )
+    .await?;
     let (mut entries, mut skipped) = (Vec::with_capacity(keys.len()), Vec::new());
     for (key, row) in keys.into_iter().zip(rows) {
         skipped.extend(matches!(row, LockedRow::Skipped).then(|| key.clone()));
@@ -434,7 +605,8 @@ async fn write_entries(
             entries.push((entry.key, entry.value, precondition));
         }
     }
-    // A writer that knows the index already may have made a row's entry before the row was locked here.
+    // A writer that knows the index already may have made a row's entry before the row was locked
+    // here.
     let there = existing_entries(session, state, entry, &entries).await?;
     let mut writes = WriteSet::default();
     for ((key, value, precondition), there) in entries.into_iter().zip(there) {
@@ -459,10 +631,15 @@ async fn existing_entries(
     entries: &[(bytes::Bytes, bytes::Bytes, Precondition)],
 ) -> Result<Vec<Option<FoundRow>>, Report> {
     let destination = entry.destination();
-    let mut by_partition: BTreeMap<(GroupId, PartitionId), (PartitionRef, Vec<usize>)> = BTreeMap::new();
+    let mut by_partition: BTreeMap<(GroupId, PartitionId), (PartitionRef, Vec<usize>)> =
+        BTreeMap::new();
     for (at, (key, ..)) in entries.iter().enumerate() {
         let (group, partition) = destination.route(key);
-        by_partition.entry((group, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push(at);
+        by_partition
+            .entry((group, partition.id))
+            .or_insert_with(|| (partition, Vec::new()))
+            .1
+            .push(at);
     }
     let mut found = vec![None; entries.len()];
     let context = ReadContext {
@@ -485,14 +662,26 @@ async fn existing_entries(
 }
 
 /// The feed builds the index by itself: wait until it has everything of now.
-async fn async_entries(session: &SessionState, state: &CatalogState, index: &Index) -> Result<(), Report> {
+async fn async_entries(
+    session: &SessionState,
+    state: &CatalogState,
+    index: &Index,
+) -> Result<(), Report> {
     let now = session.coordinator.timestamp().await?;
     for group in owners(state, [index.storage]) {
         let mut attempts = 0;
-        while !session.coordinator.leader(group)?.index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS, None).await? {
+        while !session
+            .coordinator
+            .leader(group)?
+            .index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS, None)
+            .await?
+        {
             attempts += 1;
             if attempts >= FRESH_ATTEMPTS {
-                return Err(Report::new(SqlState::QUERY_CANCELED, format!("index \"{}\" did not become complete in time", index.name)));
+                return Err(Report::new(
+                    SqlState::QUERY_CANCELED,
+                    format!("index \"{}\" did not become complete in time", index.name),
+                ));
             }
         }
     }

@@ -1,4 +1,5 @@
-//! The indexes of a partitioned table, and those of its partitions that belong to them: of each partition the first with the same definition.
+//! The indexes of a partitioned table, and those of its partitions that belong to them: of each
+//! partition the first with the same definition.
 
 use std::sync::Arc;
 
@@ -15,19 +16,36 @@ use crate::lookup::relations::key_constraint;
 /// The indexes of a table that are made as one of another table, the oldest first.
 fn alike(around: &DdlContext, table: &Table, of: &Table, index: &Index) -> Vec<Arc<Index>> {
     let wanted = index.definition(of);
-    let mut alike: Vec<Arc<Index>> = around.state.indexes_of(table).filter(|own| own.definition(table) == wanted).cloned().collect();
+    let mut alike: Vec<Arc<Index>> = around
+        .state
+        .indexes_of(table)
+        .filter(|own| own.definition(table) == wanted)
+        .cloned()
+        .collect();
     alike.sort_by_key(|index| index.oid);
     alike
 }
 
-/// The index of a partition that belongs to one of its table: of several that are alike each has its own.
-fn counterpart(around: &DdlContext, partition: &Table, whole: &Table, index: &Index) -> Option<Arc<Index>> {
-    let place = alike(around, whole, whole, index).iter().position(|other| other.oid == index.oid)?;
+/// The index of a partition that belongs to one of its table: of several that are alike each has
+/// its own.
+fn counterpart(
+    around: &DdlContext,
+    partition: &Table,
+    whole: &Table,
+    index: &Index,
+) -> Option<Arc<Index>> {
+    let place =
+        alike(around, whole, whole, index).iter().position(|other| other.oid == index.oid)?;
     alike(around, partition, whole, index).into_iter().nth(place)
 }
 
 /// Whether a partition has an index for each of its table that is alike.
-pub(super) fn has_all(around: &DdlContext, partition: &Table, whole: &Table, index: &Index) -> bool {
+pub(super) fn has_all(
+    around: &DdlContext,
+    partition: &Table,
+    whole: &Table,
+    index: &Index,
+) -> bool {
     alike(around, partition, whole, index).len() >= alike(around, whole, whole, index).len()
 }
 
@@ -37,38 +55,61 @@ pub(crate) fn parts(around: &DdlContext, table: &Table, index: &Index) -> Vec<Oi
         return Vec::new();
     }
     let partitions = around.state.descendants(table.oid);
-    partitions.iter().filter_map(|partition| counterpart(around, partition, table, index)).map(|index| index.oid).collect()
+    partitions
+        .iter()
+        .filter_map(|partition| counterpart(around, partition, table, index))
+        .map(|index| index.oid)
+        .collect()
 }
 
 /// 2BP01 for an index of a partition that belongs to one of the partitioned table.
 pub(crate) fn refuse_part(around: &DdlContext, table: &Table, index: &Index) -> Result<(), Report> {
-    let whole = table.parents.first().filter(|_| table.partition_bound.is_some()).and_then(|whole| around.state.table(*whole));
+    let whole = table
+        .parents
+        .first()
+        .filter(|_| table.partition_bound.is_some())
+        .and_then(|whole| around.state.table(*whole));
     let Some(whole) = whole else { return Ok(()) };
-    let is_of = |of_whole: &&Arc<Index>| counterpart(around, table, &whole, of_whole).is_some_and(|own| own.oid == index.oid);
+    let is_of = |of_whole: &&Arc<Index>| {
+        counterpart(around, table, &whole, of_whole).is_some_and(|own| own.oid == index.oid)
+    };
     let found = around.state.indexes_of(&whole).find(is_of);
     let Some(of_whole) = found else { return Ok(()) };
-    let message = format!("cannot drop index {} because index {} requires it", index.name, of_whole.name);
-    Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(format!("You can drop index {} instead.", of_whole.name)))
+    let message =
+        format!("cannot drop index {} because index {} requires it", index.name, of_whole.name);
+    Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_hint(format!("You can drop index {} instead.", of_whole.name)))
 }
 
 /// The table of an index, or of a key under its name.
 fn table_of(around: &DdlContext, name: &ObjectName) -> Result<Arc<Table>, Report> {
     let of_index = around.index(name)?.and_then(|index| around.state.table(index.table));
     let found = of_index.or(key_constraint(around, name)?.map(|(table, _)| table));
-    found.ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist")))
+    found.ok_or_else(|| {
+        Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+    })
 }
 
-/// ALTER INDEX … ATTACH PARTITION: indexes that are alike belong together without it, so that there is only to see that these are.
-pub(crate) fn attach(around: &DdlContext, index: &ObjectName, partition: &ObjectName) -> Result<(), Report> {
+/// ALTER INDEX … ATTACH PARTITION: indexes that are alike belong together without it, so that there
+/// is only to see that these are.
+pub(crate) fn attach(
+    around: &DdlContext,
+    index: &ObjectName,
+    partition: &ObjectName,
+) -> Result<(), Report> {
     let (whole, part) = (table_of(around, index)?, table_of(around, partition)?);
     let refused = |detail: String| {
         let (index, partition) = (split_name(index)?.1, split_name(partition)?.1);
-        let message = format!("cannot attach index \"{partition}\" as a partition of index \"{index}\"");
+        let message =
+            format!("cannot attach index \"{partition}\" as a partition of index \"{index}\"");
         Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(detail))
     };
     if part.partition_bound.is_none() || !part.parents.contains(&whole.oid) {
         let partition = split_name(partition)?.1;
-        return refused(format!("Index \"{partition}\" is not an index on any partition of table \"{}\".", whole.name));
+        return refused(format!(
+            "Index \"{partition}\" is not an index on any partition of table \"{}\".",
+            whole.name
+        ));
     }
     let is_alike = match (around.index(index)?, around.index(partition)?) {
         (Some(index), Some(partition)) => index.definition(&whole) == partition.definition(&part),

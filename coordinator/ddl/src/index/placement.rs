@@ -1,4 +1,5 @@
-//! ALTER INDEX … SET of `scope`, `maintenance` and `partitions`: the index is [rebuilt](super::reindex) in its new form.
+//! ALTER INDEX … SET of `scope`, `maintenance` and `partitions`: the index is
+//! [rebuilt](super::reindex) in its new form.
 
 use catalog::objects::{Enforcement, Index, IndexScope, IndexState};
 use catalog::state::changes::Change;
@@ -6,7 +7,9 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
-use schema::storage_parameters::{IndexShape, MAINTENANCE, OF_ENTRIES, OF_INDEXES, PARTITIONS, Parameter, SCOPE, shown, value};
+use schema::storage_parameters::{
+    IndexShape, MAINTENANCE, OF_ENTRIES, OF_INDEXES, PARTITIONS, Parameter, SCOPE, shown, value,
+};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
@@ -23,28 +26,49 @@ pub(crate) fn changes_entries(options: &Options) -> bool {
 }
 
 /// Sets them. Outside of a transaction block, writers go on.
-pub(crate) async fn change(session: &mut SessionState, index: &Index, options: &Options) -> Result<(), Report> {
-    let mode = if session.schema_changes.is_some() { LockMode::Share } else { LockMode::ShareUpdateExclusive };
+pub(crate) async fn change(
+    session: &mut SessionState,
+    index: &Index,
+    options: &Options,
+) -> Result<(), Report> {
+    let mode = if session.schema_changes.is_some() {
+        LockMode::Share
+    } else {
+        LockMode::ShareUpdateExclusive
+    };
     let table = locked_as(session, index.table, mode).await?;
     let around = DdlContext::of(session);
-    let old = around.state.index(index.oid).ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, "the index was dropped meanwhile"))?;
+    let old = around.state.index(index.oid).ok_or_else(|| {
+        Report::new(SqlState::UNDEFINED_OBJECT, "the index was dropped meanwhile")
+    })?;
     if table.is_divided() {
-        return Err(
-            Report::unsupported("changing an index of a table that has tables as its partitions").with_hint("Change their indexes.")
-        );
+        return Err(Report::unsupported(
+            "changing an index of a table that has tables as its partitions",
+        )
+        .with_hint("Change their indexes."));
     }
     if old.calls_routines() {
-        return Err(Report::unsupported("changing the scope of an index that calls user-defined functions"));
+        return Err(Report::unsupported(
+            "changing the scope of an index that calls user-defined functions",
+        ));
     }
     if !old.has_entries() {
-        return Err(Report::unsupported(format!("changing the scope of a {} index", old.method.as_deref().unwrap_or_default())));
+        return Err(Report::unsupported(format!(
+            "changing the scope of a {} index",
+            old.method.as_deref().unwrap_or_default()
+        )));
     }
     let given = parameters(options);
     let wanted = merged(shown::of_index(&around.state, &table, &old), &old, &given);
     let is_of_key = table.keys().any(|unique| unique.enforced_by == Enforcement::Index(old.oid));
-    let placement =
-        index_placement(&table, IndexShape { columns: &old.columns, unique: old.unique || is_of_key, has_entries: true }, None, &wanted)?;
-    let mut ids = Ids::take(session, 2 + index_partitions_max(&around.state, &table, None, &wanted)?).await?;
+    let placement = index_placement(
+        &table,
+        IndexShape { columns: &old.columns, unique: old.unique || is_of_key, has_entries: true },
+        None,
+        &wanted,
+    )?;
+    let mut ids =
+        Ids::take(session, 2 + index_partitions_max(&around.state, &table, None, &wanted)?).await?;
     let draft = IndexDraft {
         name: old.name.clone(),
         columns: old.columns.clone(),
@@ -61,7 +85,8 @@ pub(crate) async fn change(session: &mut SessionState, index: &Index, options: &
         method: None,
         is_ordered: false,
     };
-    let (Index { scope, .. }, map) = TableBuilder::of(&around, &table, &mut ids).index(&table, draft)?;
+    let (Index { scope, .. }, map) =
+        TableBuilder::of(&around, &table, &mut ids).index(&table, draft)?;
     let (scope, map) = match (&old.scope, scope) {
         (IndexScope::Global { partitioning, .. }, IndexScope::Global { maintenance, .. })
             if given.iter().all(|(name, _)| is_kind(name)) =>
@@ -84,10 +109,19 @@ fn is_kind(name: &str) -> bool {
     name == SCOPE || name == MAINTENANCE
 }
 
-/// The parameters of an index after a SET. One that becomes local loses those that only a global one has.
+/// The parameters of an index after a SET. One that becomes local loses those that only a global
+/// one has.
 fn merged(mut parameters: Vec<Parameter>, old: &Index, given: &[Parameter]) -> Vec<Parameter> {
-    let scope = value(given, SCOPE).unwrap_or(if old.scope == IndexScope::Local { "local" } else { "global" });
-    let goes = |name: &str| name == SCOPE || value(given, name).is_some() || (scope == "local" && OF_INDEXES.contains(&name));
+    let scope = value(given, SCOPE).unwrap_or(if old.scope == IndexScope::Local {
+        "local"
+    } else {
+        "global"
+    });
+    let goes = |name: &str| {
+        name == SCOPE
+            || value(given, name).is_some()
+            || (scope == "local" && OF_INDEXES.contains(&name))
+    };
     parameters.retain(|(name, _)| !goes(name));
     parameters.push((SCOPE.to_owned(), scope.to_owned()));
     parameters.extend(given.iter().filter(|(name, _)| name != SCOPE).cloned());

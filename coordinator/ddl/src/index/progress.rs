@@ -16,9 +16,19 @@ pub(super) struct Progress(Arc<ConnectedSession>);
 
 impl Progress {
     pub(super) fn begin(session: &SessionState, index: &Index, command: &str) -> Self {
-        let rows = session.state().table(index.table).and_then(|table| session.coordinator.planner.statistics.sizes.known(table.storage));
+        let rows = session
+            .state()
+            .table(index.table)
+            .and_then(|table| session.coordinator.planner.statistics.sizes.known(table.storage));
         let (command, phase) = (command.to_owned(), BUILDING.to_owned());
-        let build = IndexBuild { command, phase, table: index.table, index: index.oid, rows: rows.unwrap_or(0), rows_done: 0 };
+        let build = IndexBuild {
+            command,
+            phase,
+            table: index.table,
+            index: index.oid,
+            rows: rows.unwrap_or(0),
+            rows_done: 0,
+        };
         *session.connected.index_build.lock() = Some(build);
         Self(Arc::clone(&session.connected))
     }

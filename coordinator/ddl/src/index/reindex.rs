@@ -1,10 +1,13 @@
 //! REINDEX.
 //!
-//! A copy of each index is built from the table's rows in a new key space, as CREATE INDEX builds one. Then the two exchange their key spaces and the copy is
-//! dropped with the old entries, so the index keeps its oid, and readers use the old entries until then.
+//! A copy of each index is built from the table's rows in a new key space, as CREATE INDEX builds
+//! one. Then the two exchange their key spaces and the copy is dropped with the old entries, so the
+//! index keeps its oid, and readers use the old entries until then.
 //!
-//! Each table has a transaction of its own, unless a block is open, and writers wait for it. With CONCURRENTLY they go on and maintain both indexes; if the
-//! statement is cut off, the copy stays as `name_ccnew` and can be dropped. A primary key by which the rows are stored has no entries to rebuild.
+//! Each table has a transaction of its own, unless a block is open, and writers wait for it. With
+//! CONCURRENTLY they go on and maintain both indexes; if the statement is cut off, the copy stays
+//! as `name_ccnew` and can be dropped. A primary key by which the rows are stored has no entries to
+//! rebuild.
 
 use query::inverted::{is_inverted, key_for};
 use std::sync::Arc;
@@ -40,7 +43,11 @@ use crate::permissions::privileges::must_own;
 type Work = (Oid, Option<Oid>);
 
 /// Rebuilds the indexes that a REINDEX names.
-pub(crate) async fn execute(session: &mut SessionState, target: &ReindexTarget, concurrently: bool) -> Result<(), Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    target: &ReindexTarget,
+    concurrently: bool,
+) -> Result<(), Report> {
     if concurrently {
         refuse_in_block(session, "REINDEX CONCURRENTLY")?;
     }
@@ -56,7 +63,10 @@ pub(crate) async fn execute(session: &mut SessionState, target: &ReindexTarget, 
         ReindexTarget::System(name) => {
             check_database(session, &around, name, "REINDEX SYSTEM")?;
             if concurrently {
-                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot reindex system catalogs concurrently"));
+                return Err(Report::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot reindex system catalogs concurrently",
+                ));
             }
             Vec::new()
         }
@@ -67,10 +77,13 @@ pub(crate) async fn execute(session: &mut SessionState, target: &ReindexTarget, 
 /// The GIN indexes that an earlier release has left without entries, and that can have some.
 pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
     let is_shared = |table: &&Arc<Table>| {
-        !table.is_divided() && !table.is_mirror() && state.schema(table.schema).is_some_and(|schema| schema.owner.is_none())
+        !table.is_divided()
+            && !table.is_mirror()
+            && state.schema(table.schema).is_some_and(|schema| schema.owner.is_none())
     };
     let of_table = |table: &Arc<Table>| {
-        let is_unfilled = |index: &&Arc<Index>| !is_inverted(index) && key_for(table, index).is_some();
+        let is_unfilled =
+            |index: &&Arc<Index>| !is_inverted(index) && key_for(table, index).is_some();
         state.indexes_of(table).filter(is_unfilled).cloned().collect::<Vec<_>>()
     };
     state.tables().filter(is_shared).flat_map(of_table).collect()
@@ -81,7 +94,11 @@ pub async fn fill_index(session: &mut SessionState, index: &Index) -> Result<(),
     rebuild_all(session, vec![(index.table, Some(index.oid))], true).await
 }
 
-async fn rebuild_all(session: &mut SessionState, work: Vec<Work>, concurrently: bool) -> Result<(), Report> {
+async fn rebuild_all(
+    session: &mut SessionState,
+    work: Vec<Work>,
+    concurrently: bool,
+) -> Result<(), Report> {
     for (table, index) in work {
         let is_alone = session.open_block(true);
         // It concerns all rows that there are now, whatever the transaction sees.
@@ -94,37 +111,61 @@ async fn rebuild_all(session: &mut SessionState, work: Vec<Work>, concurrently: 
     Ok(())
 }
 
-fn of_index(session: &SessionState, around: &DdlContext, name: &ObjectName) -> Result<Vec<Work>, Report> {
+fn of_index(
+    session: &SessionState,
+    around: &DdlContext,
+    name: &ObjectName,
+) -> Result<Vec<Work>, Report> {
     let (state, bare) = (&around.state, split_name(name)?.1);
     let Some(index) = around.index(name)? else {
         if let Some((table, _)) = key_constraint(around, name)? {
             return must_own(state, session.role(), table.oid, "index", &bare).map(|()| Vec::new());
         }
         find_relation(around, name)?;
-        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not an index")));
+        return Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{bare}\" is not an index"),
+        ));
     };
     must_own(state, session.role(), index.table, "index", &bare)?;
-    let parts = state.table(index.table).map(|table| partition_indexes::parts(around, &table, &index)).unwrap_or_default();
-    let indexes = std::iter::once(index).chain(parts.into_iter().filter_map(|part| state.index(part)));
+    let parts = state
+        .table(index.table)
+        .map(|table| partition_indexes::parts(around, &table, &index))
+        .unwrap_or_default();
+    let indexes =
+        std::iter::once(index).chain(parts.into_iter().filter_map(|part| state.index(part)));
     Ok(indexes.map(|index| (index.table, Some(index.oid))).collect())
 }
 
-fn of_table(session: &mut SessionState, around: &DdlContext, name: &ObjectName) -> Result<Vec<Work>, Report> {
+fn of_table(
+    session: &mut SessionState,
+    around: &DdlContext,
+    name: &ObjectName,
+) -> Result<Vec<Work>, Report> {
     let (state, bare) = (&around.state, split_name(name)?.1);
     let table = match find_relation(around, name)? {
         Relation::Table(table) => table,
-        Relation::Catalog(oid) => return must_own(state, session.role(), oid, "table", &bare).map(|()| Vec::new()),
+        Relation::Catalog(oid) => {
+            return must_own(state, session.role(), oid, "table", &bare).map(|()| Vec::new());
+        }
         Relation::Other => return Err(no_table(&bare)),
     };
     must_own(state, session.role(), table.oid, "table", &bare)?;
     if table.indexes.is_empty() && table.uniques.is_empty() && !table.is_divided() {
-        session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("table \"{bare}\" has no indexes to reindex")));
+        session.notices.push(Report::new(
+            SqlState::SUCCESSFUL_COMPLETION,
+            format!("table \"{bare}\" has no indexes to reindex"),
+        ));
     }
     let partitions = if table.is_divided() { state.descendants(table.oid) } else { Vec::new() };
     Ok(std::iter::once(table).chain(partitions).map(|table| (table.oid, None)).collect())
 }
 
-fn of_schema(session: &SessionState, around: &DdlContext, name: &Ident) -> Result<Vec<Work>, Report> {
+fn of_schema(
+    session: &SessionState,
+    around: &DdlContext,
+    name: &Ident,
+) -> Result<Vec<Work>, Report> {
     refuse_in_block(session, "REINDEX SCHEMA")?;
     let (state, name) = (&around.state, folded(name));
     match state.schema_named(around.settings.schema_meant(&name)) {
@@ -133,27 +174,50 @@ fn of_schema(session: &SessionState, around: &DdlContext, name: &Ident) -> Resul
             Ok(all_tables(session, state, Some(schema.oid)))
         }
         None if lookup::schema_exists(&name) => Ok(Vec::new()),
-        None => Err(Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))),
+        None => Err(Report::new(
+            SqlState::INVALID_SCHEMA_NAME,
+            format!("schema \"{name}\" does not exist"),
+        )),
     }
 }
 
-fn check_database(session: &SessionState, around: &DdlContext, name: &Ident, command: &str) -> Result<(), Report> {
+fn check_database(
+    session: &SessionState,
+    around: &DdlContext,
+    name: &Ident,
+    command: &str,
+) -> Result<(), Report> {
     refuse_in_block(session, command)?;
     let name = folded(name);
     if *name != *around.settings.database {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database"));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "can only reindex the currently open database",
+        ));
     }
     must_own(&around.state, session.role(), around.state.own_database(), "database", &name)
 }
 
-/// The tables with indexes in a schema or in the database, except the temporary ones of other sessions.
+/// The tables with indexes in a schema or in the database, except the temporary ones of other
+/// sessions.
 fn all_tables(session: &SessionState, state: &CatalogState, schema: Option<Oid>) -> Vec<Work> {
-    let is_shared = |table: &Table| state.schema(table.schema).is_some_and(|schema| schema.owner.is_none());
-    let tables = state.tables().filter(|table| !table.indexes.is_empty() && schema.is_none_or(|schema| table.schema == schema));
-    tables.filter(|table| is_shared(table) || temporary_tables::is_own(session, table.oid)).map(|table| (table.oid, None)).collect()
+    let is_shared =
+        |table: &Table| state.schema(table.schema).is_some_and(|schema| schema.owner.is_none());
+    let tables = state.tables().filter(|table| {
+        !table.indexes.is_empty() && schema.is_none_or(|schema| table.schema == schema)
+    });
+    tables
+        .filter(|table| is_shared(table) || temporary_tables::is_own(session, table.oid))
+        .map(|table| (table.oid, None))
+        .collect()
 }
 
-async fn rebuild_table(session: &mut SessionState, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<(), Report> {
+async fn rebuild_table(
+    session: &mut SessionState,
+    table: Oid,
+    only: Option<Oid>,
+    concurrently: bool,
+) -> Result<(), Report> {
     if !concurrently {
         session.begin_schema_changes().await?;
     }
@@ -162,12 +226,26 @@ async fn rebuild_table(session: &mut SessionState, table: Oid, only: Option<Oid>
     let Some(table) = locked_in(session, table, mode).await? else { return Ok(()) };
     let state = session.state();
     // The rows of a partitioned table are in its partitions, which have indexes of their own.
-    let is_wanted = |index: &Index| !table.is_divided() && only.is_none_or(|only| index.oid == only);
-    let as_built = |index: &Arc<Index>| if index.has_entries() { Some(Index::clone(index)) } else { with_tokens(&state, &table, index) };
-    let wanted: Vec<Index> = state.indexes_of(&table).filter(|index| is_wanted(index)).filter_map(as_built).collect();
+    let is_wanted =
+        |index: &Index| !table.is_divided() && only.is_none_or(|only| index.oid == only);
+    let as_built = |index: &Arc<Index>| {
+        if index.has_entries() {
+            Some(Index::clone(index))
+        } else {
+            with_tokens(&state, &table, index)
+        }
+    };
+    let wanted: Vec<Index> =
+        state.indexes_of(&table).filter(|index| is_wanted(index)).filter_map(as_built).collect();
     for index in wanted {
         let map = state.partition_map(index.storage);
-        rebuild(session, &table, (&index, map.as_deref()), if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }).await?;
+        rebuild(
+            session,
+            &table,
+            (&index, map.as_deref()),
+            if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" },
+        )
+        .await?;
     }
     Ok(())
 }
@@ -186,25 +264,46 @@ pub(super) async fn rebuild(
     if is_name_taken(&state, old.schema, &name) {
         name = generated_name(&old.name, "", &format!("ccnew{oid}"));
     }
-    let mut changes = vec![Change::CreateIndex(Index { oid, storage, name, state: IndexState::Building, ..old.clone() })];
+    let mut changes = vec![Change::CreateIndex(Index {
+        oid,
+        storage,
+        name,
+        state: IndexState::Building,
+        ..old.clone()
+    })];
     if let Some(map) = map {
         // The same split points, on the workers that are up.
-        let lowers: Vec<_> = map.partitions.iter().map(|partition| partition.lower.clone()).collect();
-        let place = if lowers.len() == 1 && table.partitioning.is_unasked() { placement::place_at_home } else { placement::place };
-        changes.push(Change::PutPartitionMap(place(&state, storage, &lowers, ids.run(lowers.len())?)?));
+        let lowers: Vec<_> =
+            map.partitions.iter().map(|partition| partition.lower.clone()).collect();
+        let place = if lowers.len() == 1 && table.partitioning.is_unasked() {
+            placement::place_at_home
+        } else {
+            placement::place
+        };
+        changes.push(Change::PutPartitionMap(place(
+            &state,
+            storage,
+            &lowers,
+            ids.run(lowers.len())?,
+        )?));
     }
     changes.push(Change::PutPartitionMap(with_next_epochs(&state, table)?));
     propose_now(session, &changes).await?;
     let version = session.state().version();
     build(session, version, oid, command).await?;
     let state = session.state();
-    let mut changes = vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
+    let mut changes =
+        vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
     // DROP INDEX does not wait for the table's lock.
     if let Some(now) = state.index(old.oid) {
         let key = if now.has_entries() { now.key.clone() } else { old.key.clone() };
-        let exchange = Change::ExchangeStorage { tables: (table.oid, table.oid), indexes: vec![(old.oid, oid)] };
+        let exchange = Change::ExchangeStorage {
+            tables: (table.oid, table.oid),
+            indexes: vec![(old.oid, oid)],
+        };
         let (scope, options) = (old.scope.clone(), old.options.clone());
-        let built = Index { storage, key, scope, options, state: IndexState::Ready, ..Index::clone(&now) };
+        let built =
+            Index { storage, key, scope, options, state: IndexState::Ready, ..Index::clone(&now) };
         changes.splice(0..0, [exchange, Change::AlterIndex(built)]);
     }
     propose_now(session, &changes).await

@@ -1,4 +1,5 @@
-//! Writes the entries of a new index inside the open transaction, for a table that it has created or locked against other writers.
+//! Writes the entries of a new index inside the open transaction, for a table that it has created
+//! or locked against other writers.
 
 use executor::routine_calls::answering;
 use std::sync::Arc;
@@ -31,11 +32,16 @@ impl<'a> RowBatches<'a> {
     }
 
     /// The next rows, by key; none at the end.
-    pub(crate) async fn next(&mut self, session: &SessionState) -> Result<Vec<(Bytes, Bytes)>, Report> {
+    pub(crate) async fn next(
+        &mut self,
+        session: &SessionState,
+    ) -> Result<Vec<(Bytes, Bytes)>, Report> {
         while let Some(partition) = self.target.map.partitions.get(self.at.0) {
             let range = self.target.bounds.range(self.at.0);
             let request = RangeRequest {
-                context: session.reading(self.target.version, ReadAt::Newest).at_group(partition.group),
+                context: session
+                    .reading(self.target.version, ReadAt::Newest)
+                    .at_group(partition.group),
                 relation: self.target.table.storage,
                 partition: query::access::paths::partition_ref(partition),
                 lo: self.at.1.take().unwrap_or(range.lo),
@@ -61,7 +67,12 @@ impl<'a> RowBatches<'a> {
 }
 
 /// Writes all rows of a table anew, so that they get their entries in a new index.
-pub(super) async fn write_again(session: &mut SessionState, state: &CatalogState, table: &Arc<Table>, index: &Index) -> Result<(), Report> {
+pub(super) async fn write_again(
+    session: &mut SessionState,
+    state: &CatalogState,
+    table: &Arc<Table>,
+    index: &Index,
+) -> Result<(), Report> {
     let target = TargetTable::new(state, table, &session.expression_settings())?;
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&target);
@@ -73,8 +84,14 @@ pub(super) async fn write_again(session: &mut SessionState, state: &CatalogState
         let (mut removals, mut rows_again) = (WriteSet::default(), WriteSet::default());
         for (key, row) in rows {
             let stored = target.decode(&row)?;
-            answering(session, &target, |_| target.add_delete(&mut removals, key.clone(), &stored, Precondition::None)).await?;
-            answering(session, &target, |_| target.add_insert(&mut rows_again, key.clone(), &stored)).await?;
+            answering(session, &target, |_| {
+                target.add_delete(&mut removals, key.clone(), &stored, Precondition::None)
+            })
+            .await?;
+            answering(session, &target, |_| {
+                target.add_insert(&mut rows_again, key.clone(), &stored)
+            })
+            .await?;
         }
         for writes in [&mut removals, &mut rows_again] {
             // The rows stay what they were.
@@ -105,7 +122,8 @@ pub(super) async fn write_entries(
         let mut writes = WriteSet::default();
         for (key, row) in rows {
             let stored = target.decode(&row)?;
-            if let Some(entry) = answering(session, &target, |_| maker.entry(&stored, &key)).await? {
+            if let Some(entry) = answering(session, &target, |_| maker.entry(&stored, &key)).await?
+            {
                 let precondition = entry.precondition();
                 writes.add(maker.destination(), entry.key, Some(entry.value), precondition);
             }
@@ -117,9 +135,20 @@ pub(super) async fn write_entries(
 }
 
 /// The error of a key that is there twice.
-fn not_unique(session: &SessionState, state: &CatalogState, target: &TargetTable, refusal: &Refusal, name: &str) -> Report {
-    let detail = target.duplicate_error(refusal, state, session.settings.format()).and_then(|report| report.detail);
-    let mut report = Report::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""));
+fn not_unique(
+    session: &SessionState,
+    state: &CatalogState,
+    target: &TargetTable,
+    refusal: &Refusal,
+    name: &str,
+) -> Report {
+    let detail = target
+        .duplicate_error(refusal, state, session.settings.format())
+        .and_then(|report| report.detail);
+    let mut report = Report::new(
+        SqlState::UNIQUE_VIOLATION,
+        format!("could not create unique index \"{name}\""),
+    );
     report.detail = detail.map(|detail| detail.replace(" already exists.", " is duplicated."));
     report.constraint = Some(name.to_owned());
     report

@@ -24,19 +24,29 @@ fn own_name(name: &ObjectName) -> Option<String> {
 
 /// A relation of the system.
 pub(crate) fn relation(name: &ObjectName) -> Option<Oid> {
-    own_name(name).and_then(|name| definitions::named("pg_catalog", &name)).map(|relation| relation.oid)
+    own_name(name)
+        .and_then(|name| definitions::named("pg_catalog", &name))
+        .map(|relation| relation.oid)
 }
 
 /// The number of a column of a relation of the system.
 pub(crate) fn column(relation: &ObjectName, column: &str) -> Option<(Oid, i16)> {
     let relation = definitions::named("pg_catalog", &own_name(relation)?)?;
-    relation.columns.iter().zip(1..).find(|(known, _)| known.name == column).map(|(_, attnum)| (relation.oid, attnum))
+    relation
+        .columns
+        .iter()
+        .zip(1..)
+        .find(|(known, _)| known.name == column)
+        .map(|(_, attnum)| (relation.oid, attnum))
 }
 
 /// 42501 for a change of one.
 pub(crate) fn refused_relation(name: &ObjectName) -> Report {
     let bare = own_name(name).unwrap_or_default();
-    Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied: \"{bare}\" is a system catalog"))
+    Report::new(
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        format!("permission denied: \"{bare}\" is a system catalog"),
+    )
 }
 
 /// A type of the system.
@@ -47,7 +57,8 @@ pub(crate) fn own_type(name: &ObjectName) -> Option<Oid> {
 /// A function of the system, with what it is called in messages.
 pub(crate) fn routine(around: &DdlContext, wanted: &RoutineName) -> Option<(Oid, String)> {
     let name = own_name(&wanted.name)?;
-    let given = wanted.arguments.iter().flatten().filter(|argument| argument.mode != ArgumentWord::Out);
+    let given =
+        wanted.arguments.iter().flatten().filter(|argument| argument.mode != ArgumentWord::Out);
     let types: Option<Vec<SqlType>> = given
         .map(|argument| match routine_type(around, &argument.ty).ok()? {
             RoutineType::Value(ty) => Some(ty),
@@ -57,7 +68,13 @@ pub(crate) fn routine(around: &DdlContext, wanted: &RoutineName) -> Option<(Oid,
     let types = types?;
     let oids: Vec<u32> = types.iter().map(|ty| ty.oid().0).collect();
     let oid = lookup::function_of_types(&name, &oids)?;
-    Some((oid, format!("function {name}({})", types.iter().map(|ty| ty.plain_name()).collect::<Vec<_>>().join(","))))
+    Some((
+        oid,
+        format!(
+            "function {name}({})",
+            types.iter().map(|ty| ty.plain_name()).collect::<Vec<_>>().join(",")
+        ),
+    ))
 }
 
 /// 2BP01 for an object that is to go.

@@ -7,15 +7,23 @@ use schema::names::folded;
 use sqlparser::ast::Ident;
 
 pub(crate) fn column_index(table: &Table, name: &str) -> Result<usize, Report> {
-    table.columns.iter().position(|c| c.name == name && !c.dropped && !c.hidden).ok_or_else(|| missing_column(table, name))
+    table
+        .columns
+        .iter()
+        .position(|c| c.name == name && !c.dropped && !c.hidden)
+        .ok_or_else(|| missing_column(table, name))
 }
 
 fn missing_column(table: &Table, name: &str) -> Report {
-    Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{}\" does not exist", table.name))
+    Report::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("column \"{name}\" of relation \"{}\" does not exist", table.name),
+    )
 }
 
 pub(crate) fn attnum(place: usize) -> Result<i16, Report> {
-    i16::try_from(place + 1).map_err(|_| Report::new(SqlState::TOO_MANY_COLUMNS, "too many columns"))
+    i16::try_from(place + 1)
+        .map_err(|_| Report::new(SqlState::TOO_MANY_COLUMNS, "too many columns"))
 }
 
 /// The names of identifiers.

@@ -26,35 +26,57 @@ impl DdlContext {
         Self { state: session.state(), settings: session.expression_settings() }
     }
 
-    /// Schema and name of something new. What is `temporary`, or named as such, goes to the session's own schema, which is there.
-    pub(crate) fn new_name(&self, name: &ObjectName, temporary: bool) -> Result<(Arc<Schema>, String), Report> {
+    /// Schema and name of something new. What is `temporary`, or named as such, goes to the
+    /// session's own schema, which is there.
+    pub(crate) fn new_name(
+        &self,
+        name: &ObjectName,
+        temporary: bool,
+    ) -> Result<(Arc<Schema>, String), Report> {
         self.refuse_other_database(name)?;
         let (schema, name) = split_name(name)?;
         let schema_name = match schema {
             Some(schema) => self.settings.schema_meant(&schema).to_owned(),
             None if temporary => self.settings.schema_meant(TEMPORARY_SCHEMA).to_owned(),
             None => {
-                let mut path = self.settings.search_path.iter().map(|schema| self.settings.schema_meant(schema));
+                let mut path = self
+                    .settings
+                    .search_path
+                    .iter()
+                    .map(|schema| self.settings.schema_meant(schema));
                 path.find(|schema| self.state.schema_named(schema).is_some())
-                    .ok_or_else(|| Report::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in"))?
+                    .ok_or_else(|| {
+                        Report::new(
+                            SqlState::INVALID_SCHEMA_NAME,
+                            "no schema has been selected to create in",
+                        )
+                    })?
                     .to_owned()
             }
         };
-        let schema = self
-            .state
-            .schema_named(&schema_name)
-            .ok_or_else(|| Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema_name}\" does not exist")))?;
+        let schema = self.state.schema_named(&schema_name).ok_or_else(|| {
+            Report::new(
+                SqlState::INVALID_SCHEMA_NAME,
+                format!("schema \"{schema_name}\" does not exist"),
+            )
+        })?;
         check_temporary_schema(schema, temporary, &self.settings)?;
         Ok((Arc::clone(schema), name))
     }
 
     /// What `find` finds for a name, in its schema or in those that bare names are looked up in.
-    pub(crate) fn named<T>(&self, name: &ObjectName, find: impl Fn(&CatalogState, &str, &str) -> Option<T>) -> Result<Option<T>, Report> {
+    pub(crate) fn named<T>(
+        &self,
+        name: &ObjectName,
+        find: impl Fn(&CatalogState, &str, &str) -> Option<T>,
+    ) -> Result<Option<T>, Report> {
         self.refuse_other_database(name)?;
         let (schema, name) = split_name(name)?;
         Ok(match schema {
             Some(schema) => find(&self.state, self.settings.schema_meant(&schema), &name),
-            None => self.settings.relation_schemas().find_map(|schema| find(&self.state, schema, &name)),
+            None => {
+                self.settings.relation_schemas().find_map(|schema| find(&self.state, schema, &name))
+            }
         })
     }
 
@@ -84,7 +106,10 @@ impl DdlContext {
             self.state.schema_named(schema).is_none() && !lookup::schema_exists(schema)
         };
         match split_name(name).ok().and_then(|(schema, _)| schema).filter(is_missing) {
-            Some(schema) => Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
+            Some(schema) => Report::new(
+                SqlState::INVALID_SCHEMA_NAME,
+                format!("schema \"{schema}\" does not exist"),
+            ),
             None => missing_relation(name),
         }
     }
@@ -95,23 +120,37 @@ impl DdlContext {
     }
 
     /// An existing view.
-    pub(crate) fn view(&self, name: &ObjectName) -> Result<Option<Arc<catalog::objects::View>>, Report> {
+    pub(crate) fn view(
+        &self,
+        name: &ObjectName,
+    ) -> Result<Option<Arc<catalog::objects::View>>, Report> {
         self.named(name, CatalogState::view_named)
     }
 
     /// An existing sequence.
-    pub(crate) fn sequence(&self, name: &ObjectName) -> Result<Option<Arc<catalog::objects::Sequence>>, Report> {
+    pub(crate) fn sequence(
+        &self,
+        name: &ObjectName,
+    ) -> Result<Option<Arc<catalog::objects::Sequence>>, Report> {
         self.named(name, CatalogState::sequence_named)
     }
 
     /// An existing index.
-    pub(crate) fn index(&self, name: &ObjectName) -> Result<Option<Arc<catalog::objects::Index>>, Report> {
+    pub(crate) fn index(
+        &self,
+        name: &ObjectName,
+    ) -> Result<Option<Arc<catalog::objects::Index>>, Report> {
         self.named(name, CatalogState::index_named)
     }
 }
 
-/// 42P16 for a temporary object elsewhere than in the session's own schema, or for anything in another session's.
-fn check_temporary_schema(schema: &Schema, temporary: bool, settings: &SessionSettings) -> Result<(), Report> {
+/// 42P16 for a temporary object elsewhere than in the session's own schema, or for anything in
+/// another session's.
+fn check_temporary_schema(
+    schema: &Schema,
+    temporary: bool,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
     let refused = |message: &str| Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
     match &schema.owner {
         None if temporary => refused("cannot create temporary relation in non-temporary schema"),

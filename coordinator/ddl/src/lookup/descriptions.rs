@@ -17,7 +17,9 @@ use crate::lookup::context::DdlContext;
 
 /// A name as messages show it.
 pub(crate) fn plain_name(name: &ObjectName) -> String {
-    let part = |part: &sqlparser::ast::ObjectNamePart| part.as_ident().map_or_else(|| part.to_string(), folded);
+    let part = |part: &sqlparser::ast::ObjectNamePart| {
+        part.as_ident().map_or_else(|| part.to_string(), folded)
+    };
     name.0.iter().map(part).collect::<Vec<_>>().join(".")
 }
 
@@ -33,7 +35,11 @@ pub(crate) fn qualified_name(around: &DdlContext, schema: &Schema, name: &str) -
 pub(crate) fn describe_relation(around: &DdlContext, oid: Oid) -> String {
     let state = &around.state;
     let (kind, schema, name) = if let Some(table) = state.table(oid) {
-        (if table.materialized.is_some() { "materialized view" } else { "table" }, table.schema, table.name.clone())
+        (
+            if table.materialized.is_some() { "materialized view" } else { "table" },
+            table.schema,
+            table.name.clone(),
+        )
     } else if let Some(view) = state.view(oid) {
         ("view", view.schema, view.name.clone())
     } else if let Some(sequence) = state.sequence(oid) {
@@ -61,8 +67,13 @@ pub(crate) fn routine_signature(routine: &Routine) -> String {
 
 /// An operator as messages name it.
 pub(crate) fn operator_signature(around: &DdlContext, operator: &Operator) -> String {
-    let is_hidden = is_built_in_operator(&operator.name, operator.left.as_ref().map(type_oid), type_oid(&operator.right));
-    let schema = around.state.schema(operator.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    let is_hidden = is_built_in_operator(
+        &operator.name,
+        operator.left.as_ref().map(type_oid),
+        type_oid(&operator.right),
+    );
+    let schema =
+        around.state.schema(operator.schema).map(|schema| schema.name.clone()).unwrap_or_default();
     let is_found = !is_hidden && around.settings.search_path.contains(&schema);
     let left = operator.left.as_ref().map_or_else(|| "NONE".to_owned(), RoutineType::name);
     let schema = if is_found { String::new() } else { format!("{}.", quote_ident(&schema)) };
@@ -74,7 +85,10 @@ pub(crate) fn describe_cast(cast: &Cast) -> String {
 }
 
 pub(crate) fn skipped_object(kind: &str, name: &str) -> Report {
-    Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{kind} \"{name}\" does not exist, skipping"))
+    Report::new(
+        SqlState::SUCCESSFUL_COMPLETION,
+        format!("{kind} \"{name}\" does not exist, skipping"),
+    )
 }
 
 /// The notice of CASCADE.
@@ -83,8 +97,11 @@ pub(crate) fn cascades_to(dependents: &[String]) -> Report {
         [only] => Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("drop cascades to {only}")),
         many => {
             let lines: Vec<String> = many.iter().map(|d| format!("drop cascades to {d}")).collect();
-            Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("drop cascades to {} other objects", many.len()))
-                .with_detail(lines.join("\n"))
+            Report::new(
+                SqlState::SUCCESSFUL_COMPLETION,
+                format!("drop cascades to {} other objects", many.len()),
+            )
+            .with_detail(lines.join("\n"))
         }
     }
 }

@@ -26,17 +26,27 @@ pub(crate) fn generated_name(table: &str, columns: &str, label: &str) -> String 
     if lines == 1 { format!("{table}_{label}") } else { format!("{table}_{columns}_{label}") }
 }
 
-/// Whether a schema has a relation of a name, be it the index that PostgreSQL has for a table's own key.
+/// Whether a schema has a relation of a name, be it the index that PostgreSQL has for a table's own
+/// key.
 pub(crate) fn is_name_taken(state: &CatalogState, schema: Oid, name: &str) -> bool {
-    let known = state.schema(schema).is_some_and(|schema| state.relation_named(&schema.name, name).is_some());
+    let known = state
+        .schema(schema)
+        .is_some_and(|schema| state.relation_named(&schema.name, name).is_some());
     let is_key = |table: &Arc<Table>| table.uniques.iter().any(|unique| unique.name == name);
     known || state.tables_with_constraint(schema, name).any(is_key)
 }
 
 /// 42P07 when a schema has a relation of the name.
-pub(crate) fn refuse_taken_name(around: &DdlContext, schema: Oid, name: &str) -> Result<(), Report> {
+pub(crate) fn refuse_taken_name(
+    around: &DdlContext,
+    schema: Oid,
+    name: &str,
+) -> Result<(), Report> {
     match is_name_taken(&around.state, schema, name) {
-        true => Err(Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"))),
+        true => Err(Report::new(
+            SqlState::DUPLICATE_TABLE,
+            format!("relation \"{name}\" already exists"),
+        )),
         false => Ok(()),
     }
 }
@@ -44,5 +54,7 @@ pub(crate) fn refuse_taken_name(around: &DdlContext, schema: Oid, name: &str) ->
 /// The names of a table's constraints.
 pub(crate) fn constraint_names(table: &Table) -> impl Iterator<Item = &String> {
     let checks = table.checks.iter().map(|check| &check.name);
-    checks.chain(table.uniques.iter().map(|unique| &unique.name)).chain(table.foreign_keys.iter().map(|key| &key.name))
+    checks
+        .chain(table.uniques.iter().map(|unique| &unique.name))
+        .chain(table.foreign_keys.iter().map(|key| &key.name))
 }

@@ -21,25 +21,36 @@ pub(crate) fn missing_relation(name: &ObjectName) -> Report {
     if built_in_objects::relation(name).is_some() {
         return built_in_objects::refused_relation(name);
     }
-    Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", plain_name(name)))
+    Report::new(
+        SqlState::UNDEFINED_TABLE,
+        format!("relation \"{}\" does not exist", plain_name(name)),
+    )
 }
 
 /// The notice of IF EXISTS.
 pub(crate) fn skipped_relation(name: &ObjectName) -> Report {
     let bare = name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
-    Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("relation \"{bare}\" does not exist, skipping"))
+    Report::new(
+        SqlState::SUCCESSFUL_COMPLETION,
+        format!("relation \"{bare}\" does not exist, skipping"),
+    )
 }
 
 /// The table whose own key is the index of that name.
-pub(crate) fn key_constraint(around: &DdlContext, name: &ObjectName) -> Result<Option<(Arc<Table>, Oid)>, Report> {
+pub(crate) fn key_constraint(
+    around: &DdlContext,
+    name: &ObjectName,
+) -> Result<Option<(Arc<Table>, Oid)>, Report> {
     let (schema, name) = split_name(name)?;
     let path: Vec<String> = match schema {
         Some(schema) => vec![around.settings.schema_meant(&schema).to_owned()],
         None => around.settings.relation_schemas().map(str::to_owned).collect(),
     };
     let schemas = path.iter().filter_map(|s| around.state.schema_named(s));
-    let mut tables = schemas.flat_map(|schema| around.state.tables_with_constraint(schema.oid, &name));
-    Ok(tables.find_map(|t| t.uniques.iter().find(|u| u.name == name).map(|u| (Arc::clone(t), u.oid))))
+    let mut tables =
+        schemas.flat_map(|schema| around.state.tables_with_constraint(schema.oid, &name));
+    Ok(tables
+        .find_map(|t| t.uniques.iter().find(|u| u.name == name).map(|u| (Arc::clone(t), u.oid))))
 }
 
 pub(crate) fn wrong_kind(name: &ObjectName, kind: ObjectKind) -> Report {
@@ -57,8 +68,10 @@ pub(crate) fn wrong_kind(name: &ObjectName, kind: ObjectKind) -> Report {
 
 /// 42809 for an action that a kind of relation does not have.
 pub(crate) fn unsupported_action(action: &TableAction, relation: &str, kind: &str) -> Report {
-    let message = format!("ALTER action {} cannot be performed on relation \"{relation}\"", action.words());
-    Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(format!("This operation is not supported for {kind}."))
+    let message =
+        format!("ALTER action {} cannot be performed on relation \"{relation}\"", action.words());
+    Report::new(SqlState::WRONG_OBJECT_TYPE, message)
+        .with_detail(format!("This operation is not supported for {kind}."))
 }
 
 /// What a name stands for.
@@ -72,10 +85,11 @@ pub(crate) enum Relation {
 
 /// The relation of a name; 42P01 or 3F000 when there is none.
 pub(crate) fn find_relation(around: &DdlContext, name: &ObjectName) -> Result<Relation, Report> {
-    let find = |state: &CatalogState, schema: &str, name: &str| match state.relation_named(schema, name) {
-        Some(oid) => Some(state.table(oid).map_or(Relation::Other, Relation::Table)),
-        None => lookup::oid_of(state, schema, name).map(Relation::Catalog),
-    };
+    let find =
+        |state: &CatalogState, schema: &str, name: &str| match state.relation_named(schema, name) {
+            Some(oid) => Some(state.table(oid).map_or(Relation::Other, Relation::Table)),
+            None => lookup::oid_of(state, schema, name).map(Relation::Catalog),
+        };
     match around.named(name, find)? {
         Some(relation) => Ok(relation),
         None if key_constraint(around, name)?.is_some() => Ok(Relation::Other),
@@ -85,5 +99,8 @@ pub(crate) fn find_relation(around: &DdlContext, name: &ObjectName) -> Result<Re
 
 /// 42809 for a relation that has no rows of its own.
 pub(crate) fn no_table(name: &str) -> Report {
-    Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a table or materialized view"))
+    Report::new(
+        SqlState::WRONG_OBJECT_TYPE,
+        format!("\"{name}\" is not a table or materialized view"),
+    )
 }

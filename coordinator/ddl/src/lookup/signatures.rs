@@ -58,13 +58,19 @@ pub(crate) fn routine_type(around: &DdlContext, ty: &DataType) -> Result<Routine
 /// A type as IF EXISTS shows it: one of the standard's with its schema.
 pub(crate) fn type_as_written(ty: &DataType) -> String {
     match sql_type(ty, &SessionSettings::default()) {
-        Ok(known) if !matches!(ty, DataType::Custom(..) | DataType::Text) => format!("pg_catalog.{}", known.scalar.internal_name()),
+        Ok(known) if !matches!(ty, DataType::Custom(..) | DataType::Text) => {
+            format!("pg_catalog.{}", known.scalar.internal_name())
+        }
         _ => ty.to_string().to_lowercase(),
     }
 }
 
 /// The routine that a statement names.
-pub(crate) fn find_routine(around: &DdlContext, kind: RoutineWord, wanted: &RoutineName) -> Result<Arc<Routine>, Report> {
+pub(crate) fn find_routine(
+    around: &DdlContext,
+    kind: RoutineWord,
+    wanted: &RoutineName,
+) -> Result<Arc<Routine>, Report> {
     let (schema, name) = split_name(&wanted.name)?;
     let word = match kind {
         RoutineWord::Function => "function",
@@ -76,7 +82,11 @@ pub(crate) fn find_routine(around: &DdlContext, kind: RoutineWord, wanted: &Rout
         None => None,
         Some(arguments) => {
             let given = arguments.iter().filter(|argument| argument.mode != ArgumentWord::Out);
-            Some(given.map(|argument| routine_type(around, &argument.ty)).collect::<Result<Vec<_>, _>>()?)
+            Some(
+                given
+                    .map(|argument| routine_type(around, &argument.ty))
+                    .collect::<Result<Vec<_>, _>>()?,
+            )
         }
     };
     let schemas: Vec<&str> = match &schema {
@@ -85,14 +95,20 @@ pub(crate) fn find_routine(around: &DdlContext, kind: RoutineWord, wanted: &Rout
     };
     for schema in schemas.into_iter().filter_map(|schema| around.state.schema_named(schema)) {
         let fits = |routine: &&Arc<Routine>| {
-            let takes = |types: &Vec<RoutineType>| routine.inputs().map(|argument| &argument.ty).eq(types);
+            let takes =
+                |types: &Vec<RoutineType>| routine.inputs().map(|argument| &argument.ty).eq(types);
             types.as_ref().is_none_or(takes)
         };
         let mut found = around.state.routines_named(schema.oid, &name).filter(fits);
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => {
-                return Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("{word} name \"{name}\" is not unique"))
-                    .with_hint(format!("Specify the argument list to select the {word} unambiguously.")));
+                return Err(Report::new(
+                    SqlState::AMBIGUOUS_FUNCTION,
+                    format!("{word} name \"{name}\" is not unique"),
+                )
+                .with_hint(format!(
+                    "Specify the argument list to select the {word} unambiguously."
+                )));
             }
             (Some(only), None) => {
                 let is_kind = match kind {
@@ -112,7 +128,11 @@ pub(crate) fn find_routine(around: &DdlContext, kind: RoutineWord, wanted: &Rout
     let message = match types {
         None => format!("could not find a {word} named \"{}\"", wanted.name),
         Some(types) => {
-            format!("{word} {}({}) does not exist", wanted.name, types.iter().map(RoutineType::name).collect::<Vec<_>>().join(", "))
+            format!(
+                "{word} {}({}) does not exist",
+                wanted.name,
+                types.iter().map(RoutineType::name).collect::<Vec<_>>().join(", ")
+            )
         }
     };
     Err(Report::new(SqlState::UNDEFINED_FUNCTION, message))
@@ -123,20 +143,31 @@ fn of_other_kind(found: &Routine, wanted: RoutineWord, word: &str) -> Report {
     let wrong = |message: String| Report::new(SqlState::WRONG_OBJECT_TYPE, message);
     match (found.kind, wanted) {
         (RoutineKind::Aggregate, RoutineWord::Function) => {
-            wrong(format!("\"{}\" is an aggregate function", found.name)).with_hint("Use DROP AGGREGATE to drop aggregate functions.")
+            wrong(format!("\"{}\" is an aggregate function", found.name))
+                .with_hint("Use DROP AGGREGATE to drop aggregate functions.")
         }
-        (_, RoutineWord::Aggregate) => wrong(format!("function {}({}) is not an aggregate", found.name, found.input_names().join(", "))),
+        (_, RoutineWord::Aggregate) => wrong(format!(
+            "function {}({}) is not an aggregate",
+            found.name,
+            found.input_names().join(", ")
+        )),
         _ => wrong(format!("{} is not a {word}", routine_signature(found))),
     }
 }
 
 /// The operator that a statement names.
-pub(crate) fn find_operator(around: &DdlContext, wanted: &OperatorSignature) -> Result<Arc<Operator>, Report> {
-    let type_of = |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(around, ty)).transpose();
+pub(crate) fn find_operator(
+    around: &DdlContext,
+    wanted: &OperatorSignature,
+) -> Result<Arc<Operator>, Report> {
+    let type_of =
+        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(around, ty)).transpose();
     let operands = wanted.operands.iter().map(type_of).collect::<Result<Vec<_>, _>>()?;
     let (left, right) = match operands.as_slice() {
         [left, Some(right)] => (left, right),
-        [_, None] => return Err(Report::new(SqlState::SYNTAX_ERROR, "postfix operators are not supported")),
+        [_, None] => {
+            return Err(Report::new(SqlState::SYNTAX_ERROR, "postfix operators are not supported"));
+        }
         [_] => {
             return Err(Report::new(SqlState::SYNTAX_ERROR, "missing argument")
                 .with_hint("Use NONE to denote the missing argument of a unary operator."));
@@ -147,30 +178,43 @@ pub(crate) fn find_operator(around: &DdlContext, wanted: &OperatorSignature) -> 
         && around.state.schema_named(around.settings.schema_meant(schema)).is_none()
         && !lookup::schema_exists(schema)
     {
-        return Err(Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")));
+        return Err(Report::new(
+            SqlState::INVALID_SCHEMA_NAME,
+            format!("schema \"{schema}\" does not exist"),
+        ));
     }
     let schemas: Vec<&str> = match &wanted.name.schema {
         Some(schema) => vec![around.settings.schema_meant(schema)],
         None => around.settings.relation_schemas().collect(),
     };
     let symbol = if wanted.name.symbol == "!=" { "<>" } else { &wanted.name.symbol };
-    let found = schemas.into_iter().filter_map(|schema| around.state.schema_named(schema)).find_map(|schema| {
-        let is_it = |operator: &&Arc<Operator>| {
-            (operator.schema, operator.name.as_str(), &operator.left, &operator.right) == (schema.oid, symbol, left, right)
-        };
-        around.state.operators().find(is_it)
-    });
+    let found = schemas
+        .into_iter()
+        .filter_map(|schema| around.state.schema_named(schema))
+        .find_map(|schema| {
+            let is_it = |operator: &&Arc<Operator>| {
+                (operator.schema, operator.name.as_str(), &operator.left, &operator.right)
+                    == (schema.oid, symbol, left, right)
+            };
+            around.state.operators().find(is_it)
+        });
     let written = || match left {
         Some(left) => format!("{} {} {}", left.name(), wanted.name, right.name()),
         None => format!("{} {}", wanted.name, right.name()),
     };
-    let missing = || Report::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", written()));
+    let missing = || {
+        Report::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", written()))
+    };
     found.cloned().ok_or_else(missing)
 }
 
 /// The schema that a new operator goes to.
 pub(crate) fn operator_schema(around: &DdlContext, name: &OperatorName) -> Result<Oid, Report> {
     // The symbol is no identifier, and yet has a place as any name.
-    let parts = name.schema.iter().chain([&name.symbol]).map(|part| ObjectNamePart::Identifier(Ident::with_quote('"', part.clone())));
+    let parts = name
+        .schema
+        .iter()
+        .chain([&name.symbol])
+        .map(|part| ObjectNamePart::Identifier(Ident::with_quote('"', part.clone())));
     Ok(around.new_name(&ObjectName(parts.collect()), false)?.0.oid)
 }

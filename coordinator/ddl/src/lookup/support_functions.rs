@@ -1,4 +1,5 @@
-//! Finding the built-in or user-defined function that implements an operator, a cast or a step of an aggregate.
+//! Finding the built-in or user-defined function that implements an operator, a cast or a step of
+//! an aggregate.
 
 use std::sync::Arc;
 
@@ -33,23 +34,38 @@ pub(crate) fn called_name(name: &ObjectName) -> String {
 }
 
 /// 42501 unless the current role may make something that calls a function, which it names so.
-pub(crate) fn may_call(around: &DdlContext, function: Oid, name: &ObjectName) -> Result<(), Report> {
+pub(crate) fn may_call(
+    around: &DdlContext,
+    function: Oid,
+    name: &ObjectName,
+) -> Result<(), Report> {
     let refused = |_| denied("function", &plain_name(name));
     check_routine(&around.state, around.settings.role, function).map_err(refused)
 }
 
 /// The function that takes just these types.
-pub(crate) fn function_of_types(around: &DdlContext, name: &ObjectName, types: &[RoutineType]) -> Result<Callee, Report> {
+pub(crate) fn function_of_types(
+    around: &DdlContext,
+    name: &ObjectName,
+    types: &[RoutineType],
+) -> Result<Callee, Report> {
     let missing = || {
         let list: Vec<String> = types.iter().map(RoutineType::name).collect();
         let name = plain_name(name);
-        Report::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", list.join(", ")))
+        Report::new(
+            SqlState::UNDEFINED_FUNCTION,
+            format!("function {name}({}) does not exist", list.join(", ")),
+        )
     };
     exact_function(around, name, types)?.ok_or_else(missing)
 }
 
 /// The same, or nothing.
-pub(crate) fn exact_function(around: &DdlContext, name: &ObjectName, types: &[RoutineType]) -> Result<Option<Callee>, Report> {
+pub(crate) fn exact_function(
+    around: &DdlContext,
+    name: &ObjectName,
+    types: &[RoutineType],
+) -> Result<Option<Callee>, Report> {
     let (schema, bare) = split_name(name)?;
     let is_own = |schema: &str| schema == "pg_catalog";
     let schemas: Vec<&str> = match &schema {
@@ -71,8 +87,10 @@ pub(crate) fn exact_function(around: &DdlContext, name: &ObjectName, types: &[Ro
             continue;
         }
         let Some(schema) = around.state.schema_named(schema) else { continue };
-        let takes =
-            |routine: &&Arc<Routine>| routine.kind == RoutineKind::Function && routine.inputs().map(|argument| &argument.ty).eq(types);
+        let takes = |routine: &&Arc<Routine>| {
+            routine.kind == RoutineKind::Function
+                && routine.inputs().map(|argument| &argument.ty).eq(types)
+        };
         if let Some(routine) = around.state.routines_named(schema.oid, &bare).find(takes) {
             return Ok(Some(of_routine(routine)));
         }

@@ -52,7 +52,8 @@ impl DdlContext {
         if self.state.user_type(ty.oid).is_some() {
             return Ok(());
         }
-        Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is a table's row type", ty.name)).with_hint("Use ALTER TABLE instead."))
+        Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is a table's row type", ty.name))
+            .with_hint("Use ALTER TABLE instead."))
     }
 }
 

@@ -9,7 +9,11 @@ use common::ids::Oid;
 use executor::session::SessionState;
 
 /// The changes with what the new objects among them are born with.
-pub(crate) fn with_owners(session: &SessionState, state: &CatalogState, changes: &[Change]) -> Vec<Change> {
+pub(crate) fn with_owners(
+    session: &SessionState,
+    state: &CatalogState,
+    changes: &[Change],
+) -> Vec<Change> {
     let role = session.role();
     let has_defaults = state.default_privileges().any(|said| said.role == role);
     let mut all = changes.to_vec();
@@ -18,7 +22,10 @@ pub(crate) fn with_owners(session: &SessionState, state: &CatalogState, changes:
     }
     // A sequence that is a column's has its table's owner.
     let owner_of = |sequence: &Sequence| {
-        sequence.owner.filter(|owner| state.table(owner.table).is_some()).map_or(role, |owner| state.owner(owner.table))
+        sequence
+            .owner
+            .filter(|owner| state.table(owner.table).is_some())
+            .map_or(role, |owner| state.owner(owner.table))
     };
     let is_said = |oid: Oid| {
         changes.iter().any(
@@ -27,12 +34,25 @@ pub(crate) fn with_owners(session: &SessionState, state: &CatalogState, changes:
     };
     // The constructors of a range type belong to nobody in particular.
     let makes_type = changes.iter().any(|change| matches!(change, Change::CreateType(_)));
-    for change in changes.iter().filter(|change| !(makes_type && matches!(change, Change::PutRoutine(_)))) {
-        let Some((class, oid, schema)) = made(change).filter(|(_, oid, _)| !is_known(state, *oid) && !is_said(*oid)) else { continue };
-        let owner = if let Change::PutSequence(sequence) = change { owner_of(sequence) } else { role };
+    for change in
+        changes.iter().filter(|change| !(makes_type && matches!(change, Change::PutRoutine(_))))
+    {
+        let Some((class, oid, schema)) =
+            made(change).filter(|(_, oid, _)| !is_known(state, *oid) && !is_said(*oid))
+        else {
+            continue;
+        };
+        let owner =
+            if let Change::PutSequence(sequence) = change { owner_of(sequence) } else { role };
         let acl = class.and_then(|class| state.acl_of_new(class, owner, schema));
         if owner != BOOTSTRAP || acl.is_some() {
-            all.push(RoleChange::PutRights(ObjectPrivileges { acl, ..ObjectPrivileges::of_owner(oid, owner) }).into());
+            all.push(
+                RoleChange::PutRights(ObjectPrivileges {
+                    acl,
+                    ..ObjectPrivileges::of_owner(oid, owner)
+                })
+                .into(),
+            );
         }
     }
     all
@@ -43,14 +63,18 @@ fn made(change: &Change) -> Option<(Option<ObjectClass>, Oid, Oid)> {
     Some(match change {
         Change::CreateTable(table) => (Some(ObjectClass::Table), table.oid, table.schema),
         Change::PutView(view) => (Some(ObjectClass::Table), view.oid, view.schema),
-        Change::PutSequence(sequence) => (Some(ObjectClass::Sequence), sequence.oid, sequence.schema),
+        Change::PutSequence(sequence) => {
+            (Some(ObjectClass::Sequence), sequence.oid, sequence.schema)
+        }
         Change::PutRoutine(routine) => (Some(ObjectClass::Routine), routine.oid, routine.schema),
         Change::CreateType(ty) => (Some(ObjectClass::Type), ty.oid, ty.schema),
         Change::CreateCollation(collation) => (None, collation.oid, collation.schema),
         Change::PutExtension(extension) => (None, extension.oid, extension.schema),
         Change::PutSearchObject(object) => (None, object.oid, object.schema),
         Change::PutOperator(operator) => (None, operator.oid, operator.schema),
-        Change::CreateSchema(schema) if schema.owner.is_none() => (Some(ObjectClass::Schema), schema.oid, Oid(0)),
+        Change::CreateSchema(schema) if schema.owner.is_none() => {
+            (Some(ObjectClass::Schema), schema.oid, Oid(0))
+        }
         _ => return None,
     })
 }

@@ -13,7 +13,13 @@ use schema::settings::Settings;
 use crate::lookup::context::DdlContext;
 
 /// 42501 unless a role has the rights of an object's owner.
-pub(crate) fn must_own(state: &CatalogState, role: Oid, object: Oid, kind: &str, name: &str) -> Result<(), Report> {
+pub(crate) fn must_own(
+    state: &CatalogState,
+    role: Oid,
+    object: Oid,
+    kind: &str,
+    name: &str,
+) -> Result<(), Report> {
     if state.has_rights_of(role, state.owner(object)) {
         return Ok(());
     }
@@ -25,11 +31,18 @@ pub(crate) fn may_create_in(state: &CatalogState, role: Oid, schema: Oid) -> Res
     if !allowed(state, role, ObjectClass::Schema, schema, Privileges::CREATE).is_empty() {
         return Ok(());
     }
-    Err(denied("schema", &state.schema(schema).map(|schema| schema.name.clone()).unwrap_or_default()))
+    Err(denied(
+        "schema",
+        &state.schema(schema).map(|schema| schema.name.clone()).unwrap_or_default(),
+    ))
 }
 
 /// 42501 unless a role may make schemas in the database.
-pub(crate) fn may_create_schemas(state: &CatalogState, role: Oid, settings: &Settings) -> Result<(), Report> {
+pub(crate) fn may_create_schemas(
+    state: &CatalogState,
+    role: Oid,
+    settings: &Settings,
+) -> Result<(), Report> {
     let database = lookup::database_named(state, settings.database()).unwrap_or_default();
     if !allowed(state, role, ObjectClass::Database, database, Privileges::CREATE).is_empty() {
         return Ok(());
@@ -39,7 +52,15 @@ pub(crate) fn may_create_schemas(state: &CatalogState, role: Oid, settings: &Set
 
 /// 42501 for a table that TRUNCATE takes along and the current role may not truncate.
 pub(crate) fn may_truncate(around: &DdlContext, table: &Table) -> Result<(), Report> {
-    if !allowed(&around.state, around.settings.role, ObjectClass::Table, table.oid, Privileges::TRUNCATE).is_empty() {
+    if !allowed(
+        &around.state,
+        around.settings.role,
+        ObjectClass::Table,
+        table.oid,
+        Privileges::TRUNCATE,
+    )
+    .is_empty()
+    {
         return Ok(());
     }
     Err(denied("table", &table.name))

@@ -1,4 +1,5 @@
-//! The permissions that each kind of statement needs. As in PostgreSQL, the objects that it names are checked before it runs.
+//! The permissions that each kind of statement needs. As in PostgreSQL, the objects that it names
+//! are checked before it runs.
 
 use catalog::objects::Table;
 use catalog::objects::privileges::{Members, ObjectClass, Privileges};
@@ -11,16 +12,21 @@ use common::sqlstate::SqlState;
 use executor::prepared::Prepared;
 use executor::session::SessionState;
 use schema::names::split_name;
-use schema::privileges::{allowed, allowed_for_column, check_language, denied, relation_kind, routine_kind};
+use schema::privileges::{
+    allowed, allowed_for_column, check_language, denied, relation_kind, routine_kind,
+};
 use schema::settings::Settings;
 use sqlparser::ast::{
-    AlterTableOperation, ColumnOption, CommentObject, ForeignKeyConstraint, ObjectName, ObjectType, Statement, TableConstraint,
+    AlterTableOperation, ColumnOption, CommentObject, ForeignKeyConstraint, ObjectName, ObjectType,
+    Statement, TableConstraint,
 };
 use syntax::rewrite::domain::domain_name;
 use syntax::statement::alter_table::{AlterTable, TableAction};
 use syntax::statement::object::ObjectStatement;
 use syntax::statement::operator_and_cast::{OperatorChange, OperatorSignature, OperatorStatement};
-use syntax::statement::routine::{RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord};
+use syntax::statement::routine::{
+    RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord,
+};
 use syntax::statement::statistics::StatisticsStatement;
 use syntax::statement::trigger::TriggerStatement;
 
@@ -59,7 +65,11 @@ impl Checks<'_> {
     }
 
     fn relation(&self, name: &ObjectName) -> Result<Option<Oid>, Report> {
-        if name.0.is_empty() { Ok(None) } else { self.around.named(name, CatalogState::relation_named) }
+        if name.0.is_empty() {
+            Ok(None)
+        } else {
+            self.around.named(name, CatalogState::relation_named)
+        }
     }
 
     /// An object of a name that its owner alone may change.
@@ -76,12 +86,16 @@ impl Checks<'_> {
 
     /// Something that goes with its schema's owner's word too.
     fn drops(&self, name: &ObjectName) -> Result<(), Report> {
-        let schema = match self.around.named(name, |state, schema, name| state.relation_named(schema, name).map(|_| schema.to_owned()))? {
+        let schema = match self.around.named(name, |state, schema, name| {
+            state.relation_named(schema, name).map(|_| schema.to_owned())
+        })? {
             Some(schema) => self.state().schema_named(&schema).map(|schema| schema.oid),
             None => None,
         };
         match schema {
-            Some(schema) if self.state().has_rights_of(self.role, self.state().owner(schema)) => Ok(()),
+            Some(schema) if self.state().has_rights_of(self.role, self.state().owner(schema)) => {
+                Ok(())
+            }
             _ => self.changes(name),
         }
     }
@@ -102,7 +116,10 @@ impl Checks<'_> {
             return Ok(());
         }
         let schema = self.state().schema(ty.schema);
-        let shown = schema.map_or_else(|| ty.name.to_string(), |schema| qualified_name(&self.around, schema, &ty.name));
+        let shown = schema.map_or_else(
+            || ty.name.to_string(),
+            |schema| qualified_name(&self.around, schema, &ty.name),
+        );
         must_own(self.state(), self.role, ty.oid, "type", &shown)
     }
 
@@ -112,10 +129,15 @@ impl Checks<'_> {
             Some(schema) => vec![self.around.settings.schema_meant(schema)],
             None => self.around.settings.relation_schemas().collect(),
         };
-        let mut schemas = schemas.into_iter().filter_map(|schema| self.state().schema_named(schema));
-        let in_schema = |schema: Oid| self.state().collations().find(|known| (known.schema, &*known.name) == (schema, &*bare));
+        let mut schemas =
+            schemas.into_iter().filter_map(|schema| self.state().schema_named(schema));
+        let in_schema = |schema: Oid| {
+            self.state().collations().find(|known| (known.schema, &*known.name) == (schema, &*bare))
+        };
         match schemas.find_map(|schema| in_schema(schema.oid)) {
-            Some(found) if !self.owns_schema(found.schema) => must_own(self.state(), self.role, found.oid, "collation", &plain_name(name)),
+            Some(found) if !self.owns_schema(found.schema) => {
+                must_own(self.state(), self.role, found.oid, "collation", &plain_name(name))
+            }
             _ => Ok(()),
         }
     }
@@ -149,12 +171,31 @@ impl Checks<'_> {
     fn references(&self, key: &ForeignKeyConstraint) -> Result<(), Report> {
         let Some(table) = self.around.table(&key.foreign_table)? else { return Ok(()) };
         self.uses(&table, Privileges::REFERENCES).or_else(|refused| {
-            let named =
-                key.referred_columns.iter().filter_map(|name| table.column_named(&schema::names::folded(name)).map(|column| column.attnum));
-            let of_key = || table.uniques.iter().find(|unique| unique.is_primary).map(|unique| unique.columns.clone());
-            let columns = if key.referred_columns.is_empty() { of_key().unwrap_or_default() } else { named.collect() };
-            let is_open =
-                |attnum: &i16| !allowed_for_column(self.state(), self.role, table.oid, *attnum, Privileges::REFERENCES).is_empty();
+            let named = key.referred_columns.iter().filter_map(|name| {
+                table.column_named(&schema::names::folded(name)).map(|column| column.attnum)
+            });
+            let of_key = || {
+                table
+                    .uniques
+                    .iter()
+                    .find(|unique| unique.is_primary)
+                    .map(|unique| unique.columns.clone())
+            };
+            let columns = if key.referred_columns.is_empty() {
+                of_key().unwrap_or_default()
+            } else {
+                named.collect()
+            };
+            let is_open = |attnum: &i16| {
+                !allowed_for_column(
+                    self.state(),
+                    self.role,
+                    table.oid,
+                    *attnum,
+                    Privileges::REFERENCES,
+                )
+                .is_empty()
+            };
             if !columns.is_empty() && columns.iter().all(is_open) { Ok(()) } else { Err(refused) }
         })
     }
@@ -162,17 +203,23 @@ impl Checks<'_> {
     fn statement(&self, tree: &Statement) -> Result<(), Report> {
         match tree {
             Statement::CreateTable(create) => {
-                self.creates(domain_name(&create.name).as_ref().unwrap_or(&create.name), create.temporary)?;
+                self.creates(
+                    domain_name(&create.name).as_ref().unwrap_or(&create.name),
+                    create.temporary,
+                )?;
                 if let Some(parents) = &create.inherits {
                     parents.iter().try_for_each(|parent| self.changes(parent))?;
                 }
                 if let Some(parent) = &create.partition_of {
                     self.changes(parent)?;
                 }
-                let of_columns = create.columns.iter().flat_map(|column| &column.options).filter_map(|option| match &option.option {
-                    ColumnOption::ForeignKey(key) => Some(key),
-                    _ => None,
-                });
+                let of_columns =
+                    create.columns.iter().flat_map(|column| &column.options).filter_map(|option| {
+                        match &option.option {
+                            ColumnOption::ForeignKey(key) => Some(key),
+                            _ => None,
+                        }
+                    });
                 let of_table = create.constraints.iter().filter_map(referenced);
                 of_columns.chain(of_table).try_for_each(|key| self.references(key))
             }
@@ -184,12 +231,22 @@ impl Checks<'_> {
             Statement::CreateView(create) => {
                 self.creates(&create.name, create.temporary)?;
                 // It takes the place of one that is there.
-                if create.or_replace && self.around.view(&create.name)?.is_some() { self.changes(&create.name) } else { Ok(()) }
+                if create.or_replace && self.around.view(&create.name)?.is_some() {
+                    self.changes(&create.name)
+                } else {
+                    Ok(())
+                }
             }
-            Statement::Comment { object_type, object_name, .. } => self.comment(*object_type, object_name),
-            Statement::CreateSchema { .. } => may_create_schemas(self.state(), self.role, self.settings),
+            Statement::Comment { object_type, object_name, .. } => {
+                self.comment(*object_type, object_name)
+            }
+            Statement::CreateSchema { .. } => {
+                may_create_schemas(self.state(), self.role, self.settings)
+            }
             Statement::Drop { object_type, names, .. } => match object_type {
-                ObjectType::Schema => names.iter().try_for_each(|name| self.schema(&split_name(name)?.1)),
+                ObjectType::Schema => {
+                    names.iter().try_for_each(|name| self.schema(&split_name(name)?.1))
+                }
                 ObjectType::Type => names.iter().try_for_each(|name| self.ty(name, true)),
                 ObjectType::Collation => names.iter().try_for_each(|name| self.collation(name)),
                 _ => names.iter().try_for_each(|name| self.drops(name)),
@@ -231,27 +288,36 @@ impl Checks<'_> {
         let refused = |message: &str| Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         match self.state().role_named(name) {
             Some(role) if role.attributes.superuser => refused("must be superuser"),
-            _ if self.state().role(self.role).is_some_and(|role| role.attributes.create_role) => Ok(()),
+            _ if self.state().role(self.role).is_some_and(|role| role.attributes.create_role) => {
+                Ok(())
+            }
             _ => refused("must have CREATEROLE privilege"),
         }
     }
 
     fn object(&self, statement: &ObjectStatement) -> Result<(), Report> {
         match statement {
-            ObjectStatement::CreateSequence { temporary, name, .. } => self.creates(name, *temporary),
+            ObjectStatement::CreateSequence { temporary, name, .. } => {
+                self.creates(name, *temporary)
+            }
             ObjectStatement::RenameSchema { name, .. } => {
                 self.schema(&schema::names::folded(name))?;
                 may_create_schemas(self.state(), self.role, self.settings)
             }
             ObjectStatement::AlterTable(alter) => self.alters(alter),
-            ObjectStatement::AlterSequence { name, .. } | ObjectStatement::Refresh { name, .. } => self.changes(name),
-            ObjectStatement::CommentOnTrigger { table, .. } | ObjectStatement::CommentOnPolicy { table, .. } => self.changes(table),
+            ObjectStatement::AlterSequence { name, .. } | ObjectStatement::Refresh { name, .. } => {
+                self.changes(name)
+            }
+            ObjectStatement::CommentOnTrigger { table, .. }
+            | ObjectStatement::CommentOnPolicy { table, .. } => self.changes(table),
             ObjectStatement::AlterAttributes { name, .. } => self.ty(name, false),
             ObjectStatement::SetTypeSchema { name, schema } => {
                 self.ty(name, false)?;
                 self.moves_to(schema)
             }
-            ObjectStatement::SchemaWithElements { .. } => may_create_schemas(self.state(), self.role, self.settings),
+            ObjectStatement::SchemaWithElements { .. } => {
+                may_create_schemas(self.state(), self.role, self.settings)
+            }
             ObjectStatement::Trigger(trigger) => self.trigger(trigger),
             ObjectStatement::CommentOnConstraint { of_domain, name, .. } => {
                 if *of_domain {
@@ -264,21 +330,27 @@ impl Checks<'_> {
                 StatisticsStatement::Create { table, .. } => self.changes(table),
                 _ => Ok(()),
             },
-            ObjectStatement::SetConstraints { .. } | ObjectStatement::Role(_) | ObjectStatement::Extension(_) => Ok(()),
+            ObjectStatement::SetConstraints { .. }
+            | ObjectStatement::Role(_)
+            | ObjectStatement::Extension(_) => Ok(()),
         }
     }
 
     fn alters(&self, alter: &AlterTable) -> Result<(), Report> {
         match domain_name(&alter.name) {
             Some(name) => self.ty(&name, false)?,
-            None if alter.actions.iter().any(|action| matches!(action, TableAction::Rename(_))) => self.renames(&alter.name)?,
+            None if alter.actions.iter().any(|action| matches!(action, TableAction::Rename(_))) => {
+                self.renames(&alter.name)?
+            }
             // Who gives it away is asked for more.
             None if matches!(alter.actions.as_slice(), [TableAction::OwnerTo(_)]) => {}
             None => self.changes(&alter.name)?,
         }
         alter.actions.iter().try_for_each(|action| match action {
             TableAction::Plain(operation) => match operation.as_ref() {
-                AlterTableOperation::AddConstraint { constraint, .. } => referenced(constraint).map_or(Ok(()), |key| self.references(key)),
+                AlterTableOperation::AddConstraint { constraint, .. } => {
+                    referenced(constraint).map_or(Ok(()), |key| self.references(key))
+                }
                 AlterTableOperation::AddColumn { column_def, .. } => {
                     column_def.options.iter().try_for_each(|option| match &option.option {
                         ColumnOption::ForeignKey(key) => self.references(key),
@@ -289,7 +361,8 @@ impl Checks<'_> {
             },
             TableAction::SetSchema(schema) => self.moves_to(schema),
             TableAction::Inherit { parent, .. } => self.changes(parent),
-            TableAction::AttachPartition { partition, .. } | TableAction::DetachPartition { partition, .. } => self.changes(partition),
+            TableAction::AttachPartition { partition, .. }
+            | TableAction::DetachPartition { partition, .. } => self.changes(partition),
             _ => Ok(()),
         })
     }
@@ -297,14 +370,20 @@ impl Checks<'_> {
     fn trigger(&self, trigger: &TriggerStatement) -> Result<(), Report> {
         let (name, is_new) = match trigger {
             TriggerStatement::Create(create) => (&create.table, true),
-            TriggerStatement::Drop { table, .. } | TriggerStatement::Rename { table, .. } => (table, false),
+            TriggerStatement::Drop { table, .. } | TriggerStatement::Rename { table, .. } => {
+                (table, false)
+            }
         };
         let bare = split_name(name)?.1;
-        let Some(relation) = self.around.named(name, CatalogState::relation_named)? else { return Ok(()) };
+        let Some(relation) = self.around.named(name, CatalogState::relation_named)? else {
+            return Ok(());
+        };
         if !is_new {
             return must_own(self.state(), self.role, relation, "relation", &bare);
         }
-        if !allowed(self.state(), self.role, ObjectClass::Table, relation, Privileges::TRIGGER).is_empty() {
+        if !allowed(self.state(), self.role, ObjectClass::Table, relation, Privileges::TRIGGER)
+            .is_empty()
+        {
             return Ok(());
         }
         Err(denied(relation_kind(self.state(), relation), &bare))
@@ -324,9 +403,13 @@ impl Checks<'_> {
                 let place = operator_schema(&self.around, &create.name);
                 place.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema))
             }
-            OperatorStatement::Drop { operators, .. } => operators.iter().try_for_each(|operator| self.operator(operator, true)),
+            OperatorStatement::Drop { operators, .. } => {
+                operators.iter().try_for_each(|operator| self.operator(operator, true))
+            }
             OperatorStatement::Alter { operator, change } => {
-                let OperatorChange::SetSchema(schema) = change else { return self.operator(operator, false) };
+                let OperatorChange::SetSchema(schema) = change else {
+                    return self.operator(operator, false);
+                };
                 if let Ok(found) = find_operator(&self.around, operator) {
                     must_own(self.state(), self.role, found.oid, "operator", &found.name)?;
                 }
@@ -340,24 +423,40 @@ impl Checks<'_> {
     /// and casts where their types are ([`crate::routine::casts`]).
     fn routine(&self, statement: &RoutineStatement) -> Result<(), Report> {
         // What is wrong with the name is told by who looks for it.
-        let found = |kind: RoutineWord, name: &RoutineName| find_routine(&self.around, kind, name).ok();
-        let must_own = |routine: &Routine, kind: &str, name: &str| must_own(self.state(), self.role, routine.oid, kind, name);
+        let found =
+            |kind: RoutineWord, name: &RoutineName| find_routine(&self.around, kind, name).ok();
+        let must_own = |routine: &Routine, kind: &str, name: &str| {
+            must_own(self.state(), self.role, routine.oid, kind, name)
+        };
         let owned = |kind: RoutineWord, name: &RoutineName| {
-            found(kind, name).map_or(Ok(()), |routine| must_own(&routine, routine_kind(&routine), &plain_name(&name.name)))
+            found(kind, name).map_or(Ok(()), |routine| {
+                must_own(&routine, routine_kind(&routine), &plain_name(&name.name))
+            })
         };
         match statement {
             RoutineStatement::Create(create) => {
                 self.creates(&create.name, false)?;
                 refuse_leakproof(&create.options)?;
-                let language = create.options.iter().find_map(|o| if let RoutineOption::Language(name) = o { Some(&**name) } else { None });
+                let language = create.options.iter().find_map(|o| {
+                    if let RoutineOption::Language(name) = o { Some(&**name) } else { None }
+                });
                 check_language(self.state(), self.role, language.unwrap_or("sql"))
             }
             RoutineStatement::CreateAggregate(create) => self.creates(&create.name, false),
             RoutineStatement::Drop { kind, routines, .. } => {
-                let goes_with_schema = |name: &&RoutineName| found(*kind, name).is_some_and(|routine| self.owns_schema(routine.schema));
-                routines.iter().filter(|name| !goes_with_schema(name)).try_for_each(|name| owned(*kind, name))
+                let goes_with_schema = |name: &&RoutineName| {
+                    found(*kind, name).is_some_and(|routine| self.owns_schema(routine.schema))
+                };
+                routines
+                    .iter()
+                    .filter(|name| !goes_with_schema(name))
+                    .try_for_each(|name| owned(*kind, name))
             }
-            RoutineStatement::Alter { kind, routine: name, change: change @ (RoutineChange::Rename(_) | RoutineChange::SetSchema(_)) } => {
+            RoutineStatement::Alter {
+                kind,
+                routine: name,
+                change: change @ (RoutineChange::Rename(_) | RoutineChange::SetSchema(_)),
+            } => {
                 let Some(routine) = found(*kind, name) else { return Ok(()) };
                 // Here PostgreSQL calls all of them functions.
                 must_own(&routine, "function", &routine.name)?;
@@ -368,11 +467,17 @@ impl Checks<'_> {
             }
             RoutineStatement::Alter { kind, routine, change } => {
                 owned(*kind, routine)?;
-                if let RoutineChange::Options(options) = change { refuse_leakproof(options) } else { Ok(()) }
+                if let RoutineChange::Options(options) = change {
+                    refuse_leakproof(options)
+                } else {
+                    Ok(())
+                }
             }
             RoutineStatement::Comment { kind, routine, .. } => owned(*kind, routine),
             RoutineStatement::Operator(statement) => self.operators(statement),
-            RoutineStatement::Do { .. } | RoutineStatement::Call(_) | RoutineStatement::Cast(_) => Ok(()),
+            RoutineStatement::Do { .. } | RoutineStatement::Call(_) | RoutineStatement::Cast(_) => {
+                Ok(())
+            }
         }
     }
 }
@@ -383,10 +488,16 @@ fn referenced(constraint: &TableConstraint) -> Option<&ForeignKeyConstraint> {
 
 /// Only superusers vouch for functions.
 fn refuse_leakproof(options: &[RoutineOption]) -> Result<(), Report> {
-    if !options.iter().any(|option| matches!(option, RoutineOption::Other(text) if text == "LEAKPROOF")) {
+    if !options
+        .iter()
+        .any(|option| matches!(option, RoutineOption::Other(text) if text == "LEAKPROOF"))
+    {
         return Ok(());
     }
-    Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, "only superuser can define a leakproof function"))
+    Err(Report::new(
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        "only superuser can define a leakproof function",
+    ))
 }
 
 /// 42501 for extensions, which go with the right to make schemas.
@@ -397,12 +508,20 @@ pub(crate) fn of_extension(session: &SessionState, name: &str, is_new: bool) -> 
     if !is_new {
         return Err(not_owned("extension", name));
     }
-    let report = Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to create extension \"{name}\""));
-    Err(report.with_hint("Must have CREATE privilege on current database to create this extension."))
+    let report = Report::new(
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        format!("permission denied to create extension \"{name}\""),
+    );
+    Err(report
+        .with_hint("Must have CREATE privilege on current database to create this extension."))
 }
 
 /// 42501 for a statement that the current role may not run.
-pub(crate) fn of_statement(session: &SessionState, prepared: &Prepared, tree: &Statement) -> Result<(), Report> {
+pub(crate) fn of_statement(
+    session: &SessionState,
+    prepared: &Prepared,
+    tree: &Statement,
+) -> Result<(), Report> {
     let Some(checks) = checks(session) else { return Ok(()) };
     checks.statement(tree).map_err(|error| match tree {
         // Here alone PostgreSQL tells the place.
@@ -412,7 +531,9 @@ pub(crate) fn of_statement(session: &SessionState, prepared: &Prepared, tree: &S
                 && error.message.starts_with("permission denied for schema") =>
         {
             let name = create.name.0.first().and_then(|part| part.as_ident());
-            let position = name.and_then(|name| syntax::position::position_of(name.span.start, prepared.statement.source()));
+            let position = name.and_then(|name| {
+                syntax::position::position_of(name.span.start, prepared.statement.source())
+            });
             Report { position, ..error }
         }
         _ => error,
@@ -425,7 +546,10 @@ pub(crate) fn of_object(session: &SessionState, statement: &ObjectStatement) -> 
 }
 
 /// The same for one about functions.
-pub(crate) fn of_routine(session: &SessionState, statement: &RoutineStatement) -> Result<(), Report> {
+pub(crate) fn of_routine(
+    session: &SessionState,
+    statement: &RoutineStatement,
+) -> Result<(), Report> {
     checks(session).map_or(Ok(()), |checks| checks.routine(statement))
 }
 

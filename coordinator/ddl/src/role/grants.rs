@@ -14,7 +14,9 @@ use schema::built_in::{functions, lookup};
 use schema::names::split_name;
 use schema::privileges::{self, denied, routine_kind};
 use sqlparser::ast::ObjectName;
-use syntax::statement::grant::{DefaultPrivilegesStatement, Grant, GrantTarget, ManyObjects, PrivilegeName};
+use syntax::statement::grant::{
+    DefaultPrivilegesStatement, Grant, GrantTarget, ManyObjects, PrivilegeName,
+};
 use syntax::statement::role::RoleName;
 use syntax::statement::routine::RoutineWord;
 
@@ -52,7 +54,11 @@ fn invalid(message: String) -> Report {
 }
 
 /// The privileges of some names; `all` are those that fit.
-fn named(names: &[PrivilegeName], all: Privileges, what: &str) -> Result<Option<Privileges>, Report> {
+fn named(
+    names: &[PrivilegeName],
+    all: Privileges,
+    what: &str,
+) -> Result<Option<Privileges>, Report> {
     let mut found = Privileges::NONE;
     for name in names.iter().filter(|name| name.columns.is_empty()) {
         let Some(name) = &name.name else { return Ok(None) };
@@ -62,7 +68,8 @@ fn named(names: &[PrivilegeName], all: Privileges, what: &str) -> Result<Option<
 }
 
 fn fitting(name: &str, all: Privileges, what: &str) -> Result<Privileges, Report> {
-    let unknown = || Report::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{name}\""));
+    let unknown =
+        || Report::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{name}\""));
     let privilege = Privileges::named(name).ok_or_else(unknown)?;
     if all.has(privilege) {
         return Ok(privilege);
@@ -72,7 +79,16 @@ fn fitting(name: &str, all: Privileges, what: &str) -> Result<Privileges, Report
 }
 
 fn grantees(work: &Work<'_>, names: &[RoleName]) -> Result<Vec<Oid>, Report> {
-    names.iter().map(|name| if *name == RoleName::Public { Ok(PUBLIC) } else { work.role(name).map(|role| role.oid) }).collect()
+    names
+        .iter()
+        .map(|name| {
+            if *name == RoleName::Public {
+                Ok(PUBLIC)
+            } else {
+                work.role(name).map(|role| role.oid)
+            }
+        })
+        .collect()
 }
 
 pub(super) fn execute(work: &mut Work<'_>, grant: &Grant) -> Result<(), Report> {
@@ -89,10 +105,21 @@ pub(super) fn execute(work: &mut Work<'_>, grant: &Grant) -> Result<(), Report> 
         if !matches!(grant.target, GrantTarget::Tables(_)) {
             return Err(invalid("column privileges are only valid for relations".to_owned()));
         }
-        let privilege = name.name.as_ref().map(|name| fitting(name, ObjectClass::Column.all(), "column")).transpose()?;
+        let privilege = name
+            .name
+            .as_ref()
+            .map(|name| fitting(name, ObjectClass::Column.all(), "column"))
+            .transpose()?;
         columns.push((privilege, name.columns.clone()));
     }
-    let wanted = Wanted { privileges, columns, grantees, is_grant: grant.is_grant, option: grant.option, cascade: grant.cascade };
+    let wanted = Wanted {
+        privileges,
+        columns,
+        grantees,
+        is_grant: grant.is_grant,
+        option: grant.option,
+        cascade: grant.cascade,
+    };
     for target in targets(work, &grant.target)? {
         if matches!(target.class, ObjectClass::Table | ObjectClass::Sequence) {
             of_relation(work, &target, &wanted, matches!(grant.target, GrantTarget::Tables(_)))?;
@@ -107,13 +134,19 @@ pub(super) fn execute(work: &mut Work<'_>, grant: &Grant) -> Result<(), Report> 
 /// The privileges that may be said of such objects, and what messages call these.
 fn kind_of(target: &GrantTarget) -> Result<(Privileges, &'static str), Report> {
     Ok(match target {
-        GrantTarget::Tables(_) => (ObjectClass::Table.all().and(ObjectClass::Sequence.all()), "relation"),
-        GrantTarget::Sequences(_) | GrantTarget::AllIn(ManyObjects::Sequences, _) => (ObjectClass::Sequence.all(), "sequence"),
+        GrantTarget::Tables(_) => {
+            (ObjectClass::Table.all().and(ObjectClass::Sequence.all()), "relation")
+        }
+        GrantTarget::Sequences(_) | GrantTarget::AllIn(ManyObjects::Sequences, _) => {
+            (ObjectClass::Sequence.all(), "sequence")
+        }
         GrantTarget::AllIn(ManyObjects::Tables, _) => (ObjectClass::Table.all(), "relation"),
         GrantTarget::Databases(_) => (ObjectClass::Database.all(), "database"),
         GrantTarget::Schemas(_) => (ObjectClass::Schema.all(), "schema"),
         GrantTarget::Languages(_) => (ObjectClass::Language.all(), "language"),
-        GrantTarget::Types { are_domains, .. } => (ObjectClass::Type.all(), if *are_domains { "domain" } else { "type" }),
+        GrantTarget::Types { are_domains, .. } => {
+            (ObjectClass::Type.all(), if *are_domains { "domain" } else { "type" })
+        }
         GrantTarget::Routines(word, _) => (ObjectClass::Routine.all(), word_of(*word)),
         GrantTarget::AllIn(ManyObjects::Functions, _) => (ObjectClass::Routine.all(), "function"),
         GrantTarget::AllIn(ManyObjects::Procedures, _) => (ObjectClass::Routine.all(), "procedure"),
@@ -141,7 +174,12 @@ fn targets(work: &Work<'_>, target: &GrantTarget) -> Result<Vec<Target>, Report>
         GrantTarget::Sequences(names) => {
             let sequence = |name: &ObjectName| {
                 let found = relation(&around, name)?;
-                let wrong = || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a sequence", found.name));
+                let wrong = || {
+                    Report::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        format!("\"{}\" is not a sequence", found.name),
+                    )
+                };
                 if found.class == ObjectClass::Sequence { Ok(found) } else { Err(wrong()) }
             };
             names.iter().map(sequence).collect()
@@ -149,11 +187,15 @@ fn targets(work: &Work<'_>, target: &GrantTarget) -> Result<Vec<Target>, Report>
         GrantTarget::Schemas(names) => names.iter().map(|name| schema(&around, name)).collect(),
         GrantTarget::Databases(names) => names.iter().map(|name| database(&around, name)).collect(),
         GrantTarget::Languages(names) => names.iter().map(|name| language(name)).collect(),
-        GrantTarget::Types { are_domains, names } => names.iter().map(|name| ty(&around, name, *are_domains)).collect(),
+        GrantTarget::Types { are_domains, names } => {
+            names.iter().map(|name| ty(&around, name, *are_domains)).collect()
+        }
         GrantTarget::Routines(word, names) => {
             let find = |name| match (find_routine(&around, *word, name), word) {
                 // Aggregates are functions here.
-                (Err(wrong), RoutineWord::Function) => find_routine(&around, RoutineWord::Aggregate, name).map_err(|_| wrong),
+                (Err(wrong), RoutineWord::Function) => {
+                    find_routine(&around, RoutineWord::Aggregate, name).map_err(|_| wrong)
+                }
                 (found, _) => found,
             };
             let routine = |name| match find(name) {
@@ -179,10 +221,15 @@ fn relation(around: &DdlContext, name: &ObjectName) -> Result<Target, Report> {
     if around.index(name)?.is_some() || key_constraint(around, name)?.is_some() {
         return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is an index")));
     }
-    let found =
-        around.named(name, |state, schema, name| state.relation_named(schema, name).or_else(|| lookup::oid_of(state, schema, name)))?;
+    let found = around.named(name, |state, schema, name| {
+        state.relation_named(schema, name).or_else(|| lookup::oid_of(state, schema, name))
+    })?;
     let oid = found.ok_or_else(|| missing_relation(name))?;
-    let class = if around.state.sequence(oid).is_some() { ObjectClass::Sequence } else { ObjectClass::Table };
+    let class = if around.state.sequence(oid).is_some() {
+        ObjectClass::Sequence
+    } else {
+        ObjectClass::Table
+    };
     Ok(Target { oid, class, kind: kind_word(class), name: bare })
 }
 
@@ -192,22 +239,31 @@ fn kind_word(class: ObjectClass) -> &'static str {
 }
 
 fn schema(around: &DdlContext, name: &str) -> Result<Target, Report> {
-    let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+    let missing =
+        || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
     let oid = lookup::schema_named(&around.state, name).ok_or_else(missing)?;
     Ok(Target { oid, class: ObjectClass::Schema, kind: "schema", name: name.to_owned() })
 }
 
 fn database(around: &DdlContext, name: &str) -> Result<Target, Report> {
-    let missing = || Report::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"));
+    let missing = || {
+        Report::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+    };
     let oid = lookup::database_named(&around.state, name).ok_or_else(missing)?;
     Ok(Target { oid, class: ObjectClass::Database, kind: "database", name: name.to_owned() })
 }
 
 fn language(name: &str) -> Result<Target, Report> {
-    let missing = || Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist"));
+    let missing =
+        || Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist"));
     if matches!(name, "c" | "internal") {
-        let detail = "GRANT and REVOKE are not allowed on untrusted languages, because only superusers can use untrusted languages.";
-        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("language \"{name}\" is not trusted")).with_detail(detail));
+        let detail = "GRANT and REVOKE are not allowed on untrusted languages, because only \
+                      superusers can use untrusted languages.";
+        return Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("language \"{name}\" is not trusted"),
+        )
+        .with_detail(detail));
     }
     let oid = lookup::language_named(name).ok_or_else(missing)?;
     Ok(Target { oid, class: ObjectClass::Language, kind: "language", name: name.to_owned() })
@@ -216,10 +272,15 @@ fn language(name: &str) -> Result<Target, Report> {
 fn ty(around: &DdlContext, name: &ObjectName, is_domain: bool) -> Result<Target, Report> {
     let plain = plain_name(name);
     let target = |oid| Target { oid, class: ObjectClass::Type, kind: "type", name: plain.clone() };
-    let is_array = plain.strip_prefix('_').is_some_and(|element| around.state.all_user_types().any(|ty| *ty.name == *element));
+    let is_array = plain
+        .strip_prefix('_')
+        .is_some_and(|element| around.state.all_user_types().any(|ty| *ty.name == *element));
     match around.user_type(name)? {
-        None if is_array => Err(Report::new(SqlState::INVALID_GRANT_OPERATION, "cannot set privileges of array types")
-            .with_hint("Set the privileges of the element type instead.")),
+        None if is_array => Err(Report::new(
+            SqlState::INVALID_GRANT_OPERATION,
+            "cannot set privileges of array types",
+        )
+        .with_hint("Set the privileges of the element type instead.")),
         Some(ty) if is_domain && ty.domain().is_none() => {
             Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{plain}\" is not a domain")))
         }
@@ -229,20 +290,30 @@ fn ty(around: &DdlContext, name: &ObjectName, is_domain: bool) -> Result<Target,
 }
 
 fn of_routine(routine: &catalog::objects::routines::Routine) -> Target {
-    Target { oid: routine.oid, class: ObjectClass::Routine, kind: routine_kind(routine), name: routine.name.clone() }
+    Target {
+        oid: routine.oid,
+        class: ObjectClass::Routine,
+        kind: routine_kind(routine),
+        name: routine.name.clone(),
+    }
 }
 
 /// One of the server's own functions.
-fn built_in(around: &DdlContext, wanted: &syntax::statement::routine::RoutineName) -> Option<Target> {
+fn built_in(
+    around: &DdlContext,
+    wanted: &syntax::statement::routine::RoutineName,
+) -> Option<Target> {
     let name = split_name(&wanted.name).ok()?.1;
     let oid = match &wanted.arguments {
         None => functions::any_function_named(&name),
         Some(arguments) => {
-            let types = arguments.iter().map(|argument| match routine_type(around, &argument.ty).ok()? {
-                catalog::objects::routines::RoutineType::Value(ty) => Some(ty.oid().0),
-                catalog::objects::routines::RoutineType::Pseudo(_) => None,
-            });
-            functions::built_in_function(&name, &types.collect::<Option<Vec<u32>>>()?).map(|found| found.oid)
+            let types =
+                arguments.iter().map(|argument| match routine_type(around, &argument.ty).ok()? {
+                    catalog::objects::routines::RoutineType::Value(ty) => Some(ty.oid().0),
+                    catalog::objects::routines::RoutineType::Pseudo(_) => None,
+                });
+            functions::built_in_function(&name, &types.collect::<Option<Vec<u32>>>()?)
+                .map(|found| found.oid)
         }
     }?;
     Some(Target { oid, class: ObjectClass::Routine, kind: "function", name })
@@ -250,33 +321,62 @@ fn built_in(around: &DdlContext, wanted: &syntax::statement::routine::RoutineNam
 
 fn in_schema(around: &DdlContext, objects: ManyObjects, schema: Oid) -> Vec<Target> {
     let state = &around.state;
-    let target = |oid, class, name: &str| Target { oid, class, kind: kind_word(class), name: name.to_owned() };
+    let target = |oid, class, name: &str| Target {
+        oid,
+        class,
+        kind: kind_word(class),
+        name: name.to_owned(),
+    };
     let of_kind = |kinds: &'static [RoutineKind]| {
-        state.routines().filter(move |routine| routine.schema == schema && kinds.contains(&routine.kind)).map(|routine| of_routine(routine))
+        state
+            .routines()
+            .filter(move |routine| routine.schema == schema && kinds.contains(&routine.kind))
+            .map(|routine| of_routine(routine))
     };
     match objects {
         ManyObjects::Tables => {
-            let tables =
-                state.tables().filter(|table| table.schema == schema).map(|table| target(table.oid, ObjectClass::Table, &table.name));
-            let views = state.views().filter(|view| view.schema == schema).map(|view| target(view.oid, ObjectClass::Table, &view.name));
+            let tables = state
+                .tables()
+                .filter(|table| table.schema == schema)
+                .map(|table| target(table.oid, ObjectClass::Table, &table.name));
+            let views = state
+                .views()
+                .filter(|view| view.schema == schema)
+                .map(|view| target(view.oid, ObjectClass::Table, &view.name));
             tables.chain(views).collect()
         }
         ManyObjects::Sequences => {
             let sequences = state.sequences().filter(|sequence| sequence.schema == schema);
-            sequences.map(|sequence| target(sequence.oid, ObjectClass::Sequence, &sequence.name)).collect()
+            sequences
+                .map(|sequence| target(sequence.oid, ObjectClass::Sequence, &sequence.name))
+                .collect()
         }
-        ManyObjects::Functions => of_kind(&[RoutineKind::Function, RoutineKind::Aggregate]).collect(),
+        ManyObjects::Functions => {
+            of_kind(&[RoutineKind::Function, RoutineKind::Aggregate]).collect()
+        }
         ManyObjects::Procedures => of_kind(&[RoutineKind::Procedure]).collect(),
-        ManyObjects::Routines => of_kind(&[RoutineKind::Function, RoutineKind::Aggregate, RoutineKind::Procedure]).collect(),
+        ManyObjects::Routines => {
+            of_kind(&[RoutineKind::Function, RoutineKind::Aggregate, RoutineKind::Procedure])
+                .collect()
+        }
         ManyObjects::Types | ManyObjects::Schemas => Vec::new(),
     }
 }
 
-fn of_relation(work: &mut Work<'_>, target: &Target, wanted: &Wanted, said_table: bool) -> Result<(), Report> {
+fn of_relation(
+    work: &mut Work<'_>,
+    target: &Target,
+    wanted: &Wanted,
+    said_table: bool,
+) -> Result<(), Report> {
     let all = target.class.all();
     let mut privileges = match wanted.privileges {
         // ALL of some columns says nothing of the table.
-        None if wanted.columns.is_empty() || wanted.columns.iter().all(|(which, _)| which.is_some()) => all,
+        None if wanted.columns.is_empty()
+            || wanted.columns.iter().all(|(which, _)| which.is_some()) =>
+        {
+            all
+        }
         None => Privileges::NONE,
         Some(privileges) => privileges,
     };
@@ -284,7 +384,10 @@ fn of_relation(work: &mut Work<'_>, target: &Target, wanted: &Wanted, said_table
         if target.class == ObjectClass::Table {
             return Err(invalid("invalid privilege type USAGE for table".to_owned()));
         }
-        let message = format!("sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges", target.name);
+        let message = format!(
+            "sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges",
+            target.name
+        );
         work.notices.push(Report { severity: Some(Severity::Warning), ..invalid(message) });
         privileges = privileges.common(all);
     }
@@ -293,25 +396,40 @@ fn of_relation(work: &mut Work<'_>, target: &Target, wanted: &Wanted, said_table
     if !privileges.is_empty() && !change(work, target, wanted, privileges)? && !wanted.is_grant {
         tell_columns(work, target, &columns);
     }
-    columns.into_iter().try_for_each(|(attnum, privileges)| change_column(work, target, wanted, attnum, privileges))
+    columns.into_iter().try_for_each(|(attnum, privileges)| {
+        change_column(work, target, wanted, attnum, privileges)
+    })
 }
 
-/// The columns that are concerned: those that are named, and all when something of the whole table is revoked.
-fn columns_of(work: &Work<'_>, target: &Target, wanted: &Wanted, of_table: Privileges) -> Result<BTreeMap<i16, Privileges>, Report> {
+/// The columns that are concerned: those that are named, and all when something of the whole table
+/// is revoked.
+fn columns_of(
+    work: &Work<'_>,
+    target: &Target,
+    wanted: &Wanted,
+    of_table: Privileges,
+) -> Result<BTreeMap<i16, Privileges>, Report> {
     let mut found: BTreeMap<i16, Privileges> = BTreeMap::new();
     let known = privileges::columns(&work.state, target.oid);
     for (privilege, names) in &wanted.columns {
         for name in names {
-            let attnum = known.iter().find(|attnum| column_name(&work.state, target.oid, **attnum) == *name);
-            let missing = || format!("column \"{name}\" of relation \"{}\" does not exist", target.name);
-            let attnum = attnum.ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, missing()))?;
+            let attnum =
+                known.iter().find(|attnum| column_name(&work.state, target.oid, **attnum) == *name);
+            let missing =
+                || format!("column \"{name}\" of relation \"{}\" does not exist", target.name);
+            let attnum =
+                attnum.ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, missing()))?;
             let all = found.entry(*attnum).or_default();
             *all = all.and(privilege.unwrap_or_else(|| ObjectClass::Column.all()));
         }
     }
     let of_columns = of_table.common(ObjectClass::Column.all());
     if !wanted.is_grant && !of_columns.is_empty() && target.class == ObjectClass::Table {
-        let said = work.state.rights(target.oid).map(|rights| rights.columns.keys().copied().collect::<Vec<_>>()).unwrap_or_default();
+        let said = work
+            .state
+            .rights(target.oid)
+            .map(|rights| rights.columns.keys().copied().collect::<Vec<_>>())
+            .unwrap_or_default();
         for attnum in said {
             let all = found.entry(attnum).or_default();
             *all = all.and(of_columns);
@@ -329,35 +447,63 @@ fn rights_of(work: &Work<'_>, target: &Target) -> ObjectPrivileges {
 }
 
 /// Answers whether the user could do any of it.
-fn change(work: &mut Work<'_>, target: &Target, wanted: &Wanted, privileges: Privileges) -> Result<bool, Report> {
+fn change(
+    work: &mut Work<'_>,
+    target: &Target,
+    wanted: &Wanted,
+    privileges: Privileges,
+) -> Result<bool, Report> {
     let rights = rights_of(work, target);
     let acl = privileges::acl(&work.state, target.class, target.oid);
     let heirs = work.state.memberships(work.user, true);
     let (grantor, passes) = acl.best_grantor(&heirs, work.is_superuser, rights.owner, privileges);
-    let has_any = !privileges::allowed(&work.state, grantor, target.class, target.oid, target.class.all()).is_empty();
+    let has_any =
+        !privileges::allowed(&work.state, grantor, target.class, target.oid, target.class.all())
+            .is_empty();
     if passes.is_empty() && !has_any && !privileges.is_empty() {
         return Err(denied(target.kind, &target.name));
     }
-    tell(work, wanted, (privileges, passes), wanted.privileges.is_none(), &format!("\"{}\"", target.name));
+    tell(
+        work,
+        wanted,
+        (privileges, passes),
+        wanted.privileges.is_none(),
+        &format!("\"{}\"", target.name),
+    );
     let acl = changed(&acl, wanted, passes, (grantor, rights.owner), &*work.state)?;
     work.make(RoleChange::PutRights(ObjectPrivileges { acl: Some(acl), ..rights }))?;
     Ok(!passes.is_empty())
 }
 
-/// What is revoked of a table is revoked of each column: of those too of which nothing was said, a warning tells that nothing happens.
+/// What is revoked of a table is revoked of each column: of those too of which nothing was said, a
+/// warning tells that nothing happens.
 fn tell_columns(work: &mut Work<'_>, target: &Target, said: &BTreeMap<i16, Privileges>) {
     const SYSTEM: [&str; 6] = ["tableoid", "cmax", "xmax", "cmin", "xmin", "ctid"];
-    let system = SYSTEM.iter().filter(|_| work.state.table(target.oid).is_some()).map(|name| (*name).to_owned());
-    let own = privileges::columns(&work.state, target.oid).into_iter().filter(|attnum| !said.contains_key(attnum));
+    let system = SYSTEM
+        .iter()
+        .filter(|_| work.state.table(target.oid).is_some())
+        .map(|name| (*name).to_owned());
+    let own = privileges::columns(&work.state, target.oid)
+        .into_iter()
+        .filter(|attnum| !said.contains_key(attnum));
     let own = own.map(|attnum| column_name(&work.state, target.oid, attnum));
     let lines: Vec<String> = system.chain(own).collect();
     for name in lines {
-        let message = format!("no privileges could be revoked for column \"{name}\" of relation \"{}\"", target.name);
+        let message = format!(
+            "no privileges could be revoked for column \"{name}\" of relation \"{}\"",
+            target.name
+        );
         work.notice(SqlState::PRIVILEGE_NOT_REVOKED, message);
     }
 }
 
-fn change_column(work: &mut Work<'_>, target: &Target, wanted: &Wanted, attnum: i16, privileges: Privileges) -> Result<(), Report> {
+fn change_column(
+    work: &mut Work<'_>,
+    target: &Target,
+    wanted: &Wanted,
+    attnum: i16,
+    privileges: Privileges,
+) -> Result<(), Report> {
     let mut rights = rights_of(work, target);
     let own = rights.columns.get(&attnum).cloned().unwrap_or_default();
     let of_table = privileges::acl(&work.state, target.class, target.oid);
@@ -365,11 +511,22 @@ fn change_column(work: &mut Work<'_>, target: &Target, wanted: &Wanted, attnum: 
     let heirs = work.state.memberships(work.user, true);
     let (grantor, passes) = both.best_grantor(&heirs, work.is_superuser, rights.owner, privileges);
     let name = column_name(&work.state, target.oid, attnum);
-    if passes.is_empty() && both.allowed(grantor, ObjectClass::Column.all(), &*work.state).is_empty() {
-        return Err(refused(format!("permission denied for column \"{name}\" of relation \"{}\"", target.name)));
+    if passes.is_empty()
+        && both.allowed(grantor, ObjectClass::Column.all(), &*work.state).is_empty()
+    {
+        return Err(refused(format!(
+            "permission denied for column \"{name}\" of relation \"{}\"",
+            target.name
+        )));
     }
     let is_all = privileges == ObjectClass::Column.all();
-    tell(work, wanted, (privileges, passes), is_all, &format!("column \"{name}\" of relation \"{}\"", target.name));
+    tell(
+        work,
+        wanted,
+        (privileges, passes),
+        is_all,
+        &format!("column \"{name}\" of relation \"{}\"", target.name),
+    );
     let acl = changed(&own, wanted, passes, (grantor, rights.owner), &*work.state)?;
     if acl.0.is_empty() {
         rights.columns.remove(&attnum);
@@ -380,7 +537,13 @@ fn change_column(work: &mut Work<'_>, target: &Target, wanted: &Wanted, attnum: 
 }
 
 /// Warns that not all happens that was asked for.
-fn tell(work: &mut Work<'_>, wanted: &Wanted, (asked, done): (Privileges, Privileges), is_all: bool, what: &str) {
+fn tell(
+    work: &mut Work<'_>,
+    wanted: &Wanted,
+    (asked, done): (Privileges, Privileges),
+    is_all: bool,
+    what: &str,
+) {
     let how_many = match done.is_empty() {
         true if asked.is_empty() => return,
         true => "no privileges",
@@ -395,7 +558,13 @@ fn tell(work: &mut Work<'_>, wanted: &Wanted, (asked, done): (Privileges, Privil
 }
 
 /// A list with the privileges given to all grantees, or taken from them.
-fn changed(acl: &Acl, wanted: &Wanted, privileges: Privileges, (grantor, owner): (Oid, Oid), members: &dyn Members) -> Result<Acl, Report> {
+fn changed(
+    acl: &Acl,
+    wanted: &Wanted,
+    privileges: Privileges,
+    (grantor, owner): (Oid, Oid),
+    members: &dyn Members,
+) -> Result<Acl, Report> {
     let mut acl = acl.clone();
     for grantee in &wanted.grantees {
         if wanted.is_grant && wanted.option && *grantee == PUBLIC {
@@ -409,11 +578,18 @@ fn changed(acl: &Acl, wanted: &Wanted, privileges: Privileges, (grantor, owner):
             privileges: of(wanted.is_grant || !wanted.option),
             grantable: of(!wanted.is_grant || wanted.option),
         };
-        let done = if wanted.is_grant { acl.granted(item, owner, members) } else { acl.revoked(item, owner, wanted.cascade, members) };
+        let done = if wanted.is_grant {
+            acl.granted(item, owner, members)
+        } else {
+            acl.revoked(item, owner, wanted.cascade, members)
+        };
         acl = done.map_err(|refusal| match refusal {
-            catalog::objects::privileges::AclRefusal::Circular => invalid(refusal.message().to_owned()),
+            catalog::objects::privileges::AclRefusal::Circular => {
+                invalid(refusal.message().to_owned())
+            }
             catalog::objects::privileges::AclRefusal::DependentPrivileges => {
-                Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, refusal.message()).with_hint("Use CASCADE to revoke them too.")
+                Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, refusal.message())
+                    .with_hint("Use CASCADE to revoke them too.")
             }
         })?;
     }
@@ -421,11 +597,17 @@ fn changed(acl: &Acl, wanted: &Wanted, privileges: Privileges, (grantor, owner):
 }
 
 /// ALTER DEFAULT PRIVILEGES.
-pub(super) fn default_privileges(work: &mut Work<'_>, statement: &DefaultPrivilegesStatement, ids: &mut Ids) -> Result<(), Report> {
+pub(super) fn default_privileges(
+    work: &mut Work<'_>,
+    statement: &DefaultPrivilegesStatement,
+    ids: &mut Ids,
+) -> Result<(), Report> {
     let (class, what) = match statement.objects {
         ManyObjects::Tables => (ObjectClass::Table, "relation"),
         ManyObjects::Sequences => (ObjectClass::Sequence, "sequence"),
-        ManyObjects::Functions | ManyObjects::Procedures | ManyObjects::Routines => (ObjectClass::Routine, "function"),
+        ManyObjects::Functions | ManyObjects::Procedures | ManyObjects::Routines => {
+            (ObjectClass::Routine, "function")
+        }
         ManyObjects::Types => (ObjectClass::Type, "type"),
         ManyObjects::Schemas => (ObjectClass::Schema, "schema"),
     };
@@ -434,7 +616,9 @@ pub(super) fn default_privileges(work: &mut Work<'_>, statement: &DefaultPrivile
     }
     let privileges = named(&statement.privileges, class.all(), what)?;
     if class == ObjectClass::Schema && !statement.schemas.is_empty() {
-        return Err(invalid("cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS".to_owned()));
+        return Err(invalid(
+            "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS".to_owned(),
+        ));
     }
     let wanted = Wanted {
         privileges,
@@ -446,7 +630,10 @@ pub(super) fn default_privileges(work: &mut Work<'_>, statement: &DefaultPrivile
     };
     let roles = match statement.roles.as_slice() {
         [] => vec![work.user],
-        names => names.iter().map(|name| work.role(name).map(|role| role.oid)).collect::<Result<Vec<_>, _>>()?,
+        names => names
+            .iter()
+            .map(|name| work.role(name).map(|role| role.oid))
+            .collect::<Result<Vec<_>, _>>()?,
     };
     for role in roles {
         if !work.state.is_member_of(work.user, role) {
@@ -456,7 +643,10 @@ pub(super) fn default_privileges(work: &mut Work<'_>, statement: &DefaultPrivile
         let around = work.around();
         let schemas = match statement.schemas.as_slice() {
             [] => vec![Oid(0)],
-            names => names.iter().map(|name| schema(&around, name).map(|schema| schema.oid)).collect::<Result<Vec<_>, _>>()?,
+            names => names
+                .iter()
+                .map(|name| schema(&around, name).map(|schema| schema.oid))
+                .collect::<Result<Vec<_>, _>>()?,
         };
         for schema in schemas {
             put_defaults(work, &wanted, (role, schema, class), ids.oid()?)?;
@@ -465,13 +655,27 @@ pub(super) fn default_privileges(work: &mut Work<'_>, statement: &DefaultPrivile
     Ok(())
 }
 
-fn put_defaults(work: &mut Work<'_>, wanted: &Wanted, (role, schema, class): (Oid, Oid, ObjectClass), oid: Oid) -> Result<(), Report> {
-    let same = |said: &&Arc<DefaultPrivileges>| (said.role, said.schema, said.class) == (role, schema, class);
+fn put_defaults(
+    work: &mut Work<'_>,
+    wanted: &Wanted,
+    (role, schema, class): (Oid, Oid, ObjectClass),
+    oid: Oid,
+) -> Result<(), Report> {
+    let same = |said: &&Arc<DefaultPrivileges>| {
+        (said.role, said.schema, said.class) == (role, schema, class)
+    };
     let known = work.state.default_privileges().find(same).cloned();
     // In a schema there is nothing to begin with: what is said there comes on top.
     let born = if schema == Oid(0) { class.default_acl(role) } else { Acl::default() };
     let before = known.as_ref().map_or_else(|| born.clone(), |known| known.acl.clone());
-    let acl = changed(&before, wanted, wanted.privileges.unwrap_or_else(|| class.all()), (role, role), &*work.state)?.sorted();
+    let acl = changed(
+        &before,
+        wanted,
+        wanted.privileges.unwrap_or_else(|| class.all()),
+        (role, role),
+        &*work.state,
+    )?
+    .sorted();
     match known {
         Some(known) if acl == born.sorted() => work.make(RoleChange::DropDefaults(known.oid)),
         None if acl == born.sorted() => Ok(()),

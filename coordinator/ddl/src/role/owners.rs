@@ -1,4 +1,5 @@
-//! OWNER TO, REASSIGN OWNED, the privileges that DROP OWNED revokes, and what keeps a role from being dropped.
+//! OWNER TO, REASSIGN OWNED, the privileges that DROP OWNED revokes, and what keeps a role from
+//! being dropped.
 
 use common::user_types::text_search::SearchObject;
 use std::collections::BTreeMap;
@@ -33,7 +34,11 @@ impl Work<'_> {
 }
 
 /// OWNER TO; answers the statement's tag.
-pub(crate) fn change(work: &mut Work<'_>, object: &OwnedObject, to: &RoleName) -> Result<&'static str, Report> {
+pub(crate) fn change(
+    work: &mut Work<'_>,
+    object: &OwnedObject,
+    to: &RoleName,
+) -> Result<&'static str, Report> {
     let around = work.around();
     match object {
         OwnedObject::Relation { kind, if_exists, name } => {
@@ -47,7 +52,12 @@ pub(crate) fn change(work: &mut Work<'_>, object: &OwnedObject, to: &RoleName) -
             })
         }
         OwnedObject::Schema(name) => {
-            let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_SCHEMA_NAME,
+                    format!("schema \"{name}\" does not exist"),
+                )
+            };
             let schema = around.state.schema_named(name).ok_or_else(missing)?.oid;
             give(work, &[schema], ("schema", name), None, to)?;
             Ok("ALTER SCHEMA")
@@ -69,17 +79,29 @@ pub(crate) fn change(work: &mut Work<'_>, object: &OwnedObject, to: &RoleName) -
                 return Err(wrong(format!("{} is not a domain", plain_name(name))));
             }
             if around.state.user_type(ty.oid).is_none() {
-                return Err(wrong(format!("{} is a table's row type", ty.name)).with_hint("Use ALTER TABLE instead."));
+                return Err(wrong(format!("{} is a table's row type", ty.name))
+                    .with_hint("Use ALTER TABLE instead."));
             }
             let schema = around.state.schema(ty.schema);
-            let shown = schema.map_or_else(|| ty.name.to_string(), |schema| qualified_name(&around, schema, &ty.name));
+            let shown = schema.map_or_else(
+                || ty.name.to_string(),
+                |schema| qualified_name(&around, schema, &ty.name),
+            );
             give(work, &[ty.oid], ("type", &shown), Some(ty.schema), to)?;
             Ok(if *is_domain { "ALTER DOMAIN" } else { "ALTER TYPE" })
         }
         OwnedObject::Collation(name) => {
             let (schema, bare) = split_name(name)?;
-            let in_schema = |oid: Oid| schema.as_ref().is_none_or(|schema| around.state.schema_named(schema).is_some_and(|s| s.oid == oid));
-            let found = around.state.collations().find(|known| known.name == bare && in_schema(known.schema)).cloned();
+            let in_schema = |oid: Oid| {
+                schema.as_ref().is_none_or(|schema| {
+                    around.state.schema_named(schema).is_some_and(|s| s.oid == oid)
+                })
+            };
+            let found = around
+                .state
+                .collations()
+                .find(|known| known.name == bare && in_schema(known.schema))
+                .cloned();
             let message = || format!("collation \"{bare}\" for encoding \"UTF8\" does not exist");
             let found = found.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, message()))?;
             give(work, &[found.oid], ("collation", &bare), Some(found.schema), to)?;
@@ -91,8 +113,12 @@ pub(crate) fn change(work: &mut Work<'_>, object: &OwnedObject, to: &RoleName) -
             Ok("ALTER OPERATOR")
         }
         OwnedObject::Language(name) => {
-            let oid = lookup::language_named(name)
-                .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")))?;
+            let oid = lookup::language_named(name).ok_or_else(|| {
+                Report::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("language \"{name}\" does not exist"),
+                )
+            })?;
             give(work, &[oid], ("language", name), None, to)?;
             Ok("ALTER LANGUAGE")
         }
@@ -112,7 +138,10 @@ fn change_relation(
         if !matches!(kind, ObjectKind::Index | ObjectKind::Table) {
             return Err(wrong_kind(name, kind));
         }
-        let warning = Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot change owner of index \"{bare}\""));
+        let warning = Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot change owner of index \"{bare}\""),
+        );
         let warning = Report { severity: Some(Severity::Warning), ..warning };
         work.notices.push(warning.with_hint("Change the ownership of the index's table, instead."));
         return Ok(());
@@ -122,8 +151,11 @@ fn change_relation(
             return Err(wrong_kind(name, kind));
         }
         if let Some(table) = sequence.owner.and_then(|owner| around.state.table(owner.table)) {
-            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot change owner of sequence \"{bare}\""))
-                .with_detail(format!("Sequence \"{bare}\" is linked to table \"{}\".", table.name)));
+            return Err(Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cannot change owner of sequence \"{bare}\""),
+            )
+            .with_detail(format!("Sequence \"{bare}\" is linked to table \"{}\".", table.name)));
         }
         return give(work, &[sequence.oid], ("sequence", &bare), Some(sequence.schema), to);
     }
@@ -182,7 +214,9 @@ pub(crate) fn give(
         }
         match schema {
             Some(schema) => may_create_in(&work.state, to.oid, schema)?,
-            None if kind == "schema" => may_create_schemas(&work.state, work.user, &work.session.settings)?,
+            None if kind == "schema" => {
+                may_create_schemas(&work.state, work.user, &work.session.settings)?
+            }
             None => {}
         }
     }
@@ -191,17 +225,28 @@ pub(crate) fn give(
 
 fn put_owner(work: &mut Work<'_>, object: Oid, to: Oid) -> Result<(), Report> {
     let from = work.state.owner(object);
-    let known = work.state.rights(object).map_or_else(|| ObjectPrivileges::of_owner(object, from), |known| ObjectPrivileges::clone(known));
+    let known = work.state.rights(object).map_or_else(
+        || ObjectPrivileges::of_owner(object, from),
+        |known| ObjectPrivileges::clone(known),
+    );
     let acl = work.state.said_acl(object).map(|acl| acl.owned_by(from, to));
-    let columns = known.columns.iter().map(|(attnum, acl)| (*attnum, acl.owned_by(from, to))).collect();
+    let columns =
+        known.columns.iter().map(|(attnum, acl)| (*attnum, acl.owned_by(from, to))).collect();
     work.make(RoleChange::PutRights(ObjectPrivileges { owner: to, acl, columns, ..known }))
 }
 
 /// The objects of the catalog that have owners: oid, and what they are called.
 pub(crate) fn owned_objects(state: &CatalogState) -> BTreeMap<Oid, &'static str> {
     let mut all = BTreeMap::new();
-    all.extend(state.schemas().filter(|schema| schema.owner.is_none()).map(|schema| (schema.oid, "schema")));
-    all.extend(state.tables().map(|table| (table.oid, if table.materialized.is_some() { "materialized view" } else { "table" })));
+    all.extend(
+        state
+            .schemas()
+            .filter(|schema| schema.owner.is_none())
+            .map(|schema| (schema.oid, "schema")),
+    );
+    all.extend(state.tables().map(|table| {
+        (table.oid, if table.materialized.is_some() { "materialized view" } else { "table" })
+    }));
     all.extend(state.views().map(|view| (view.oid, "view")));
     all.extend(state.sequences().map(|sequence| (sequence.oid, "sequence")));
     all.extend(state.routines().map(|routine| (routine.oid, "function")));
@@ -227,7 +272,11 @@ fn described(state: &CatalogState, oid: Oid) -> String {
         }
     };
     if let Some(table) = state.table(oid) {
-        return named(if table.materialized.is_some() { "materialized view" } else { "table" }, table.schema, &table.name);
+        return named(
+            if table.materialized.is_some() { "materialized view" } else { "table" },
+            table.schema,
+            &table.name,
+        );
     }
     if let Some(view) = state.view(oid) {
         return named("view", view.schema, &view.name);
@@ -236,7 +285,11 @@ fn described(state: &CatalogState, oid: Oid) -> String {
         return named("sequence", sequence.schema, &sequence.name);
     }
     if let Some(routine) = state.routine(oid) {
-        return format!("{}({})", named("function", routine.schema, &routine.name), routine.input_names().join(","));
+        return format!(
+            "{}({})",
+            named("function", routine.schema, &routine.name),
+            routine.input_names().join(",")
+        );
     }
     if let Some(ty) = state.user_type(oid) {
         return named("type", ty.schema, &ty.name);
@@ -261,14 +314,28 @@ fn described(state: &CatalogState, oid: Oid) -> String {
 
 /// The database that an object of the whole catalog is in.
 fn database_of(all: &CatalogState, object: Oid) -> Option<Oid> {
-    let relation = all.table(object).map(|table| table.schema).or_else(|| all.view(object).map(|view| view.schema));
+    let relation = all
+        .table(object)
+        .map(|table| table.schema)
+        .or_else(|| all.view(object).map(|view| view.schema));
     let relation = relation.or_else(|| all.sequence(object).map(|sequence| sequence.schema));
-    let code = || all.routine(object).map(|routine| routine.schema).or_else(|| all.user_type(object).map(|ty| ty.schema));
+    let code = || {
+        all.routine(object)
+            .map(|routine| routine.schema)
+            .or_else(|| all.user_type(object).map(|ty| ty.schema))
+    };
     let collation = || all.collations().find(|known| known.oid == object).map(|known| known.schema);
     let operator = || all.operators().find(|known| known.oid == object).map(|known| known.schema);
-    let searched = || all.search_objects().find(|known| known.oid == object).map(|known| known.schema);
-    let schema = relation.or_else(code).or_else(collation).or_else(operator).or_else(searched).unwrap_or(object);
-    let extension = || all.extensions().find(|known| known.oid == object).map(|known| known.database);
+    let searched =
+        || all.search_objects().find(|known| known.oid == object).map(|known| known.schema);
+    let schema = relation
+        .or_else(code)
+        .or_else(collation)
+        .or_else(operator)
+        .or_else(searched)
+        .unwrap_or(object);
+    let extension =
+        || all.extensions().find(|known| known.oid == object).map(|known| known.database);
     all.schema(schema).map(|schema| schema.database).or_else(extension)
 }
 
@@ -281,21 +348,30 @@ fn is_here(state: &CatalogState, object: Oid) -> bool {
 fn dependents_elsewhere(state: &CatalogState, all: &CatalogState, role: Oid) -> Vec<String> {
     let mut counts: BTreeMap<Oid, usize> = BTreeMap::new();
     for rights in all.all_rights().filter(|rights| rights.owner == role || rights.names(role)) {
-        if let Some(database) = database_of(all, rights.object).filter(|database| *database != state.own_database()) {
+        if let Some(database) =
+            database_of(all, rights.object).filter(|database| *database != state.own_database())
+        {
             *counts.entry(database).or_default() += 1;
         }
     }
     let line = |(database, count): (Oid, usize)| {
         let name = all.database(database).map(|database| database.name.clone()).unwrap_or_default();
-        format!("{count} object{} in database {}", if count == 1 { "" } else { "s" }, quote_ident(&name))
+        format!(
+            "{count} object{} in database {}",
+            if count == 1 { "" } else { "s" },
+            quote_ident(&name)
+        )
     };
     counts.into_iter().map(line).collect()
 }
 
-/// What depends on a role, a line each, in the order of oids; behind it what does in other databases.
+/// What depends on a role, a line each, in the order of oids; behind it what does in other
+/// databases.
 pub(super) fn dependents(state: &CatalogState, all: &CatalogState, role: Oid) -> Vec<String> {
     let mut lines: Vec<((Oid, i16), String)> = Vec::new();
-    let is_here = |object: Oid| database_of(all, object).is_none_or(|database| database == state.own_database());
+    let is_here = |object: Oid| {
+        database_of(all, object).is_none_or(|database| database == state.own_database())
+    };
     for rights in state.all_rights().filter(|rights| is_here(rights.object)) {
         let what = || described(state, rights.object);
         if rights.owner == role {
@@ -303,16 +379,30 @@ pub(super) fn dependents(state: &CatalogState, all: &CatalogState, role: Oid) ->
         } else if rights.acl.as_ref().is_some_and(|acl| acl.names(role)) {
             lines.push(((rights.object, 0), format!("privileges for {}", what())));
         }
-        for (attnum, _) in rights.columns.iter().filter(|(_, acl)| acl.names(role) && rights.owner != role) {
+        for (attnum, _) in
+            rights.columns.iter().filter(|(_, acl)| acl.names(role) && rights.owner != role)
+        {
             let column = column_name(state, rights.object, *attnum);
-            lines.push(((rights.object, *attnum), format!("privileges for column {} of {}", quote_ident(&column), what())));
+            lines.push((
+                (rights.object, *attnum),
+                format!("privileges for column {} of {}", quote_ident(&column), what()),
+            ));
         }
     }
     for database in state.databases().filter(|database| state.owner(database.oid) == role) {
-        lines.push(((database.oid, 0), format!("owner of database {}", quote_ident(&database.name))));
+        lines.push((
+            (database.oid, 0),
+            format!("owner of database {}", quote_ident(&database.name)),
+        ));
     }
-    for policy in state.policies().filter(|policy| policy.roles.contains(&role) && is_here(policy.table)) {
-        let what = format!("target of policy {} on {}", quote_ident(&policy.name), described(state, policy.table));
+    for policy in
+        state.policies().filter(|policy| policy.roles.contains(&role) && is_here(policy.table))
+    {
+        let what = format!(
+            "target of policy {} on {}",
+            quote_ident(&policy.name),
+            described(state, policy.table)
+        );
         lines.push(((policy.oid, 0), what));
     }
     for said in state.default_privileges() {
@@ -336,18 +426,38 @@ fn described_defaults(state: &CatalogState, said: &DefaultPrivileges) -> String 
         _ => "schemas",
     };
     let role = state.role(said.role).map(|role| role.name.clone()).unwrap_or_default();
-    let schema = state.schema(said.schema).map(|schema| format!(" in schema {}", quote_ident(&schema.name))).unwrap_or_default();
+    let schema = state
+        .schema(said.schema)
+        .map(|schema| format!(" in schema {}", quote_ident(&schema.name)))
+        .unwrap_or_default();
     format!("default privileges on new {what} belonging to role {}{schema}", quote_ident(&role))
 }
 
 pub(super) fn column_name(state: &CatalogState, relation: Oid, attnum: i16) -> String {
-    let of_table = || state.table(relation).and_then(|table| table.column(attnum).map(|column| column.name.clone()));
-    let of_view = || Some(state.view(relation)?.columns.get(usize::try_from(attnum).ok()?.checked_sub(1)?)?.0.clone());
+    let of_table = || {
+        state
+            .table(relation)
+            .and_then(|table| table.column(attnum).map(|column| column.name.clone()))
+    };
+    let of_view = || {
+        Some(
+            state
+                .view(relation)?
+                .columns
+                .get(usize::try_from(attnum).ok()?.checked_sub(1)?)?
+                .0
+                .clone(),
+        )
+    };
     of_table().or_else(of_view).unwrap_or_default()
 }
 
 /// REASSIGN OWNED.
-pub(super) fn reassign(work: &mut Work<'_>, roles: &[RoleName], to: &RoleName) -> Result<(), Report> {
+pub(super) fn reassign(
+    work: &mut Work<'_>,
+    roles: &[RoleName],
+    to: &RoleName,
+) -> Result<(), Report> {
     let from = roles_of(work, roles, "permission denied to reassign objects")?;
     let to = work.role(to)?;
     if !work.state.has_rights_of(work.user, to.oid) {
@@ -355,12 +465,18 @@ pub(super) fn reassign(work: &mut Work<'_>, roles: &[RoleName], to: &RoleName) -
     }
     for role in &from {
         if role.oid < FIRST_USER_OID {
-            return Err(required(&format!("cannot reassign ownership of objects owned by role {}", role.name)));
+            return Err(required(&format!(
+                "cannot reassign ownership of objects owned by role {}",
+                role.name
+            )));
         }
     }
     let is_moved = |owner: Oid| from.iter().any(|role| role.oid == owner);
     let here = work.session.state();
-    let moved = work.state.all_rights().filter(|rights| is_moved(rights.owner) && is_here(&here, rights.object));
+    let moved = work
+        .state
+        .all_rights()
+        .filter(|rights| is_moved(rights.owner) && is_here(&here, rights.object));
     let objects: Vec<Oid> = moved.map(|rights| rights.object).collect();
     objects.into_iter().try_for_each(|object| put_owner(work, object, to.oid))
 }
@@ -371,7 +487,11 @@ pub(crate) fn required(what: &str) -> Report {
 }
 
 /// The roles that a statement names, whose rights the user must have.
-pub(crate) fn roles_of(work: &Work<'_>, roles: &[RoleName], refusal: &str) -> Result<Vec<Arc<Role>>, Report> {
+pub(crate) fn roles_of(
+    work: &Work<'_>,
+    roles: &[RoleName],
+    refusal: &str,
+) -> Result<Vec<Arc<Role>>, Report> {
     let roles = roles.iter().map(|role| work.role(role)).collect::<Result<Vec<_>, _>>()?;
     match roles.iter().all(|role| work.state.has_rights_of(work.user, role.oid)) {
         true => Ok(roles),
@@ -380,40 +500,65 @@ pub(crate) fn roles_of(work: &Work<'_>, roles: &[RoleName], refusal: &str) -> Re
 }
 
 /// What DROP OWNED does besides dropping: privileges that the roles have are taken back.
-pub(super) fn drop_owned(work: &mut Work<'_>, roles: &[RoleName], _cascade: bool) -> Result<(), Report> {
+pub(super) fn drop_owned(
+    work: &mut Work<'_>,
+    roles: &[RoleName],
+    _cascade: bool,
+) -> Result<(), Report> {
     let here = work.session.state();
     for role in roles_of(work, roles, "permission denied to drop objects")? {
-        let defaults: Vec<Arc<DefaultPrivileges>> = work.state.default_privileges().cloned().collect();
+        let defaults: Vec<Arc<DefaultPrivileges>> =
+            work.state.default_privileges().cloned().collect();
         for said in defaults {
             if said.role == role.oid {
                 work.make(RoleChange::DropDefaults(said.oid))?;
             } else if said.acl.names(role.oid) {
                 let acl = without(&said.acl, role.oid, said.role, &*work.state);
-                let born = if said.schema == Oid(0) { said.class.default_acl(said.role) } else { Acl::default() };
+                let born = if said.schema == Oid(0) {
+                    said.class.default_acl(said.role)
+                } else {
+                    Acl::default()
+                };
                 work.make(match acl.sorted() == born.sorted() {
                     true => RoleChange::DropDefaults(said.oid),
-                    false => RoleChange::PutDefaults(DefaultPrivileges { acl, ..DefaultPrivileges::clone(&said) }),
+                    false => RoleChange::PutDefaults(DefaultPrivileges {
+                        acl,
+                        ..DefaultPrivileges::clone(&said)
+                    }),
                 })?;
             }
         }
         let targeting: Vec<Arc<Policy>> = {
-            let is_it = |policy: &&Arc<Policy>| policy.roles.contains(&role.oid) && is_here(&here, policy.table);
+            let is_it = |policy: &&Arc<Policy>| {
+                policy.roles.contains(&role.oid) && is_here(&here, policy.table)
+            };
             work.state.policies().filter(is_it).cloned().collect()
         };
         for policy in targeting {
             let mut policy = Policy::clone(&policy);
             policy.roles.retain(|of| *of != role.oid);
-            work.make(if policy.roles.is_empty() { RoleChange::DropPolicy(policy.oid) } else { RoleChange::PutPolicy(policy) })?;
+            work.make(if policy.roles.is_empty() {
+                RoleChange::DropPolicy(policy.oid)
+            } else {
+                RoleChange::PutPolicy(policy)
+            })?;
         }
         let named: Vec<Arc<ObjectPrivileges>> = {
-            let is_it = |rights: &&Arc<ObjectPrivileges>| rights.names(role.oid) && is_here(&here, rights.object);
+            let is_it = |rights: &&Arc<ObjectPrivileges>| {
+                rights.names(role.oid) && is_here(&here, rights.object)
+            };
             work.state.all_rights().filter(is_it).cloned().collect()
         };
         for rights in named {
             let less = |acl: &Acl| without(acl, role.oid, rights.owner, &*work.state);
-            let mut columns: BTreeMap<i16, _> = rights.columns.iter().map(|(attnum, acl)| (*attnum, less(acl))).collect();
+            let mut columns: BTreeMap<i16, _> =
+                rights.columns.iter().map(|(attnum, acl)| (*attnum, less(acl))).collect();
             columns.retain(|_, acl| !acl.0.is_empty());
-            let rights = ObjectPrivileges { acl: rights.acl.as_ref().map(less), columns, ..ObjectPrivileges::clone(&rights) };
+            let rights = ObjectPrivileges {
+                acl: rights.acl.as_ref().map(less),
+                columns,
+                ..ObjectPrivileges::clone(&rights)
+            };
             work.make(RoleChange::PutRights(rights))?;
         }
     }
@@ -423,7 +568,8 @@ pub(super) fn drop_owned(work: &mut Work<'_>, roles: &[RoleName], _cascade: bool
 /// A list without what a role has been given, and what others have from it.
 fn without(acl: &Acl, role: Oid, owner: Oid, members: &dyn Members) -> Acl {
     let mut list = acl.clone();
-    let given: Vec<AclItem> = acl.0.iter().filter(|item| item.grantee == role && role != owner).copied().collect();
+    let given: Vec<AclItem> =
+        acl.0.iter().filter(|item| item.grantee == role && role != owner).copied().collect();
     for item in given {
         let all = item.privileges.and(item.grantable);
         let gone = AclItem { privileges: all, grantable: all, ..item };

@@ -24,7 +24,11 @@ use crate::permissions::privileges::must_own;
 use crate::role::roles::Work;
 
 /// The changes of a statement; answers its tag.
-pub(super) fn work_out(work: &mut Work<'_>, statement: &PolicyStatement, ids: &mut Ids) -> Result<&'static str, Report> {
+pub(super) fn work_out(
+    work: &mut Work<'_>,
+    statement: &PolicyStatement,
+    ids: &mut Ids,
+) -> Result<&'static str, Report> {
     match statement {
         PolicyStatement::Create { name, table, is_permissive, command, clauses } => {
             create(work, (name, ids.oid()?), table, (*is_permissive, *command), clauses)?;
@@ -43,7 +47,10 @@ pub(super) fn work_out(work: &mut Work<'_>, statement: &PolicyStatement, ids: &m
             let found = owned(work, table)?;
             let policy = named(work, &found, name)?;
             refuse_taken(work, &found, to)?;
-            work.make(RoleChange::PutPolicy(Policy { name: to.clone(), ..Policy::clone(&policy) }))?;
+            work.make(RoleChange::PutPolicy(Policy {
+                name: to.clone(),
+                ..Policy::clone(&policy)
+            }))?;
             Ok("ALTER POLICY")
         }
         PolicyStatement::Drop { if_exists, name, table } => {
@@ -54,9 +61,15 @@ pub(super) fn work_out(work: &mut Work<'_>, statement: &PolicyStatement, ids: &m
 }
 
 /// ALTER TABLE … ROW LEVEL SECURITY.
-pub(crate) fn switch(work: &mut Work<'_>, table: Oid, enables: Option<bool>, forces: Option<bool>) -> Result<(), Report> {
+pub(crate) fn switch(
+    work: &mut Work<'_>,
+    table: Oid,
+    enables: Option<bool>,
+    forces: Option<bool>,
+) -> Result<(), Report> {
     let known = work.state.rights(table).map(|known| ObjectPrivileges::clone(known));
-    let mut rights = known.unwrap_or_else(|| ObjectPrivileges::of_owner(table, work.state.owner(table)));
+    let mut rights =
+        known.unwrap_or_else(|| ObjectPrivileges::of_owner(table, work.state.owner(table)));
     rights.row_security.is_enabled = enables.unwrap_or(rights.row_security.is_enabled);
     rights.row_security.is_forced = forces.unwrap_or(rights.row_security.is_forced);
     work.make(RoleChange::PutRights(rights))
@@ -72,7 +85,8 @@ fn owned_as(work: &Work<'_>, name: &ObjectName, kind: &str) -> Result<Arc<Table>
     let bare = split_name(name)?.1;
     let Some(table) = around.table(name)?.filter(|table| table.materialized.is_none()) else {
         let is_other = around.named(name, CatalogState::relation_named)?.is_some();
-        let wrong = || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not a table"));
+        let wrong =
+            || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not a table"));
         return Err(if is_other { wrong() } else { missing_relation(name) });
     };
     must_own(&work.state, work.user, table.oid, kind, &bare)?;
@@ -80,7 +94,8 @@ fn owned_as(work: &Work<'_>, name: &ObjectName, kind: &str) -> Result<Arc<Table>
 }
 
 fn named(work: &Work<'_>, table: &Table, name: &str) -> Result<Arc<Policy>, Report> {
-    let found = work.state.policies_of(table.oid).into_iter().find(|policy| policy.name == name).cloned();
+    let found =
+        work.state.policies_of(table.oid).into_iter().find(|policy| policy.name == name).cloned();
     let missing = || format!("policy \"{name}\" for table \"{}\" does not exist", table.name);
     found.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))
 }
@@ -96,8 +111,12 @@ fn refuse_taken(work: &Work<'_>, table: &Table, name: &str) -> Result<(), Report
 fn check_clauses(command: char, clauses: &PolicyClauses, is_new: bool) -> Result<(), Report> {
     let refused = |message: &str| Err(Report::new(SqlState::SYNTAX_ERROR, message));
     match command {
-        'r' | 'd' if clauses.check.is_some() && is_new => refused("WITH CHECK cannot be applied to SELECT or DELETE"),
-        'r' | 'd' if clauses.check.is_some() => refused("only USING expression allowed for SELECT, DELETE"),
+        'r' | 'd' if clauses.check.is_some() && is_new => {
+            refused("WITH CHECK cannot be applied to SELECT or DELETE")
+        }
+        'r' | 'd' if clauses.check.is_some() => {
+            refused("only USING expression allowed for SELECT, DELETE")
+        }
         'a' if clauses.using.is_some() => refused("only WITH CHECK expression allowed for INSERT"),
         _ => Ok(()),
     }
@@ -114,24 +133,42 @@ fn create(
     let found = owned(work, table)?;
     refuse_taken(work, &found, name)?;
     let roles = vec![PUBLIC];
-    let mut policy = Policy { oid, name: name.to_owned(), table: found.oid, command, is_permissive, roles, using: None, check: None };
+    let mut policy = Policy {
+        oid,
+        name: name.to_owned(),
+        table: found.oid,
+        command,
+        is_permissive,
+        roles,
+        using: None,
+        check: None,
+    };
     fill(work, &mut policy, table, clauses)?;
     work.make(RoleChange::PutPolicy(policy))
 }
 
 /// Puts what clauses say into a policy.
-fn fill(work: &mut Work<'_>, policy: &mut Policy, table: &ObjectName, clauses: &PolicyClauses) -> Result<(), Report> {
+fn fill(
+    work: &mut Work<'_>,
+    policy: &mut Policy,
+    table: &ObjectName,
+    clauses: &PolicyClauses,
+) -> Result<(), Report> {
     if let Some(names) = &clauses.roles {
         let is_public = names.contains(&RoleName::Public);
         if is_public && names.len() > 1 {
-            let warning = Report::new(SqlState::WARNING, "ignoring specified roles other than PUBLIC");
+            let warning =
+                Report::new(SqlState::WARNING, "ignoring specified roles other than PUBLIC");
             let warning = Report { severity: Some(Severity::Warning), ..warning };
             work.notices.push(warning.with_hint("All roles are members of the PUBLIC role."));
         }
         policy.roles = if is_public {
             vec![PUBLIC]
         } else {
-            names.iter().map(|name| work.role(name).map(|role| role.oid)).collect::<Result<_, _>>()?
+            names
+                .iter()
+                .map(|name| work.role(name).map(|role| role.oid))
+                .collect::<Result<_, _>>()?
         };
     }
     if let Some(using) = &clauses.using {
@@ -149,16 +186,27 @@ fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQ
     let parsed = parsed.ok_or_else(|| Report::internal("a policy's condition is empty"))?;
     // Binding it tells what is wrong with it.
     work.session.prepare(&parsed, Vec::new()).map_err(|error| {
-        let message =
-            error.message.replace("argument of WHERE", "argument of POLICY").replace("allowed in WHERE", "allowed in policy expressions");
+        let message = error
+            .message
+            .replace("argument of WHERE", "argument of POLICY")
+            .replace("allowed in WHERE", "allowed in policy expressions");
         Report { position: None, message, ..error }
     })?;
-    let Syntax::Statement(tree) = &parsed.syntax else { return Err(Report::internal("a policy's condition is no query")) };
-    let Statement::Query(query) = tree.as_ref() else { return Err(Report::internal("a policy's condition is no query")) };
+    let Syntax::Statement(tree) = &parsed.syntax else {
+        return Err(Report::internal("a policy's condition is no query"));
+    };
+    let Statement::Query(query) = tree.as_ref() else {
+        return Err(Report::internal("a policy's condition is no query"));
+    };
     stored_query(work.session, &work.around(), query)
 }
 
-fn drop(work: &mut Work<'_>, if_exists: bool, name: &str, table: &ObjectName) -> Result<(), Report> {
+fn drop(
+    work: &mut Work<'_>,
+    if_exists: bool,
+    name: &str,
+    table: &ObjectName,
+) -> Result<(), Report> {
     if if_exists && work.around().table(table)?.is_none() {
         work.notices.push(skipped_relation(table));
         return Ok(());
@@ -167,7 +215,10 @@ fn drop(work: &mut Work<'_>, if_exists: bool, name: &str, table: &ObjectName) ->
     match named(work, &found, name) {
         Ok(policy) => work.make(RoleChange::DropPolicy(policy.oid)),
         Err(_) if if_exists => {
-            let message = format!("policy \"{name}\" for relation \"{}\" does not exist, skipping", found.name);
+            let message = format!(
+                "policy \"{name}\" for relation \"{}\" does not exist, skipping",
+                found.name
+            );
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
             Ok(())
         }

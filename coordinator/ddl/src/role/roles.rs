@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use catalog::objects::roles::{Attributes, BOOTSTRAP, DATABASE_OWNER, FIRST_USER_OID, LoginSettings, Member, Role};
+use catalog::objects::roles::{
+    Attributes, BOOTSTRAP, DATABASE_OWNER, FIRST_USER_OID, LoginSettings, Member, Role,
+};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
@@ -68,7 +70,8 @@ impl<'a> Work<'a> {
     }
 
     fn may_create_roles(&self) -> bool {
-        self.is_superuser || self.state.role(self.user).is_some_and(|role| role.attributes.create_role)
+        self.is_superuser
+            || self.state.role(self.user).is_some_and(|role| role.attributes.create_role)
     }
 }
 
@@ -90,10 +93,15 @@ pub(crate) fn denied(message: impl Into<String>) -> Report {
 }
 
 /// Runs a statement about roles, owners or privileges.
-pub(crate) async fn execute(session: &mut SessionState, statement: &RoleStatement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    statement: &RoleStatement,
+) -> Result<StatementResult, Report> {
     let ids = match statement {
         RoleStatement::Create { .. } | RoleStatement::Policy(_) => 1,
-        RoleStatement::DefaultPrivileges(defaults) => (defaults.roles.len() + 1) * (defaults.schemas.len() + 1),
+        RoleStatement::DefaultPrivileges(defaults) => {
+            (defaults.roles.len() + 1) * (defaults.schemas.len() + 1)
+        }
         _ => 0,
     };
     let tag = work_through(session, ids, |work, ids| work_out(work, statement, ids)).await?;
@@ -120,7 +128,11 @@ pub(crate) async fn work_through<T>(
 }
 
 /// The changes of a statement; answers its tag.
-fn work_out(work: &mut Work<'_>, statement: &RoleStatement, ids: &mut Ids) -> Result<&'static str, Report> {
+fn work_out(
+    work: &mut Work<'_>,
+    statement: &RoleStatement,
+    ids: &mut Ids,
+) -> Result<&'static str, Report> {
     match statement {
         RoleStatement::Create { name, options } => {
             create(work, name, options, ids.oid()?)?;
@@ -178,7 +190,8 @@ fn refuse_reserved(name: &str, detail: &str) -> Result<(), Report> {
     if !name.starts_with("pg_") {
         return Ok(());
     }
-    Err(Report::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved")).with_detail(detail))
+    Err(Report::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
+        .with_detail(detail))
 }
 
 const RESERVED: &str = "Role names starting with \"pg_\" are reserved.";
@@ -207,7 +220,8 @@ fn create(work: &mut Work<'_>, name: &str, options: &[RoleOption], oid: Oid) -> 
             (replication, "replication users"),
             (bypasses, "bypassrls users"),
         ];
-        if let Some((_, what)) = refused.iter().find(|(find, _)| said(options, find) == Some(true)) {
+        if let Some((_, what)) = refused.iter().find(|(find, _)| said(options, find) == Some(true))
+        {
             return Err(denied(format!("must be superuser to create {what}")));
         }
         if !work.may_create_roles() {
@@ -216,7 +230,10 @@ fn create(work: &mut Work<'_>, name: &str, options: &[RoleOption], oid: Oid) -> 
     }
     refuse_reserved(name, RESERVED)?;
     if work.state.role_named(name).is_some() {
-        return Err(Report::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
+        return Err(Report::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!("role \"{name}\" already exists"),
+        ));
     }
     let mut role = Role {
         oid,
@@ -239,8 +256,18 @@ fn create(work: &mut Work<'_>, name: &str, options: &[RoleOption], oid: Oid) -> 
                     change_members(work, group.oid, &[RoleName::Named(name.to_owned())], &change)?;
                 }
             }
-            RoleOption::Admins(members) => change_members(work, oid, members, &MemberChange { adds: true, option: true, grantor })?,
-            RoleOption::Members(members) => change_members(work, oid, members, &MemberChange { adds: true, option: false, grantor })?,
+            RoleOption::Admins(members) => change_members(
+                work,
+                oid,
+                members,
+                &MemberChange { adds: true, option: true, grantor },
+            )?,
+            RoleOption::Members(members) => change_members(
+                work,
+                oid,
+                members,
+                &MemberChange { adds: true, option: false, grantor },
+            )?,
             _ => {}
         }
     }
@@ -260,23 +287,38 @@ fn apply(work: &mut Work<'_>, role: &mut Role, options: &[RoleOption]) -> Result
             RoleOption::Replication(on) => attributes.replication = *on,
             RoleOption::BypassRowSecurity(on) => attributes.bypass_row_security = *on,
             RoleOption::ConnectionLimit(limit) if *limit < -1 => {
-                return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}")));
+                return Err(Report::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("invalid connection limit: {limit}"),
+                ));
             }
             RoleOption::ConnectionLimit(limit) => role.connection_limit = *limit,
             RoleOption::Password(password) => {
-                let with_md5 = work.session.settings.show("password_encryption").is_ok_and(|way| way == "md5");
-                role.password = password.as_ref().and_then(|password| passwords::verifier(password, &role.name, with_md5));
+                let with_md5 =
+                    work.session.settings.show("password_encryption").is_ok_and(|way| way == "md5");
+                role.password = password
+                    .as_ref()
+                    .and_then(|password| passwords::verifier(password, &role.name, with_md5));
                 if password.is_some() && role.password.is_none() {
                     let message = "empty string is not a valid password, clearing password";
                     work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
                 }
             }
             RoleOption::ValidUntil(text) => {
-                let parsed = text_input::parse(text, Scalar::Timestamptz.into(), work.session.settings.format());
-                let Datum::Timestamp(at) = parsed.map_err(|error| error.report())? else { continue };
+                let parsed = text_input::parse(
+                    text,
+                    Scalar::Timestamptz.into(),
+                    work.session.settings.format(),
+                );
+                let Datum::Timestamp(at) = parsed.map_err(|error| error.report())? else {
+                    continue;
+                };
                 role.valid_until = Some(at);
             }
-            RoleOption::SystemId => work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified".to_owned()),
+            RoleOption::SystemId => work.notice(
+                SqlState::SUCCESSFUL_COMPLETION,
+                "SYSID can no longer be specified".to_owned(),
+            ),
             RoleOption::InRoles(_) | RoleOption::Members(_) | RoleOption::Admins(_) => {}
         }
     }
@@ -291,10 +333,14 @@ fn alter(work: &mut Work<'_>, name: &RoleName, options: &[RoleOption]) -> Result
     if !work.is_superuser {
         let concerns = |find: fn(&RoleOption) -> Option<bool>| said(options, find).is_some();
         if role.attributes.superuser || concerns(superuser) {
-            return Err(denied("must be superuser to alter superuser roles or change superuser attribute"));
+            return Err(denied(
+                "must be superuser to alter superuser roles or change superuser attribute",
+            ));
         }
         if role.attributes.replication || concerns(replication) {
-            return Err(denied("must be superuser to alter replication roles or change replication attribute"));
+            return Err(denied(
+                "must be superuser to alter replication roles or change replication attribute",
+            ));
         }
         if concerns(bypasses) {
             return Err(denied("must be superuser to change bypassrls attribute"));
@@ -312,7 +358,12 @@ fn alter(work: &mut Work<'_>, name: &RoleName, options: &[RoleOption]) -> Result
     let grantor = work.user;
     for option in options {
         if let RoleOption::Members(members) = option {
-            change_members(work, role.oid, members, &MemberChange { adds: true, option: false, grantor })?;
+            change_members(
+                work,
+                role.oid,
+                members,
+                &MemberChange { adds: true, option: false, grantor },
+            )?;
         }
     }
     Ok(())
@@ -320,7 +371,9 @@ fn alter(work: &mut Work<'_>, name: &RoleName, options: &[RoleOption]) -> Result
 
 fn rename(work: &mut Work<'_>, from: &str, to: &str) -> Result<(), Report> {
     let role = Arc::clone(work.state.role_named(from).ok_or_else(|| missing(from))?);
-    let in_use = |who: &str| Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{who} user cannot be renamed"));
+    let in_use = |who: &str| {
+        Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{who} user cannot be renamed"))
+    };
     if role.oid == work.session.settings.roles().session().oid {
         return Err(in_use("session"));
     }
@@ -330,7 +383,10 @@ fn rename(work: &mut Work<'_>, from: &str, to: &str) -> Result<(), Report> {
     refuse_reserved(from, RESERVED)?;
     refuse_reserved(to, RESERVED)?;
     if work.state.role_named(to).is_some() {
-        return Err(Report::new(SqlState::DUPLICATE_OBJECT, format!("role \"{to}\" already exists")));
+        return Err(Report::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!("role \"{to}\" already exists"),
+        ));
     }
     if role.attributes.superuser && !work.is_superuser {
         return Err(denied("must be superuser to rename superusers"));
@@ -341,7 +397,10 @@ fn rename(work: &mut Work<'_>, from: &str, to: &str) -> Result<(), Report> {
     let mut renamed = Role { name: to.to_owned(), ..Role::clone(&role) };
     if renamed.password.as_deref().is_some_and(passwords::is_md5) {
         renamed.password = None;
-        work.notice(SqlState::SUCCESSFUL_COMPLETION, "MD5 password cleared because of role rename".to_owned());
+        work.notice(
+            SqlState::SUCCESSFUL_COMPLETION,
+            "MD5 password cleared because of role rename".to_owned(),
+        );
     }
     work.make(RoleChange::Put(renamed))
 }
@@ -353,13 +412,19 @@ fn drop(work: &mut Work<'_>, if_exists: bool, roles: &[RoleName]) -> Result<(), 
     let mut gone = Vec::with_capacity(roles.len());
     for name in roles {
         let RoleName::Named(name) = name else {
-            return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "cannot use special role specifier in DROP ROLE"));
+            return Err(Report::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "cannot use special role specifier in DROP ROLE",
+            ));
         };
         let Some(role) = work.state.role_named(name).map(Arc::clone) else {
             if !if_exists {
                 return Err(missing(name));
             }
-            work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("role \"{name}\" does not exist, skipping"));
+            work.notice(
+                SqlState::SUCCESSFUL_COMPLETION,
+                format!("role \"{name}\" does not exist, skipping"),
+            );
             continue;
         };
         if role.oid == work.user {
@@ -375,13 +440,21 @@ fn drop(work: &mut Work<'_>, if_exists: bool, roles: &[RoleName]) -> Result<(), 
     }
     for role in gone {
         if role.oid < FIRST_USER_OID {
-            let message = format!("cannot drop role {} because it is required by the database system", role.name);
+            let message = format!(
+                "cannot drop role {} because it is required by the database system",
+                role.name
+            );
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        let dependents = owners::dependents(&work.state, &work.session.coordinator.cache.current(), role.oid);
+        let dependents =
+            owners::dependents(&work.state, &work.session.coordinator.cache.current(), role.oid);
         if !dependents.is_empty() {
-            let message = format!("role \"{}\" cannot be dropped because some objects depend on it", role.name);
-            return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(dependents.join("\n")));
+            let message = format!(
+                "role \"{}\" cannot be dropped because some objects depend on it",
+                role.name
+            );
+            return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(dependents.join("\n")));
         }
         // It may have gone with another name of the list.
         if work.state.role(role.oid).is_some() {
@@ -394,13 +467,26 @@ fn drop(work: &mut Work<'_>, if_exists: bool, roles: &[RoleName]) -> Result<(), 
 fn grant_roles(work: &mut Work<'_>, grant: &GrantRole) -> Result<(), Report> {
     // Members that are not there are told first.
     grant.members.iter().try_for_each(|member| work.role(member).map(|_| ()))?;
-    let grantor = grant.granted_by.as_ref().map(|name| work.role(name)).transpose()?.map_or(work.user, |role| role.oid);
+    let grantor = grant
+        .granted_by
+        .as_ref()
+        .map(|name| work.role(name))
+        .transpose()?
+        .map_or(work.user, |role| role.oid);
     for group in &grant.roles {
         let Some(name) = group.name.as_ref().filter(|_| group.columns.is_empty()) else {
-            return Err(Report::new(SqlState::INVALID_GRANT_OPERATION, "column names cannot be included in GRANT/REVOKE ROLE"));
+            return Err(Report::new(
+                SqlState::INVALID_GRANT_OPERATION,
+                "column names cannot be included in GRANT/REVOKE ROLE",
+            ));
         };
         let group = work.state.role_named(name).ok_or_else(|| missing(name))?.oid;
-        change_members(work, group, &grant.members, &MemberChange { adds: grant.is_grant, option: grant.option, grantor })?;
+        change_members(
+            work,
+            group,
+            &grant.members,
+            &MemberChange { adds: grant.is_grant, option: grant.option, grantor },
+        )?;
     }
     Ok(())
 }
@@ -413,9 +499,15 @@ struct MemberChange {
     grantor: Oid,
 }
 
-fn change_members(work: &mut Work<'_>, group: Oid, members: &[RoleName], change: &MemberChange) -> Result<(), Report> {
+fn change_members(
+    work: &mut Work<'_>,
+    group: Oid,
+    members: &[RoleName],
+    change: &MemberChange,
+) -> Result<(), Report> {
     let Some(role) = work.state.role(group).map(Arc::clone) else { return Ok(()) };
-    let members: Vec<Arc<Role>> = members.iter().map(|member| work.role(member)).collect::<Result<_, _>>()?;
+    let members: Vec<Arc<Role>> =
+        members.iter().map(|member| work.role(member)).collect::<Result<_, _>>()?;
     if members.is_empty() {
         return Ok(());
     }
@@ -427,21 +519,36 @@ fn change_members(work: &mut Work<'_>, group: Oid, members: &[RoleName], change:
         return Err(denied(format!("must have admin option on role \"{}\"", role.name)));
     }
     if change.adds && group == DATABASE_OWNER {
-        return Err(Report::new(SqlState::INTERNAL_ERROR, format!("role \"{}\" cannot have explicit members", role.name)));
+        return Err(Report::new(
+            SqlState::INTERNAL_ERROR,
+            format!("role \"{}\" cannot have explicit members", role.name),
+        ));
     }
     if change.adds && change.grantor != work.user && !work.is_superuser {
         return Err(denied("must be superuser to set grantor"));
     }
     for member in members {
-        if change.adds { add_member(work, group, &member, change)? } else { remove_member(work, group, &member, change)? }
+        if change.adds {
+            add_member(work, group, &member, change)?
+        } else {
+            remove_member(work, group, &member, change)?
+        }
     }
     Ok(())
 }
 
-fn add_member(work: &mut Work<'_>, group: Oid, member: &Role, change: &MemberChange) -> Result<(), Report> {
+fn add_member(
+    work: &mut Work<'_>,
+    group: Oid,
+    member: &Role,
+    change: &MemberChange,
+) -> Result<(), Report> {
     let Some(role) = work.state.role(group).map(Arc::clone) else { return Ok(()) };
     if member.oid == DATABASE_OWNER {
-        return Err(Report::new(SqlState::INTERNAL_ERROR, format!("role \"{}\" cannot be a member of any role", member.name)));
+        return Err(Report::new(
+            SqlState::INTERNAL_ERROR,
+            format!("role \"{}\" cannot be a member of any role", member.name),
+        ));
     }
     if work.state.memberships(group, false).contains(&member.oid) {
         let message = format!("role \"{}\" is a member of role \"{}\"", role.name, member.name);
@@ -450,17 +557,27 @@ fn add_member(work: &mut Work<'_>, group: Oid, member: &Role, change: &MemberCha
     let mut role = Role::clone(&role);
     match role.members.iter_mut().find(|known| known.role == member.oid) {
         Some(known) if known.admin || !change.option => {
-            let message = format!("role \"{}\" is already a member of role \"{}\"", member.name, role.name);
+            let message =
+                format!("role \"{}\" is already a member of role \"{}\"", member.name, role.name);
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
             return Ok(());
         }
         Some(known) => *known = Member { role: member.oid, grantor: change.grantor, admin: true },
-        None => role.members.push(Member { role: member.oid, grantor: change.grantor, admin: change.option }),
+        None => role.members.push(Member {
+            role: member.oid,
+            grantor: change.grantor,
+            admin: change.option,
+        }),
     }
     work.make(RoleChange::Put(role))
 }
 
-fn remove_member(work: &mut Work<'_>, group: Oid, member: &Role, change: &MemberChange) -> Result<(), Report> {
+fn remove_member(
+    work: &mut Work<'_>,
+    group: Oid,
+    member: &Role,
+    change: &MemberChange,
+) -> Result<(), Report> {
     let Some(role) = work.state.role(group) else { return Ok(()) };
     let mut role = Role::clone(role);
     let Some(at) = role.members.iter().position(|known| known.role == member.oid) else {
@@ -476,7 +593,12 @@ fn remove_member(work: &mut Work<'_>, group: Oid, member: &Role, change: &Member
     work.make(RoleChange::Put(role))
 }
 
-fn alter_settings(work: &mut Work<'_>, role: Option<&RoleName>, database: Option<&str>, change: &SettingChange) -> Result<(), Report> {
+fn alter_settings(
+    work: &mut Work<'_>,
+    role: Option<&RoleName>,
+    database: Option<&str>,
+    change: &SettingChange,
+) -> Result<(), Report> {
     let role = match role {
         Some(name) => {
             if let RoleName::Named(name) = name {
@@ -491,13 +613,19 @@ fn alter_settings(work: &mut Work<'_>, role: Option<&RoleName>, database: Option
             }
             role.oid
         }
-        None if !work.is_superuser && database.is_none() => return Err(denied("must be superuser to alter settings globally")),
+        None if !work.is_superuser && database.is_none() => {
+            return Err(denied("must be superuser to alter settings globally"));
+        }
         None => Oid(0),
     };
     let database = match database {
         None => Oid(0),
-        Some(name) => lookup::database_named(&work.state, name)
-            .ok_or_else(|| Report::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist")))?,
+        Some(name) => lookup::database_named(&work.state, name).ok_or_else(|| {
+            Report::new(
+                SqlState::INVALID_CATALOG_NAME,
+                format!("database \"{name}\" does not exist"),
+            )
+        })?,
     };
     let known = work.state.login_settings_of(database, role);
     let mut values = known.map(|known| known.values.clone()).unwrap_or_default();
@@ -506,7 +634,11 @@ fn alter_settings(work: &mut Work<'_>, role: Option<&RoleName>, database: Option
 }
 
 /// What SET and RESET do to a list of settings.
-fn change_values(settings: &Settings, values: &mut Vec<(String, String)>, change: &SettingChange) -> Result<(), Report> {
+fn change_values(
+    settings: &Settings,
+    values: &mut Vec<(String, String)>,
+    change: &SettingChange,
+) -> Result<(), Report> {
     let (name, value) = match change {
         SettingChange::ResetAll => {
             // What only a superuser may set, only a superuser takes away.
@@ -516,7 +648,9 @@ fn change_values(settings: &Settings, values: &mut Vec<(String, String)>, change
         SettingChange::Reset(name) => (name.clone(), None),
         SettingChange::FromCurrent(name) => (name.clone(), Some(settings.show(name)?)),
         SettingChange::Set(statement) => match statement.as_ref() {
-            Statement::Set(set) => assigned(set).ok_or_else(|| Report::unsupported(format!("{set} in ALTER ROLE")))?,
+            Statement::Set(set) => {
+                assigned(set).ok_or_else(|| Report::unsupported(format!("{set} in ALTER ROLE")))?
+            }
             other => return Err(Report::unsupported(format!("{other} in ALTER ROLE"))),
         },
     };

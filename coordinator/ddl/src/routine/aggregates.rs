@@ -2,7 +2,8 @@
 
 use binder::IndexPart;
 use catalog::objects::routines::{
-    Aggregate, AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step, Volatility,
+    Aggregate, AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType,
+    Step, Volatility,
 };
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -35,8 +36,13 @@ fn wrong(message: impl Into<String>) -> Report {
 pub(super) fn definition(around: &DdlContext, create: &CreateAggregate) -> Result<Routine, Report> {
     let state = create.state.as_ref().ok_or_else(|| wrong("aggregate stype must be specified"))?;
     let state = routine_type(around, state)?;
-    let transition = create.transition.as_ref().ok_or_else(|| wrong("aggregate sfunc must be specified"))?;
-    let arguments = create.arguments.iter().map(|given| argument(around, given)).collect::<Result<Vec<RoutineArgument>, _>>()?;
+    let transition =
+        create.transition.as_ref().ok_or_else(|| wrong("aggregate sfunc must be specified"))?;
+    let arguments = create
+        .arguments
+        .iter()
+        .map(|given| argument(around, given))
+        .collect::<Result<Vec<RoutineArgument>, _>>()?;
     let types: Vec<RoutineType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
     let direct = create.direct.unwrap_or(0);
     let kind = match create.direct {
@@ -59,8 +65,13 @@ pub(super) fn definition(around: &DdlContext, create: &CreateAggregate) -> Resul
         }
         let last = match &create.last {
             Some(last) => {
-                let rest = if create.last_takes_arguments { &types[..] } else { &types[..direct.min(types.len())] };
-                let given: Vec<RoutineType> = std::iter::once(&state).chain(rest).cloned().collect();
+                let rest = if create.last_takes_arguments {
+                    &types[..]
+                } else {
+                    &types[..direct.min(types.len())]
+                };
+                let given: Vec<RoutineType> =
+                    std::iter::once(&state).chain(rest).cloned().collect();
                 Some(called(around, last, &given, &[])?)
             }
             None => None,
@@ -95,32 +106,42 @@ pub(super) fn definition(around: &DdlContext, create: &CreateAggregate) -> Resul
     })
 }
 
-/// An aggregate over a state that only the server's own functions know: another name of the one that is made of the same functions.
+/// An aggregate over a state that only the server's own functions know: another name of the one
+/// that is made of the same functions.
 fn of_server(
     create: &CreateAggregate,
     transition: &ObjectName,
     types: &[RoutineType],
     kind: AggregateKind,
 ) -> Result<(Aggregate, RoutineType), Report> {
-    let (transition, last) = (called_name(transition), create.last.as_ref().map(called_name).unwrap_or_default());
+    let (transition, last) =
+        (called_name(transition), create.last.as_ref().map(called_name).unwrap_or_default());
     let known = OF_LAST_FUNCTIONS.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
         let mut words = line.split(' ');
         let found = words.next() == Some(&transition) && words.next() == Some(&last);
         found.then(|| Some((words.next()?, words.next()?)))?
     });
-    let (same_as, result) =
-        known.ok_or_else(|| Report::unsupported(format!("an aggregate over a state of type internal by {transition}")))?;
+    let (same_as, result) = known.ok_or_else(|| {
+        Report::unsupported(format!("an aggregate over a state of type internal by {transition}"))
+    })?;
     let result = match result {
         "-" => types.last().cloned().unwrap_or(RoutineType::Pseudo("anyelement".into())),
         name if name.starts_with("any") => RoutineType::Pseudo(name.to_owned()),
         name => {
             let tree = syntax::parse::parse_type(name)?;
-            let ty = binder::expr::type_name::sql_type(&tree, &functions::context::SessionSettings::default())
-                .map_err(|error| error.report())?;
+            let ty = binder::expr::type_name::sql_type(
+                &tree,
+                &functions::context::SessionSettings::default(),
+            )
+            .map_err(|error| error.report())?;
             RoutineType::Value(ty)
         }
     };
-    let step = |name: &str| Step { oid: any_function_named(name).unwrap_or(Oid(0)), name: name.to_owned(), is_strict: false };
+    let step = |name: &str| Step {
+        oid: any_function_named(name).unwrap_or(Oid(0)),
+        name: name.to_owned(),
+        is_strict: false,
+    };
     let aggregate = Aggregate {
         transition: step(&transition),
         state: RoutineType::Pseudo("internal".into()),
@@ -133,7 +154,12 @@ fn of_server(
     Ok((aggregate, result))
 }
 
-fn check_transition(create: &CreateAggregate, transition: &Called, state: &RoutineType, collected: &[RoutineType]) -> Result<(), Report> {
+fn check_transition(
+    create: &CreateAggregate,
+    transition: &Called,
+    state: &RoutineType,
+    collected: &[RoutineType],
+) -> Result<(), Report> {
     if let (RoutineType::Value(wanted), RoutineType::Value(found)) = (state, &transition.result)
         && wanted.without_typmod() != found.without_typmod()
     {
@@ -141,9 +167,13 @@ fn check_transition(create: &CreateAggregate, transition: &Called, state: &Routi
         let message = format!("return type of transition function {name} is not {}", state.name());
         return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
     }
-    if transition.step.is_strict && create.initial.is_none() && collected.first().is_none_or(|first| first != state) {
+    if transition.step.is_strict
+        && create.initial.is_none()
+        && collected.first().is_none_or(|first| first != state)
+    {
         return Err(wrong(
-            "must not omit initial value when transition function is strict and transition type is not compatible with input type",
+            "must not omit initial value when transition function is strict and transition type \
+             is not compatible with input type",
         ));
     }
     Ok(())
@@ -163,11 +193,19 @@ struct Called {
 }
 
 /// The function that these types mean now.
-fn called(around: &DdlContext, function: &ObjectName, types: &[RoutineType], arguments: &[RoutineArgument]) -> Result<Called, Report> {
+fn called(
+    around: &DdlContext,
+    function: &ObjectName,
+    types: &[RoutineType],
+    arguments: &[RoutineArgument],
+) -> Result<Called, Report> {
     if let Some(exact) = exact_function(around, function, types)? {
         return Ok(of_callee(around, function, exact));
     }
-    let values: Option<Vec<SqlType>> = types.iter().map(|ty| if let RoutineType::Value(ty) = ty { Some(*ty) } else { None }).collect();
+    let values: Option<Vec<SqlType>> = types
+        .iter()
+        .map(|ty| if let RoutineType::Value(ty) = ty { Some(*ty) } else { None })
+        .collect();
     let (schema, name) = split_name(function)?;
     let settings = &around.settings;
     let known = settings.routines.named(&settings.search_path, schema.as_deref(), &name);
@@ -175,36 +213,53 @@ fn called(around: &DdlContext, function: &ObjectName, types: &[RoutineType], arg
     let cx = ExprContext { settings, parameters: &parameters };
     let is_spread = arguments.last().is_some_and(|last| last.mode == ArgumentMode::Variadic);
     if let Some(values) = &values
-        && let Chosen::Routine { routine, .. } = choose(&cx, &known, schema.is_none().then_some(&*name), values, &[], is_spread)
+        && let Chosen::Routine { routine, .. } =
+            choose(&cx, &known, schema.is_none().then_some(&*name), values, &[], is_spread)
         && let Some(found) = function_of_oid(around, routine.oid)
     {
         let parameters: Vec<_> = found.types.iter().map(called_type).collect();
-        let result = concrete(&parameters, &called_type(&found.result), values).map_or(found.result.clone(), RoutineType::Value);
+        let result = concrete(&parameters, &called_type(&found.result), values)
+            .map_or(found.result.clone(), RoutineType::Value);
         return Ok(of_callee(around, function, Callee { result, ..found }));
     }
     let missing = || {
         let list: Vec<String> = types.iter().map(RoutineType::name).collect();
-        Report::new(SqlState::UNDEFINED_FUNCTION, format!("function {}({}) does not exist", plain_name(function), list.join(", ")))
+        Report::new(
+            SqlState::UNDEFINED_FUNCTION,
+            format!("function {}({}) does not exist", plain_name(function), list.join(", ")),
+        )
     };
     let oid = any_function_named(&name).ok_or_else(missing)?;
     let result = match values {
         // Of a polymorphic aggregate.
         None => types[0].clone(),
         Some(values) => {
-            let nulls: Vec<String> = values.iter().map(|ty| format!("CAST(NULL AS {})", binder::pinning::type_name(*ty))).collect();
+            let nulls: Vec<String> = values
+                .iter()
+                .map(|ty| format!("CAST(NULL AS {})", binder::pinning::type_name(*ty)))
+                .collect();
             let text = format!("{function}({})", nulls.join(", "));
-            let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, settings).map_err(|_| missing())?;
+            let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, settings)
+                .map_err(|_| missing())?;
             RoutineType::Value(bound.ty.without_typmod())
         }
     };
-    let step = Step { oid, name: format!("pg_catalog.{}", quote_ident(&name)), is_strict: functions::resolve::is_strict(&name) };
+    let step = Step {
+        oid,
+        name: format!("pg_catalog.{}", quote_ident(&name)),
+        is_strict: functions::resolve::is_strict(&name),
+    };
     Ok(Called { step, result })
 }
 
 fn of_callee(around: &DdlContext, function: &ObjectName, callee: Callee) -> Called {
-    let schema = around.state.routine(callee.oid).and_then(|routine| around.state.schema(routine.schema));
+    let schema =
+        around.state.routine(callee.oid).and_then(|routine| around.state.schema(routine.schema));
     let schema = schema.map_or("pg_catalog".to_owned(), |schema| quote_ident(&schema.name));
     // With its schema, so that it is the same one whatever the search path of a caller.
     let name = format!("{schema}.{}", quote_ident(&called_name(function)));
-    Called { step: Step { oid: callee.oid, name, is_strict: callee.is_strict }, result: callee.result }
+    Called {
+        step: Step { oid: callee.oid, name, is_strict: callee.is_strict },
+        result: callee.result,
+    }
 }

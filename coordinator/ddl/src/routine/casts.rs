@@ -15,7 +15,9 @@ use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use functions::context::{CastContext as Context, ExprContext, ParameterTypes};
 use sqlparser::ast::DataType;
-use syntax::statement::operator_and_cast::{CastContextSyntax, CastMethodSyntax, CastStatement, CastTypes};
+use syntax::statement::operator_and_cast::{
+    CastContextSyntax, CastMethodSyntax, CastStatement, CastTypes,
+};
 use syntax::statement::routine::{ArgumentSyntax, RoutineName, RoutineWord};
 
 use crate::change::ids::Ids;
@@ -25,17 +27,27 @@ use crate::lookup::signatures::{find_routine, routine_type, type_as_written};
 use crate::lookup::support_functions::{Callee, function_of_oid, function_of_types};
 
 /// What a statement changes.
-pub(super) async fn changes(session: &mut SessionState, around: &DdlContext, statement: &CastStatement) -> Result<Vec<Change>, Report> {
+pub(super) async fn changes(
+    session: &mut SessionState,
+    around: &DdlContext,
+    statement: &CastStatement,
+) -> Result<Vec<Change>, Report> {
     match statement {
         CastStatement::Create { types, method, context } => {
-            let (from, to) = (value_type(around, &types.from, "source")?, value_type(around, &types.to, "target")?);
+            let (from, to) = (
+                value_type(around, &types.from, "source")?,
+                value_type(around, &types.to, "target")?,
+            );
             must_own_one(around, types, (from, to))?;
-            if *method == CastMethodSyntax::WithoutFunction && !around.state.is_superuser(around.settings.role) {
+            if *method == CastMethodSyntax::WithoutFunction
+                && !around.state.is_superuser(around.settings.role)
+            {
                 let message = "must be superuser to create a cast WITHOUT FUNCTION";
                 return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
             if let Some(ignored) = domain_among(around, types) {
-                let message = format!("cast will be ignored because the {ignored} data type is a domain");
+                let message =
+                    format!("cast will be ignored because the {ignored} data type is a domain");
                 session.notices.push(Report::new(SqlState::WARNING, message));
                 if *method == CastMethodSyntax::WithoutFunction {
                     return Err(wrong("domain data types must not be marked binary-compatible"));
@@ -43,7 +55,11 @@ pub(super) async fn changes(session: &mut SessionState, around: &DdlContext, sta
                 return Ok(Vec::new());
             }
             let method = self::method(around, method, from, to)?;
-            let names = format!("cast from type {} to type {} already exists", from.plain_name(), to.plain_name());
+            let names = format!(
+                "cast from type {} to type {} already exists",
+                from.plain_name(),
+                to.plain_name()
+            );
             if cast_between(around, from, to).is_some() || is_built_in(from, to) {
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, names));
             }
@@ -53,23 +69,39 @@ pub(super) async fn changes(session: &mut SessionState, around: &DdlContext, sta
                 CastContextSyntax::Implicit => CastContext::Implicit,
             };
             let oid = Ids::take(session, 1).await?.oid()?;
-            Ok(vec![Change::PutCast(Cast { oid, from, to, context, method, database: around.state.own_database() })])
+            Ok(vec![Change::PutCast(Cast {
+                oid,
+                from,
+                to,
+                context,
+                method,
+                database: around.state.own_database(),
+            })])
         }
         CastStatement::Drop { types, if_exists } => match existing(around, types) {
             Ok(cast) => Ok(vec![Change::DropCast(cast.oid)]),
             Err(error) if *if_exists && error.sqlstate == SqlState::UNDEFINED_OBJECT => {
                 let message = match error.message.starts_with("cast") {
                     true => {
-                        format!("cast from type {} to type {} does not exist", type_as_written(&types.from), type_as_written(&types.to))
+                        format!(
+                            "cast from type {} to type {} does not exist",
+                            type_as_written(&types.from),
+                            type_as_written(&types.to)
+                        )
                     }
                     false => error.message,
                 };
-                session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping")));
+                session.notices.push(Report::new(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("{message}, skipping"),
+                ));
                 Ok(Vec::new())
             }
             Err(error) => Err(error),
         },
-        CastStatement::Comment { types, text } => Ok(vec![comment::change(existing(around, types)?.oid, 0, text.as_deref())]),
+        CastStatement::Comment { types, text } => {
+            Ok(vec![comment::change(existing(around, types)?.oid, 0, text.as_deref())])
+        }
     }
 }
 
@@ -80,28 +112,44 @@ fn wrong(message: &str) -> Report {
 fn value_type(around: &DdlContext, ty: &DataType, which: &str) -> Result<SqlType, Report> {
     match routine_type(around, ty)? {
         RoutineType::Value(ty) => Ok(ty),
-        RoutineType::Pseudo(name) => Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("{which} data type {name} is a pseudo-type"))),
+        RoutineType::Pseudo(name) => Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("{which} data type {name} is a pseudo-type"),
+        )),
     }
 }
 
 fn domain_among(around: &DdlContext, types: &CastTypes) -> Option<&'static str> {
-    let is_domain = |ty: &DataType| named_type(ty, &around.settings).is_ok_and(|named| named.domain_oid().is_some());
+    let is_domain = |ty: &DataType| {
+        named_type(ty, &around.settings).is_ok_and(|named| named.domain_oid().is_some())
+    };
     if is_domain(&types.from) { Some("source") } else { is_domain(&types.to).then_some("target") }
 }
 
-/// 42501 unless the current role owns one of the types: whoever uses the other would run what the cast runs.
-fn must_own_one(around: &DdlContext, types: &CastTypes, (from, to): (SqlType, SqlType)) -> Result<(), Report> {
+/// 42501 unless the current role owns one of the types: whoever uses the other would run what the
+/// cast runs.
+fn must_own_one(
+    around: &DdlContext,
+    types: &CastTypes,
+    (from, to): (SqlType, SqlType),
+) -> Result<(), Report> {
     let (state, role) = (&around.state, around.settings.role);
     let owner = |written: &DataType, ty: SqlType| {
-        let domain = named_type(written, &around.settings).ok().and_then(|named| named.domain_oid());
+        let domain =
+            named_type(written, &around.settings).ok().and_then(|named| named.domain_oid());
         let known = state.user_types().by_either_oid(domain.unwrap_or_else(|| ty.oid()));
         // The type of a relation's rows is the relation's owner's.
-        known.map_or(BOOTSTRAP, |(ty, _)| state.owner(relation_of_row_type(ty.oid).unwrap_or(ty.oid)))
+        known.map_or(BOOTSTRAP, |(ty, _)| {
+            state.owner(relation_of_row_type(ty.oid).unwrap_or(ty.oid))
+        })
     };
-    if state.has_rights_of(role, owner(&types.from, from)) || state.has_rights_of(role, owner(&types.to, to)) {
+    if state.has_rights_of(role, owner(&types.from, from))
+        || state.has_rights_of(role, owner(&types.to, to))
+    {
         return Ok(());
     }
-    let message = format!("must be owner of type {} or type {}", from.plain_name(), to.plain_name());
+    let message =
+        format!("must be owner of type {} or type {}", from.plain_name(), to.plain_name());
     Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
 }
 
@@ -110,9 +158,13 @@ fn cast_between(around: &DdlContext, from: SqlType, to: SqlType) -> Option<Arc<C
 }
 
 fn existing(around: &DdlContext, types: &CastTypes) -> Result<Arc<Cast>, Report> {
-    let (from, to) = (value_type(around, &types.from, "source")?, value_type(around, &types.to, "target")?);
-    let missing = || format!("cast from type {} to type {} does not exist", from.plain_name(), to.plain_name());
-    let found = cast_between(around, from, to).ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))?;
+    let (from, to) =
+        (value_type(around, &types.from, "source")?, value_type(around, &types.to, "target")?);
+    let missing = || {
+        format!("cast from type {} to type {} does not exist", from.plain_name(), to.plain_name())
+    };
+    let found = cast_between(around, from, to)
+        .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))?;
     must_own_one(around, types, (from, to))?;
     Ok(found)
 }
@@ -121,7 +173,12 @@ fn is_built_in(from: SqlType, to: SqlType) -> bool {
     schema::built_in::functions::is_built_in_cast(from.oid(), to.oid())
 }
 
-fn method(around: &DdlContext, method: &CastMethodSyntax, from: SqlType, to: SqlType) -> Result<CastMethod, Report> {
+fn method(
+    around: &DdlContext,
+    method: &CastMethodSyntax,
+    from: SqlType,
+    to: SqlType,
+) -> Result<CastMethod, Report> {
     match method {
         CastMethodSyntax::InOut => Ok(CastMethod::ThroughText),
         CastMethodSyntax::WithoutFunction => {
@@ -153,14 +210,20 @@ fn method(around: &DdlContext, method: &CastMethodSyntax, from: SqlType, to: Sql
 fn function(around: &DdlContext, name: &RoutineName) -> Result<Callee, Report> {
     let Some(arguments) = &name.arguments else {
         let oid = find_routine(around, RoutineWord::Function, name)?.oid;
-        return function_of_oid(around, oid).ok_or_else(|| Report::internal("a function went away"));
+        return function_of_oid(around, oid)
+            .ok_or_else(|| Report::internal("a function went away"));
     };
-    let types = arguments.iter().map(|ArgumentSyntax { ty, .. }| routine_type(around, ty)).collect::<Result<Vec<_>, _>>()?;
+    let types = arguments
+        .iter()
+        .map(|ArgumentSyntax { ty, .. }| routine_type(around, ty))
+        .collect::<Result<Vec<_>, _>>()?;
     function_of_types(around, &name.name, &types)
 }
 
 fn check(function: &Callee, from: SqlType, to: SqlType) -> Result<(), Report> {
-    let is_wrong = |at: usize, ty: Scalar| function.types.get(at).is_some_and(|found| *found != RoutineType::Value(ty.into()));
+    let is_wrong = |at: usize, ty: Scalar| {
+        function.types.get(at).is_some_and(|found| *found != RoutineType::Value(ty.into()))
+    };
     let fits = |from: &RoutineType, to: &RoutineType| match (from, to) {
         (RoutineType::Value(from), RoutineType::Value(to)) => is_coercible(*from, *to),
         _ => false,
@@ -170,7 +233,9 @@ fn check(function: &Callee, from: SqlType, to: SqlType) -> Result<(), Report> {
         return Err(wrong("cast function must take one to three arguments"));
     }
     if !fits(&from, &function.types[0]) {
-        return Err(wrong("argument of cast function must match or be binary-coercible from source data type"));
+        return Err(wrong(
+            "argument of cast function must match or be binary-coercible from source data type",
+        ));
     }
     if is_wrong(1, Scalar::Int4) {
         return Err(wrong("second argument of cast function must be type integer"));
@@ -179,7 +244,10 @@ fn check(function: &Callee, from: SqlType, to: SqlType) -> Result<(), Report> {
         return Err(wrong("third argument of cast function must be type boolean"));
     }
     if !fits(&function.result, &to) {
-        return Err(wrong("return data type of cast function must match or be binary-coercible to target data type"));
+        return Err(wrong(
+            "return data type of cast function must match or be binary-coercible to target data \
+             type",
+        ));
     }
     if function.returns_set {
         return Err(wrong("cast function must not return a set"));
@@ -195,9 +263,15 @@ fn is_coercible(from: SqlType, to: SqlType) -> bool {
     if from == to {
         return true;
     }
-    let (settings, parameters) = (functions::context::SessionSettings::default(), ParameterTypes::default());
+    let (settings, parameters) =
+        (functions::context::SessionSettings::default(), ParameterTypes::default());
     let cx = ExprContext { settings: &settings, parameters: &parameters };
     let column = datafusion::logical_expr::Expr::Column("t.0".into());
-    let cast = functions::resolve::cast(&cx, functions::typed_expr::TypedExpr::new(column.clone(), from), to, Context::Implicit);
+    let cast = functions::resolve::cast(
+        &cx,
+        functions::typed_expr::TypedExpr::new(column.clone(), from),
+        to,
+        Context::Implicit,
+    );
     cast.is_ok_and(|cast| cast.expr == column)
 }

@@ -1,6 +1,7 @@
 //! CREATE, ALTER, DROP and COMMENT ON OPERATOR.
 //!
-//! An operator may name another as its commutator or negator before that is there: then it is made as a shell, without a function.
+//! An operator may name another as its commutator or negator before that is there: then it is made
+//! as a shell, without a function.
 
 use catalog::objects::operators::{Operator, OperatorFunction};
 use catalog::objects::routines::RoutineType;
@@ -28,11 +29,18 @@ use crate::lookup::support_functions::{called_name, function_of_types, may_call}
 const IDS: usize = 3;
 
 /// What a statement changes.
-pub(super) async fn changes(session: &mut SessionState, around: &DdlContext, statement: &OperatorStatement) -> Result<Vec<Change>, Report> {
+pub(super) async fn changes(
+    session: &mut SessionState,
+    around: &DdlContext,
+    statement: &OperatorStatement,
+) -> Result<Vec<Change>, Report> {
     match statement {
         OperatorStatement::Create(create) => {
             for name in &create.unknown {
-                session.notices.push(Report::new(SqlState::WARNING, format!("operator attribute \"{name}\" not recognized")));
+                session.notices.push(Report::new(
+                    SqlState::WARNING,
+                    format!("operator attribute \"{name}\" not recognized"),
+                ));
             }
             let ids = Ids::take(session, IDS).await?;
             created(around, create, ids)
@@ -50,10 +58,15 @@ pub(super) async fn changes(session: &mut SessionState, around: &DdlContext, sta
                     }
                     Err(error) if *if_exists && is_missing(&error) => {
                         let missing = match error.sqlstate {
-                            SqlState::UNDEFINED_FUNCTION => format!("operator {} does not exist", wanted.name),
+                            SqlState::UNDEFINED_FUNCTION => {
+                                format!("operator {} does not exist", wanted.name)
+                            }
                             _ => error.message,
                         };
-                        session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{missing}, skipping")));
+                        session.notices.push(Report::new(
+                            SqlState::SUCCESSFUL_COMPLETION,
+                            format!("{missing}, skipping"),
+                        ));
                     }
                     Err(error) => return Err(error),
                 }
@@ -77,18 +90,28 @@ pub(super) fn called(around: &DdlContext, operator: &Operator) -> Called {
 }
 
 fn is_missing(error: &Report) -> bool {
-    matches!(error.sqlstate, SqlState::UNDEFINED_FUNCTION | SqlState::UNDEFINED_OBJECT | SqlState::INVALID_SCHEMA_NAME)
+    matches!(
+        error.sqlstate,
+        SqlState::UNDEFINED_FUNCTION | SqlState::UNDEFINED_OBJECT | SqlState::INVALID_SCHEMA_NAME
+    )
 }
 
 fn wrong(message: &str) -> Report {
     Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
 }
 
-fn created(around: &DdlContext, create: &CreateOperator, mut ids: Ids) -> Result<Vec<Change>, Report> {
+fn created(
+    around: &DdlContext,
+    create: &CreateOperator,
+    mut ids: Ids,
+) -> Result<Vec<Change>, Report> {
     let mut operator = definition(around, create)?;
     let known = around.state.operators().find(|known| known.is_same(&operator));
     if known.is_some_and(|known| known.function.is_some()) {
-        return Err(Report::new(SqlState::DUPLICATE_FUNCTION, format!("operator {} already exists", create.name)));
+        return Err(Report::new(
+            SqlState::DUPLICATE_FUNCTION,
+            format!("operator {} already exists", create.name),
+        ));
     }
     operator.oid = match known {
         // A shell that gets its function, and keeps those that speak of it.
@@ -126,15 +149,30 @@ fn created(around: &DdlContext, create: &CreateOperator, mut ids: Ids) -> Result
 }
 
 /// The operator of that name with the operands of `like`; a shell of it, if there is none.
-fn partner(around: &DdlContext, name: &OperatorName, own: &Operator, like: Operator, ids: &mut Ids) -> Result<Operator, Report> {
-    let wanted = Operator { name: name.symbol.clone(), schema: operator_schema(around, name)?, ..like };
+fn partner(
+    around: &DdlContext,
+    name: &OperatorName,
+    own: &Operator,
+    like: Operator,
+    ids: &mut Ids,
+) -> Result<Operator, Report> {
+    let wanted =
+        Operator { name: name.symbol.clone(), schema: operator_schema(around, name)?, ..like };
     if wanted.is_same(own) {
         return Ok(own.clone());
     }
     if let Some(known) = around.state.operators().find(|known| known.is_same(&wanted)) {
         return Ok(Operator::clone(known));
     }
-    let shell = Operator { oid: ids.oid()?, function: None, commutator: None, negator: None, hashes: false, merges: false, ..wanted };
+    let shell = Operator {
+        oid: ids.oid()?,
+        function: None,
+        commutator: None,
+        negator: None,
+        hashes: false,
+        merges: false,
+        ..wanted
+    };
     Ok(Operator { restrict: None, join: None, ..shell })
 }
 
@@ -144,21 +182,25 @@ fn definition(around: &DdlContext, create: &CreateOperator) -> Result<Operator, 
     if create.takes_set {
         return Err(wrong("SETOF type not allowed for operator argument"));
     }
-    let function = create.function.as_ref().ok_or_else(|| wrong("operator function must be specified"))?;
-    let operand = |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(around, ty)).transpose();
+    let function =
+        create.function.as_ref().ok_or_else(|| wrong("operator function must be specified"))?;
+    let operand =
+        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(around, ty)).transpose();
     let left = operand(&create.left)?;
     let right = match (operand(&create.right)?, &left) {
         (Some(right), _) => right,
         (None, None) => return Err(wrong("operator argument types must be specified")),
         (None, Some(_)) => {
-            return Err(wrong("operator right argument type must be specified").with_detail("Postfix operators are not supported."));
+            return Err(wrong("operator right argument type must be specified")
+                .with_detail("Postfix operators are not supported."));
         }
     };
     let types: Vec<RoutineType> = left.iter().chain([&right]).cloned().collect();
     let found = function_of_types(around, function, &types)?;
     may_call(around, found.oid, function)?;
     let estimated = |name: &Option<ObjectName>, types: &'static str| {
-        let find = |name| estimator(&called_name(name)).ok_or_else(|| missing_estimator(name, types));
+        let find =
+            |name| estimator(&called_name(name)).ok_or_else(|| missing_estimator(name, types));
         name.as_ref().map(find).transpose()
     };
     let restrict = estimated(&create.restrict, RESTRICT)?;
@@ -171,13 +213,24 @@ fn definition(around: &DdlContext, create: &CreateOperator) -> Result<Operator, 
     let is_boolean = found.result == RoutineType::Value(Scalar::Bool.into());
     let of_boolean = [
         (!is_boolean && create.negator.is_some(), "only boolean operators can have negators"),
-        (!is_boolean && restrict.is_some(), "only boolean operators can have restriction selectivity"),
+        (
+            !is_boolean && restrict.is_some(),
+            "only boolean operators can have restriction selectivity",
+        ),
         (!is_boolean && join.is_some(), "only boolean operators can have join selectivity"),
         (!is_boolean && create.merges, "only boolean operators can merge join"),
         (!is_boolean && create.hashes, "only boolean operators can hash"),
-        (left.is_none() && create.commutator.is_some(), "only binary operators can have commutators"),
+        (
+            left.is_none() && create.commutator.is_some(),
+            "only binary operators can have commutators",
+        ),
     ];
-    if let Some((_, message)) = of_boolean[5..].iter().chain(&checks).chain(&of_boolean[..5]).find(|(is_wrong, _)| *is_wrong) {
+    if let Some((_, message)) = of_boolean[5..]
+        .iter()
+        .chain(&checks)
+        .chain(&of_boolean[..5])
+        .find(|(is_wrong, _)| *is_wrong)
+    {
         return Err(wrong(message));
     }
     Ok(Operator {
@@ -204,16 +257,28 @@ fn missing_estimator(name: &ObjectName, types: &str) -> Report {
     Report::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({types}) does not exist"))
 }
 
-fn altered(around: &DdlContext, operator: &Operator, change: &OperatorChange) -> Result<Vec<Change>, Report> {
+fn altered(
+    around: &DdlContext,
+    operator: &Operator,
+    change: &OperatorChange,
+) -> Result<Vec<Change>, Report> {
     let mut new = operator.clone();
     match change {
         OperatorChange::Owner => return Ok(Vec::new()),
         OperatorChange::SetSchema(schema) => {
             let name = folded(schema);
-            let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_SCHEMA_NAME,
+                    format!("schema \"{name}\" does not exist"),
+                )
+            };
             new.schema = around.state.schema_named(&name).ok_or_else(missing)?.oid;
             if around.state.operators().any(|known| known.oid != new.oid && known.is_same(&new)) {
-                let message = format!("operator {} already exists in schema \"{name}\"", operator_signature(around, &new));
+                let message = format!(
+                    "operator {} already exists in schema \"{name}\"",
+                    operator_signature(around, &new)
+                );
                 return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));
             }
         }
@@ -222,8 +287,10 @@ fn altered(around: &DdlContext, operator: &Operator, change: &OperatorChange) ->
                 let (slot, types) = match attribute.as_str() {
                     "restrict" => (&mut new.restrict, RESTRICT),
                     "join" => (&mut new.join, JOIN),
-                    "leftarg" | "rightarg" | "function" | "procedure" | "commutator" | "negator" | "hashes" | "merges" => {
-                        let message = format!("operator attribute \"{attribute}\" cannot be changed");
+                    "leftarg" | "rightarg" | "function" | "procedure" | "commutator"
+                    | "negator" | "hashes" | "merges" => {
+                        let message =
+                            format!("operator attribute \"{attribute}\" cannot be changed");
                         return Err(Report::new(SqlState::SYNTAX_ERROR, message));
                     }
                     other => {
@@ -231,7 +298,9 @@ fn altered(around: &DdlContext, operator: &Operator, change: &OperatorChange) ->
                         return Err(Report::new(SqlState::SYNTAX_ERROR, message));
                     }
                 };
-                let find = |name| estimator(&called_name(name)).ok_or_else(|| missing_estimator(name, types));
+                let find = |name| {
+                    estimator(&called_name(name)).ok_or_else(|| missing_estimator(name, types))
+                };
                 *slot = value.as_ref().map(find).transpose()?;
             }
         }

@@ -4,10 +4,16 @@ use catalog::objects::routines::{ArgumentMode, RoutineArgument, RoutineType};
 use common::error::Report;
 use common::sqlstate::SqlState;
 
-const OF_ELEMENTS: [&str; 6] = ["anyelement", "anyarray", "anynonarray", "anyenum", "anyrange", "anymultirange"];
+const OF_ELEMENTS: [&str; 6] =
+    ["anyelement", "anyarray", "anynonarray", "anyenum", "anyrange", "anymultirange"];
 
-const COMPATIBLE: [&str; 5] =
-    ["anycompatible", "anycompatiblearray", "anycompatiblenonarray", "anycompatiblerange", "anycompatiblemultirange"];
+const COMPATIBLE: [&str; 5] = [
+    "anycompatible",
+    "anycompatiblearray",
+    "anycompatiblenonarray",
+    "anycompatiblerange",
+    "anycompatiblemultirange",
+];
 
 /// Why a polymorphic type is not told by arguments of these types; `None` when it is.
 pub(super) fn undetermined(wanted: &RoutineType, arguments: &[RoutineType]) -> Option<String> {
@@ -42,7 +48,9 @@ pub(super) fn check(arguments: &[RoutineArgument], result: &RoutineType) -> Resu
             one.is_input() && other.is_input() || one.is_output() && other.is_output()
         };
         if let Some(name) = argument.name.as_ref().filter(|name| !name.is_empty())
-            && arguments[..at].iter().any(|other| other.name.as_ref() == Some(name) && same_side(other))
+            && arguments[..at]
+                .iter()
+                .any(|other| other.name.as_ref() == Some(name) && same_side(other))
         {
             return wrong(&format!("parameter name \"{name}\" used more than once"));
         }
@@ -56,21 +64,31 @@ pub(super) fn check(arguments: &[RoutineArgument], result: &RoutineType) -> Resu
             variadic = true;
             let is_array = match &argument.ty {
                 RoutineType::Value(ty) => ty.is_array,
-                RoutineType::Pseudo(name) => matches!(name.as_str(), "any" | "anyarray" | "anycompatiblearray"),
+                RoutineType::Pseudo(name) => {
+                    matches!(name.as_str(), "any" | "anyarray" | "anycompatiblearray")
+                }
             };
             if !is_array {
                 return wrong("VARIADIC parameter must be an array");
             }
         }
         if has_default && argument.default.is_none() {
-            return wrong("input parameters after one with a default value must also have defaults");
+            return wrong(
+                "input parameters after one with a default value must also have defaults",
+            );
         }
         has_default |= argument.default.is_some();
     }
-    let inputs: Vec<RoutineType> = arguments.iter().filter(|a| a.mode.is_input()).map(|a| a.ty.clone()).collect();
-    let outputs = arguments.iter().filter(|a| a.mode.is_output() && !a.mode.is_input()).map(|a| &a.ty);
+    let inputs: Vec<RoutineType> =
+        arguments.iter().filter(|a| a.mode.is_input()).map(|a| a.ty.clone()).collect();
+    let outputs =
+        arguments.iter().filter(|a| a.mode.is_output() && !a.mode.is_input()).map(|a| &a.ty);
     match std::iter::once(result).chain(outputs).find_map(|ty| undetermined(ty, &inputs)) {
-        Some(detail) => Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, "cannot determine result data type").with_detail(detail)),
+        Some(detail) => Err(Report::new(
+            SqlState::INVALID_FUNCTION_DEFINITION,
+            "cannot determine result data type",
+        )
+        .with_detail(detail)),
         None => Ok(()),
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use binder::expr::type_name::named_type;
 use catalog::objects::Comment;
-use catalog::objects::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::objects::routines::{
+    ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility,
+};
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
@@ -20,7 +22,8 @@ use schema::privileges::check_routine;
 use sqlparser::ast::{DataType, Expr, ObjectName, visit_expressions};
 use syntax::statement::operator_and_cast::{CastStatement, OperatorStatement};
 use syntax::statement::routine::{
-    ArgumentSyntax, ArgumentWord, CreateRoutine, ReturnsSyntax, RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord,
+    ArgumentSyntax, ArgumentWord, CreateRoutine, ReturnsSyntax, RoutineChange, RoutineName,
+    RoutineOption, RoutineStatement, RoutineWord,
 };
 
 use crate::change::ids::Ids;
@@ -36,7 +39,11 @@ use crate::permissions::statement_checks;
 use crate::routine::{aggregates, casts, operators, parameters};
 
 /// Runs one of these.
-pub async fn execute(session: &mut SessionState, prepared: &Prepared, statement: &RoutineStatement) -> Result<StatementResult, Report> {
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    statement: &RoutineStatement,
+) -> Result<StatementResult, Report> {
     let tag = tag(statement)?;
     if session.modes().read_only {
         return Err(executor::read_only::refused(&tag));
@@ -44,8 +51,12 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, statement:
     statement_checks::of_routine(session, statement)?;
     session.begin_schema_changes().await?;
     let is_temporary = match statement {
-        RoutineStatement::Create(create) => prepare_temporary_schema(session, &create.name, false).await?,
-        RoutineStatement::CreateAggregate(create) => prepare_temporary_schema(session, &create.name, false).await?,
+        RoutineStatement::Create(create) => {
+            prepare_temporary_schema(session, &create.name, false).await?
+        }
+        RoutineStatement::CreateAggregate(create) => {
+            prepare_temporary_schema(session, &create.name, false).await?
+        }
         _ => false,
     };
     for _ in 0..ATTEMPTS_MAX {
@@ -53,14 +64,37 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, statement:
         let changes = match statement {
             RoutineStatement::Create(create) => {
                 let routine = definition(&around, create)?;
-                vec![put(session, prepared, &around, (&create.name, is_temporary), routine, create.or_replace).await?]
+                vec![
+                    put(
+                        session,
+                        prepared,
+                        &around,
+                        (&create.name, is_temporary),
+                        routine,
+                        create.or_replace,
+                    )
+                    .await?,
+                ]
             }
             RoutineStatement::CreateAggregate(create) => {
                 for name in &create.unknown {
-                    session.notices.push(Report::new(SqlState::WARNING, format!("aggregate attribute \"{name}\" not recognized")));
+                    session.notices.push(Report::new(
+                        SqlState::WARNING,
+                        format!("aggregate attribute \"{name}\" not recognized"),
+                    ));
                 }
                 let routine = aggregates::definition(&around, create)?;
-                vec![put(session, prepared, &around, (&create.name, is_temporary), routine, create.or_replace).await?]
+                vec![
+                    put(
+                        session,
+                        prepared,
+                        &around,
+                        (&create.name, is_temporary),
+                        routine,
+                        create.or_replace,
+                    )
+                    .await?,
+                ]
             }
             RoutineStatement::Drop { kind, if_exists, routines, cascade } => {
                 dropped(session, &around, (*kind, routines), *if_exists, *cascade)?
@@ -70,18 +104,26 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, statement:
                 altered(&around, &found, change)?
             }
             RoutineStatement::Comment { kind, routine, text } => {
-                let own = |error| built_in_objects::routine(&around, routine).map(|(oid, _)| oid).ok_or(error);
-                let object = find_routine(&around, *kind, routine).map(|found| found.oid).or_else(own)?;
+                let own = |error| {
+                    built_in_objects::routine(&around, routine).map(|(oid, _)| oid).ok_or(error)
+                };
+                let object =
+                    find_routine(&around, *kind, routine).map(|found| found.oid).or_else(own)?;
                 vec![match text.as_deref() {
                     None | Some("") => Change::DropComment(object, 0),
-                    Some(text) => Change::PutComment(Comment { object, attnum: 0, text: text.to_owned() }),
+                    Some(text) => {
+                        Change::PutComment(Comment { object, attnum: 0, text: text.to_owned() })
+                    }
                 }]
             }
-            RoutineStatement::Operator(operator) => operators::changes(session, &around, operator).await?,
+            RoutineStatement::Operator(operator) => {
+                operators::changes(session, &around, operator).await?
+            }
             RoutineStatement::Cast(cast) => casts::changes(session, &around, cast).await?,
             RoutineStatement::Do { .. } | RoutineStatement::Call(_) => Vec::new(),
         };
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        {
             return Ok(StatementResult::Command(tag));
         }
     }
@@ -107,7 +149,9 @@ fn tag(statement: &RoutineStatement) -> Result<String, Report> {
             CastStatement::Drop { .. } => "DROP CAST".to_owned(),
             CastStatement::Comment { .. } => "COMMENT".to_owned(),
         },
-        RoutineStatement::Do { .. } | RoutineStatement::Call(_) => return Err(Report::internal("no schema change")),
+        RoutineStatement::Do { .. } | RoutineStatement::Call(_) => {
+            return Err(Report::internal("no schema change"));
+        }
     })
 }
 
@@ -130,7 +174,8 @@ fn dropped(
                 session.notices.push(skipping(kind, routine));
             }
             Err(error) => {
-                return Err(built_in_objects::routine(around, routine).map_or(error, |(_, shown)| built_in_objects::required(&shown)));
+                return Err(built_in_objects::routine(around, routine)
+                    .map_or(error, |(_, shown)| built_in_objects::required(&shown)));
             }
         }
     }
@@ -138,29 +183,53 @@ fn dropped(
 }
 
 /// What is made of a function, or calls it, goes with it.
-fn without_callers(session: &mut SessionState, around: &DdlContext, routine: &Routine, cascade: bool) -> Result<Vec<Change>, Report> {
+fn without_callers(
+    session: &mut SessionState,
+    around: &DdlContext,
+    routine: &Routine,
+    cascade: bool,
+) -> Result<Vec<Change>, Report> {
     let schema = around.state.schema(routine.schema);
-    let name = schema.map_or_else(|| routine.name.clone(), |schema| qualified_name(around, schema, &routine.name));
+    let name = schema.map_or_else(
+        || routine.name.clone(),
+        |schema| qualified_name(around, schema, &routine.name),
+    );
     let described = format!("function {name}({})", routine.input_names().join(","));
     let mut gone = Removals::default();
     for (oid, name, changes) in objects_built_on(around, routine.oid) {
         gone.add(oid, name, &described, changes);
     }
-    for operator in around.state.operators().filter(|operator| operator.function.as_ref().is_some_and(|f| f.oid == routine.oid)) {
+    for operator in around
+        .state
+        .operators()
+        .filter(|operator| operator.function.as_ref().is_some_and(|f| f.oid == routine.oid))
+    {
         gone.add_callers(around, &operators::called(around, operator), Some(operator.oid))?;
     }
     for (table, trigger, name) in triggers_calling(around, routine.oid) {
-        gone.add_trigger(&table, trigger, format!("trigger {name} on table {}", table.name), &described);
+        gone.add_trigger(
+            &table,
+            trigger,
+            format!("trigger {name} on table {}", table.name),
+            &described,
+        );
     }
     let called = Called { oid: routine.oid, described: described.clone() };
     gone.add_callers(around, &called, None)?;
     gone.decided(session, &described, cascade)
 }
 
-/// What IF EXISTS says of a routine that is not there: its types as they are written, those of the standard with their schema.
+/// What IF EXISTS says of a routine that is not there: its types as they are written, those of the
+/// standard with their schema.
 fn skipping(kind: RoutineWord, routine: &RoutineName) -> Report {
-    let types: Vec<String> = routine.arguments.iter().flatten().map(|argument| type_as_written(&argument.ty)).collect();
-    let message = format!("{} {}({}) does not exist, skipping", kind.keyword().to_lowercase(), routine.name, types.join(","));
+    let types: Vec<String> =
+        routine.arguments.iter().flatten().map(|argument| type_as_written(&argument.ty)).collect();
+    let message = format!(
+        "{} {}({}) does not exist, skipping",
+        kind.keyword().to_lowercase(),
+        routine.name,
+        types.join(",")
+    );
     Report::new(SqlState::SUCCESSFUL_COMPLETION, message)
 }
 
@@ -179,24 +248,41 @@ async fn put(
 ) -> Result<Change, Report> {
     let (schema, name) = around.new_name(name, is_temporary)?;
     (routine.schema, routine.name) = (schema.oid, name);
-    let before = around.state.routines_named(routine.schema, &routine.name).find(|known| known.takes_the_same(&routine));
+    let before = around
+        .state
+        .routines_named(routine.schema, &routine.name)
+        .find(|known| known.takes_the_same(&routine));
     routine.oid = match before {
         Some(known) if !or_replace => {
-            let message = format!("function \"{}\" already exists with same argument types", known.name);
+            let message =
+                format!("function \"{}\" already exists with same argument types", known.name);
             return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));
         }
         Some(known) => {
             must_own(&around.state, session.role(), known.oid, "function", &known.name)?;
             let result = |routine: &Routine| (routine.result.clone(), routine.returns_set);
             if result(known) != result(&routine) {
-                return Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, "cannot change return type of existing function")
-                    .with_hint(format!("Use DROP FUNCTION {} first.", routine_signature(known))));
+                return Err(Report::new(
+                    SqlState::INVALID_FUNCTION_DEFINITION,
+                    "cannot change return type of existing function",
+                )
+                .with_hint(format!("Use DROP FUNCTION {} first.", routine_signature(known))));
             }
             let inputs = |routine: &Routine| {
-                let is_input = |argument: &&RoutineArgument| !matches!(argument.mode, ArgumentMode::Out | ArgumentMode::Table);
-                routine.arguments.iter().filter(is_input).map(|argument| argument.name.clone()).collect::<Vec<_>>()
+                let is_input = |argument: &&RoutineArgument| {
+                    !matches!(argument.mode, ArgumentMode::Out | ArgumentMode::Table)
+                };
+                routine
+                    .arguments
+                    .iter()
+                    .filter(is_input)
+                    .map(|argument| argument.name.clone())
+                    .collect::<Vec<_>>()
             };
-            let renamed = inputs(known).into_iter().zip(inputs(&routine)).find(|(old, new)| old.is_some() && old != new);
+            let renamed = inputs(known)
+                .into_iter()
+                .zip(inputs(&routine))
+                .find(|(old, new)| old.is_some() && old != new);
             if let Some((Some(old), _)) = renamed {
                 let message = format!("cannot change name of input parameter \"{old}\"");
                 return Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
@@ -210,7 +296,11 @@ async fn put(
         }
         None => Ids::take(session, 1).await?.oid()?,
     };
-    for step in routine.aggregate.iter().flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last)) {
+    for step in routine
+        .aggregate
+        .iter()
+        .flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last))
+    {
         check_routine(&around.state, session.role(), step.oid)?;
     }
     if routine.aggregate.is_none() && session.settings.show("check_function_bodies")? == "on" {
@@ -225,13 +315,20 @@ async fn put(
 /// What CREATE says, without name and oid.
 fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Report> {
     let wrong = |message: &str| Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
-    let mut arguments = create.arguments.iter().map(|argument| self::argument(around, argument)).collect::<Result<Vec<_>, _>>()?;
+    let mut arguments = create
+        .arguments
+        .iter()
+        .map(|argument| self::argument(around, argument))
+        .collect::<Result<Vec<_>, _>>()?;
     let (mut result, mut result_domain, mut returns_set) = (None, None, false);
     match &create.returns {
         Some(ReturnsSyntax::Table(columns)) => {
             returns_set = true;
             for column in columns {
-                arguments.push(RoutineArgument { mode: ArgumentMode::Table, ..argument(around, column)? });
+                arguments.push(RoutineArgument {
+                    mode: ArgumentMode::Table,
+                    ..argument(around, column)?
+                });
             }
         }
         Some(ReturnsSyntax::Type { ty, is_set }) => {
@@ -241,7 +338,8 @@ fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Re
         }
         None => {}
     }
-    let outputs: Vec<&RoutineType> = arguments.iter().filter(|a| a.mode.is_output()).map(|a| &a.ty).collect();
+    let outputs: Vec<&RoutineType> =
+        arguments.iter().filter(|a| a.mode.is_output()).map(|a| &a.ty).collect();
     let of_outputs = match outputs.as_slice() {
         [] => None,
         [only] if !create.is_procedure => Some(RoutineType::clone(only)),
@@ -251,7 +349,9 @@ fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Re
         (None, Some(outputs)) => outputs,
         (None, None) if create.is_procedure => RoutineType::Value(Scalar::Void.into()),
         (None, None) => return wrong("function result type must be specified"),
-        (Some(result), Some(outputs)) if result != outputs => return wrong("function result type must match type of OUT parameters"),
+        (Some(result), Some(outputs)) if result != outputs => {
+            return wrong("function result type must match type of OUT parameters");
+        }
         (Some(result), _) => result,
     };
     parameters::check(&arguments, &result)?;
@@ -278,10 +378,15 @@ fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Re
     match routine.language.as_str() {
         "sql" | "plpgsql" => Ok(routine),
         // What RETURN gives is SQL.
-        "" if routine.body.starts_with("SELECT ") => Ok(Routine { language: "sql".into(), ..routine }),
+        "" if routine.body.starts_with("SELECT ") => {
+            Ok(Routine { language: "sql".into(), ..routine })
+        }
         "" => wrong("no language specified"),
         "c" | "internal" => Err(Report::unsupported(format!("LANGUAGE {}", routine.language))),
-        other => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{other}\" does not exist"))),
+        other => Err(Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("language \"{other}\" does not exist"),
+        )),
     }
 }
 
@@ -299,23 +404,35 @@ fn apply(routine: &mut Routine, options: &[RoutineOption]) {
             }
             RoutineOption::Strict(strict) => routine.is_strict = *strict,
             RoutineOption::Other(text) if text.is_empty() => {}
-            RoutineOption::Other(text) if text == "SECURITY INVOKER" => routine.options.retain(|known| !known.starts_with("SECURITY ")),
-            RoutineOption::Other(text) if text == "RESET all" => routine.options.retain(|known| !known.starts_with("SET ")),
+            RoutineOption::Other(text) if text == "SECURITY INVOKER" => {
+                routine.options.retain(|known| !known.starts_with("SECURITY "))
+            }
+            RoutineOption::Other(text) if text == "RESET all" => {
+                routine.options.retain(|known| !known.starts_with("SET "))
+            }
             RoutineOption::Other(text) => {
                 // One of each kind, and one for each setting.
                 let mut words = text.split(' ');
-                let said = match (words.next().unwrap_or_default(), words.next().unwrap_or_default()) {
-                    ("SET" | "RESET", setting) => format!("SET {setting} TO "),
-                    (word, _) => word.to_owned(),
-                };
-                routine.options.retain(|known| !known.to_lowercase().starts_with(&said.to_lowercase()));
-                routine.options.extend(Some(text.clone()).filter(|text| !text.starts_with("RESET ")));
+                let said =
+                    match (words.next().unwrap_or_default(), words.next().unwrap_or_default()) {
+                        ("SET" | "RESET", setting) => format!("SET {setting} TO "),
+                        (word, _) => word.to_owned(),
+                    };
+                routine
+                    .options
+                    .retain(|known| !known.to_lowercase().starts_with(&said.to_lowercase()));
+                routine
+                    .options
+                    .extend(Some(text.clone()).filter(|text| !text.starts_with("RESET ")));
             }
         }
     }
 }
 
-pub(super) fn argument(around: &DdlContext, argument: &ArgumentSyntax) -> Result<RoutineArgument, Report> {
+pub(super) fn argument(
+    around: &DdlContext,
+    argument: &ArgumentSyntax,
+) -> Result<RoutineArgument, Report> {
     let ty = routine_type(around, &argument.ty)?;
     Ok(RoutineArgument {
         name: argument.name.clone(),
@@ -325,7 +442,11 @@ pub(super) fn argument(around: &DdlContext, argument: &ArgumentSyntax) -> Result
             ArgumentWord::InOut => ArgumentMode::InOut,
             ArgumentWord::Variadic => ArgumentMode::Variadic,
         },
-        default: argument.default.as_ref().map(|default| default_text(default, &ty, around)).transpose()?,
+        default: argument
+            .default
+            .as_ref()
+            .map(|default| default_text(default, &ty, around))
+            .transpose()?,
         ty,
         domain: domain_of(around, &argument.ty),
     })
@@ -333,14 +454,23 @@ pub(super) fn argument(around: &DdlContext, argument: &ArgumentSyntax) -> Result
 
 /// The text of an argument's default.
 fn default_text(default: &Expr, ty: &RoutineType, around: &DdlContext) -> Result<String, Report> {
-    let is_query = |part: &Expr| matches!(part, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. });
-    let found = visit_expressions(default, |part| if is_query(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+    let is_query = |part: &Expr| {
+        matches!(part, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
+    };
+    let found = visit_expressions(default, |part| {
+        if is_query(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
     if found.is_break() {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in DEFAULT expression"));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use subquery in DEFAULT expression",
+        ));
     }
     // Whatever a polymorphic one is, it can be written.
     let ty = if let RoutineType::Value(ty) = ty { *ty } else { Scalar::Text.into() };
-    let meaning = |text: &str, settings: &SessionSettings| binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
+    let meaning = |text: &str, settings: &SessionSettings| {
+        binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr)
+    };
     binder::pinning::pinned_text(&default.to_string(), &around.settings, meaning)
 }
 
@@ -348,22 +478,33 @@ fn domain_of(around: &DdlContext, ty: &DataType) -> Option<Oid> {
     named_type(ty, &around.settings).ok()?.domain_oid()
 }
 
-fn altered(around: &DdlContext, routine: &Routine, change: &RoutineChange) -> Result<Vec<Change>, Report> {
+fn altered(
+    around: &DdlContext,
+    routine: &Routine,
+    change: &RoutineChange,
+) -> Result<Vec<Change>, Report> {
     let mut new = routine.clone();
     match change {
         RoutineChange::Owner => return Ok(Vec::new()),
         RoutineChange::Rename(name) => new.name = folded(name),
         RoutineChange::SetSchema(schema) => {
             let name = folded(schema);
-            let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_SCHEMA_NAME,
+                    format!("schema \"{name}\" does not exist"),
+                )
+            };
             new.schema = around.state.schema_named(&name).ok_or_else(missing)?.oid;
         }
         RoutineChange::Options(options) => apply(&mut new, options),
     }
     let is_taken = |known: &Arc<Routine>| known.oid != new.oid && known.takes_the_same(&new);
     if around.state.routines_named(new.schema, &new.name).any(is_taken) {
-        let schema = around.state.schema(new.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-        let message = format!("function {} already exists in schema \"{schema}\"", routine_signature(&new));
+        let schema =
+            around.state.schema(new.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+        let message =
+            format!("function {} already exists in schema \"{schema}\"", routine_signature(&new));
         return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));
     }
     Ok(vec![Change::PutRoutine(Box::new(new))])

@@ -1,8 +1,11 @@
 //! ADD PRIMARY KEY and ADD UNIQUE.
 //!
-//! A table that gets its primary key later, as in a restore, ends up stored like one that was created with it: the key takes the place of the hidden row id.
+//! A table that gets its primary key later, as in a restore, ends up stored like one that was
+//! created with it: the key takes the place of the hidden row id.
 
-use catalog::objects::{Enforcement, IndexState, PartitionMethod, Partitioning, Table, UniqueConstraint};
+use catalog::objects::{
+    Enforcement, IndexState, PartitionMethod, Partitioning, Table, UniqueConstraint,
+};
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
@@ -25,13 +28,21 @@ use crate::table::alter_column;
 use crate::table::rewrite::{Rewrite, rewrite};
 
 /// Adds a primary key or a unique constraint to one table.
-pub(super) async fn add_unique(session: &mut SessionState, table: Oid, unique: UniqueDraft) -> Result<(), Report> {
+pub(super) async fn add_unique(
+    session: &mut SessionState,
+    table: Oid,
+    unique: UniqueDraft,
+) -> Result<(), Report> {
     let around = DdlContext::of(session);
-    let found = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let found = around
+        .state
+        .table(table)
+        .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     refuse_new_key(&found, &unique)?;
     if unique.is_primary {
         if found.primary_key().is_some() {
-            let message = format!("multiple primary keys for table \"{}\" are not allowed", found.name);
+            let message =
+                format!("multiple primary keys for table \"{}\" are not allowed", found.name);
             return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
         return add_primary_key(session, &found, unique).await;
@@ -39,9 +50,14 @@ pub(super) async fn add_unique(session: &mut SessionState, table: Oid, unique: U
     add_indexed(session, table, &unique).await
 }
 
-async fn add_primary_key(session: &mut SessionState, table: &Table, draft: UniqueDraft) -> Result<(), Report> {
+async fn add_primary_key(
+    session: &mut SessionState,
+    table: &Table,
+    draft: UniqueDraft,
+) -> Result<(), Report> {
     let wanted = attnums(&table.columns, &draft.columns, true)?;
-    let is_whole_key = sorted(&keyed_by(table, &wanted)?.partitioning.key_columns) == sorted(&wanted);
+    let is_whole_key =
+        sorted(&keyed_by(table, &wanted)?.partitioning.key_columns) == sorted(&wanted);
     // Rows cannot be stored by a key that may occur twice for a while.
     let replaces_row_id = draft.timing.is_none();
     if replaces_row_id && is_whole_key {
@@ -68,24 +84,46 @@ async fn add_primary_key(session: &mut SessionState, table: &Table, draft: Uniqu
 
 /// A primary key that is the table's own key has no index that could be placed.
 fn refuse_parameters(table: &Table, draft: &UniqueDraft) -> Result<(), Report> {
-    if let Some((name, _)) = draft.parameters.iter().find(|(name, _)| OF_INDEXES.contains(&name.as_str())) {
-        let message = format!("option \"{name}\" is not for the key that table \"{}\" is stored by", table.name);
+    if let Some((name, _)) =
+        draft.parameters.iter().find(|(name, _)| OF_INDEXES.contains(&name.as_str()))
+    {
+        let message = format!(
+            "option \"{name}\" is not for the key that table \"{}\" is stored by",
+            table.name
+        );
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    index_placement(table, IndexShape { columns: &[], unique: false, has_entries: true }, None, &draft.parameters).map(|_| ())
+    index_placement(
+        table,
+        IndexShape { columns: &[], unique: false, has_entries: true },
+        None,
+        &draft.parameters,
+    )
+    .map(|_| ())
 }
 
 /// A constraint that an index enforces.
-async fn add_indexed(session: &mut SessionState, table: Oid, unique: &UniqueDraft) -> Result<(), Report> {
+async fn add_indexed(
+    session: &mut SessionState,
+    table: Oid,
+    unique: &UniqueDraft,
+) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let Some(found) = around.state.table(table) else { return Err(too_many_attempts()) };
         let partitions = index_partitions_max(&around.state, &found, None, &unique.parameters)?;
         let mut ids = Ids::take(session, 8 + partitions).await?;
         let mut builder = TableBuilder::of(&around, &found, &mut ids);
-        let mut new = NewTable { table: Table::clone(&found), indexes: Vec::new(), maps: Vec::new(), sequences: Vec::new() };
+        let mut new = NewTable {
+            table: Table::clone(&found),
+            indexes: Vec::new(),
+            maps: Vec::new(),
+            sequences: Vec::new(),
+        };
         builder.unique(&mut new, unique.clone(), IndexState::Building)?;
-        let Some(index) = new.indexes.pop() else { return Err(Report::unsupported("this unique constraint on a table with rows")) };
+        let Some(index) = new.indexes.pop() else {
+            return Err(Report::unsupported("this unique constraint on a table with rows"));
+        };
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
         new.table.indexes.retain(|i| *i != oid);
         let epochs = with_next_epochs(&around.state, &found)?;
@@ -99,30 +137,49 @@ async fn add_indexed(session: &mut SessionState, table: Oid, unique: &UniqueDraf
             if unique.exclusion.is_some() {
                 return exclusion::validate(session, table, oid).await;
             }
-            return if unique.timing.is_some() { refuse_duplicates(session, oid).await } else { Ok(()) };
+            return if unique.timing.is_some() {
+                refuse_duplicates(session, oid).await
+            } else {
+                Ok(())
+            };
         }
     }
     Err(too_many_attempts())
 }
 
 /// Rewrites the table with these columns in its key in place of the row id.
-async fn replace_row_id(session: &mut SessionState, oid: Oid, wanted: &[i16], key: Option<UniqueConstraint>) -> Result<(), Report> {
+async fn replace_row_id(
+    session: &mut SessionState,
+    oid: Oid,
+    wanted: &[i16],
+    key: Option<UniqueConstraint>,
+) -> Result<(), Report> {
     rewrite(session, oid, |_, old| {
         let mut table = keyed_by(old, wanted)?;
         table.uniques.extend(key);
-        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped: Vec::new(), more: Vec::new(), source: None })
+        Ok(Rewrite {
+            table,
+            values: Vec::new(),
+            fresh: Vec::new(),
+            dropped: Vec::new(),
+            more: Vec::new(),
+            source: None,
+        })
     })
     .await
     .map(|_| ())
 }
 
-/// The table with these columns in its key in place of the row id. The columns before the row id stay, and with them the meaning of the split points.
+/// The table with these columns in its key in place of the row id. The columns before the row id
+/// stay, and with them the meaning of the split points.
 fn keyed_by(old: &Table, wanted: &[i16]) -> Result<Table, Report> {
     let mut table = old.clone();
     let mut key_columns = old.partitioning.key_columns.clone();
     key_columns.retain(|attnum| old.column(*attnum).is_some_and(|column| !column.hidden));
-    let columns = if key_columns.is_empty() { wanted.to_vec() } else { old.partitioning.columns.clone() };
-    let more: Vec<i16> = wanted.iter().copied().filter(|attnum| !key_columns.contains(attnum)).collect();
+    let columns =
+        if key_columns.is_empty() { wanted.to_vec() } else { old.partitioning.columns.clone() };
+    let more: Vec<i16> =
+        wanted.iter().copied().filter(|attnum| !key_columns.contains(attnum)).collect();
     key_columns.extend(more);
     for column in &mut table.columns {
         column.not_null |= wanted.contains(&column.attnum);

@@ -1,5 +1,6 @@
-//! What ALTER TABLE does where tables inherit: a change of a parent's columns and CHECK constraints goes down to its children, which may have got them
-//! from other parents too, or have declared them for themselves. What a table has from a parent is changed there alone.
+//! What ALTER TABLE does where tables inherit: a change of a parent's columns and CHECK constraints
+//! goes down to its children, which may have got them from other parents too, or have declared them
+//! for themselves. What a table has from a parent is changed there alone.
 
 use schema::foreign_keys::same_key;
 use std::sync::Arc;
@@ -10,7 +11,10 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::names::folded;
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DropBehavior, TableConstraint};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DropBehavior,
+    TableConstraint,
+};
 use syntax::statement::alter_table::{TableAction, TriggerChoice};
 
 use crate::change::proposal::redefine;
@@ -23,7 +27,12 @@ use crate::table::alter_table::{self, missing_constraint};
 use crate::table::inherits::{refuse_different, refuse_different_check};
 
 /// Carries out one action of an ALTER TABLE, on the table and those that inherit from it.
-pub(crate) async fn action(session: &mut SessionState, oid: Oid, action: &TableAction, only: bool) -> Result<(), Report> {
+pub(crate) async fn action(
+    session: &mut SessionState,
+    oid: Oid,
+    action: &TableAction,
+    only: bool,
+) -> Result<(), Report> {
     let state = session.state();
     let table = state.table(oid).ok_or_else(gone)?;
     if table.parents.is_empty() && state.children(oid).next().is_none() && !table.is_divided() {
@@ -37,21 +46,34 @@ pub(crate) async fn action(session: &mut SessionState, oid: Oid, action: &TableA
         TableAction::SetType { column, .. } => {
             let name = folded(column);
             refuse_inherited(&table, &name, "alter")?;
-            refuse_alone(session, oid, only, || format!("type of inherited column \"{name}\" must be changed in child tables too"))?;
+            refuse_alone(session, oid, only, || {
+                format!("type of inherited column \"{name}\" must be changed in child tables too")
+            })?;
             of_all(session, &table, action).await
         }
         TableAction::DropExpression { column, .. } => {
-            refuse_alone(session, oid, only, || "ALTER TABLE / DROP EXPRESSION must be applied to child tables too".to_owned())
-                .map_err(|error| Report { sqlstate: SqlState::FEATURE_NOT_SUPPORTED, ..error })?;
-            if table.column_named(&folded(column)).is_some_and(|column| column.inheritance.is_inherited()) {
-                return Err(invalid("cannot drop generation expression from inherited column".to_owned()));
+            refuse_alone(session, oid, only, || {
+                "ALTER TABLE / DROP EXPRESSION must be applied to child tables too".to_owned()
+            })
+            .map_err(|error| Report { sqlstate: SqlState::FEATURE_NOT_SUPPORTED, ..error })?;
+            if table
+                .column_named(&folded(column))
+                .is_some_and(|column| column.inheritance.is_inherited())
+            {
+                return Err(invalid(
+                    "cannot drop generation expression from inherited column".to_owned(),
+                ));
             }
             of_all(session, &table, action).await
         }
         TableAction::Triggers { which, .. } if table.is_divided() && !only => {
-            let is_cloned = |name| table.triggers.iter().any(|trigger| trigger.is_row && trigger.name == folded(name));
+            let is_cloned = |name| {
+                table.triggers.iter().any(|trigger| trigger.is_row && trigger.name == folded(name))
+            };
             match which {
-                TriggerChoice::Named(name) if !is_cloned(name) => alter_table::action(session, oid, action).await,
+                TriggerChoice::Named(name) if !is_cloned(name) => {
+                    alter_table::action(session, oid, action).await
+                }
                 _ => of_all(session, &table, action).await,
             }
         }
@@ -60,7 +82,11 @@ pub(crate) async fn action(session: &mut SessionState, oid: Oid, action: &TableA
 }
 
 /// An action on a table and all that inherit from it.
-async fn of_all(session: &mut SessionState, table: &Arc<Table>, action: &TableAction) -> Result<(), Report> {
+async fn of_all(
+    session: &mut SessionState,
+    table: &Arc<Table>,
+    action: &TableAction,
+) -> Result<(), Report> {
     for heir in with_descendants(session, table, false) {
         locked(session, heir.oid).await?;
         alter_table::action(session, heir.oid, action).await?;
@@ -68,9 +94,16 @@ async fn of_all(session: &mut SessionState, table: &Arc<Table>, action: &TableAc
     Ok(())
 }
 
-async fn plain(session: &mut SessionState, table: &Arc<Table>, operation: &AlterTableOperation, only: bool) -> Result<(), Report> {
+async fn plain(
+    session: &mut SessionState,
+    table: &Arc<Table>,
+    operation: &AlterTableOperation,
+    only: bool,
+) -> Result<(), Report> {
     let oid = table.oid;
-    if let AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::DropNotNull } = operation {
+    if let AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::DropNotNull } =
+        operation
+    {
         refuse_null(session, table, &folded(column_name))?;
     }
     match operation {
@@ -79,9 +112,9 @@ async fn plain(session: &mut SessionState, table: &Arc<Table>, operation: &Alter
         {
             add_key(session, table, constraint, operation).await
         }
-        AlterTableOperation::AddConstraint { constraint: TableConstraint::PrimaryKey(_), .. } if !only => {
-            add_primary_key(session, oid, operation).await
-        }
+        AlterTableOperation::AddConstraint {
+            constraint: TableConstraint::PrimaryKey(_), ..
+        } if !only => add_primary_key(session, oid, operation).await,
         AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
             if *if_not_exists && table.column_named(&folded(&column_def.name)).is_some() {
                 return alter_table::plain(session, oid, operation).await;
@@ -91,8 +124,11 @@ async fn plain(session: &mut SessionState, table: &Arc<Table>, operation: &Alter
         AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
             let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
             if only && table.is_divided() && session.state().children(oid).next().is_some() {
-                return Err(invalid("cannot drop column from only the partitioned table when partitions exist".to_owned())
-                    .with_hint("Do not specify the ONLY keyword."));
+                return Err(invalid(
+                    "cannot drop column from only the partitioned table when partitions exist"
+                        .to_owned(),
+                )
+                .with_hint("Do not specify the ONLY keyword."));
             }
             for name in column_names {
                 refuse_inherited(table, &folded(name), "drop")?;
@@ -110,16 +146,23 @@ async fn plain(session: &mut SessionState, table: &Arc<Table>, operation: &Alter
             }
             Ok(())
         }
-        AlterTableOperation::AddConstraint { constraint: constraint @ TableConstraint::Check(_), not_valid } => {
+        AlterTableOperation::AddConstraint {
+            constraint: constraint @ TableConstraint::Check(_),
+            not_valid,
+        } => {
             let mut draft = TableDraft::default();
             draft.add_constraint(constraint)?;
             for check in draft.checks {
-                add_check(session, oid, CheckDraft { not_valid: *not_valid, ..check }, only).await?;
+                add_check(session, oid, CheckDraft { not_valid: *not_valid, ..check }, only)
+                    .await?;
             }
             Ok(())
         }
-        AlterTableOperation::DropConstraint { name, .. } => drop_constraint(session, table, &folded(name), operation, only).await,
-        AlterTableOperation::RenameConstraint { old_name: name, .. } | AlterTableOperation::ValidateConstraint { name } => {
+        AlterTableOperation::DropConstraint { name, .. } => {
+            drop_constraint(session, table, &folded(name), operation, only).await
+        }
+        AlterTableOperation::RenameConstraint { old_name: name, .. }
+        | AlterTableOperation::ValidateConstraint { name } => {
             of_constraint(session, table, &folded(name), operation, only).await
         }
         _ => alter_table::plain(session, oid, operation).await,
@@ -131,32 +174,48 @@ fn refuse_of_partitions(table: &Table, action: &TableAction) -> Result<(), Repor
     let in_key = |name: &str| {
         let attnum = table.column_named(name).map(|column| column.attnum);
         let key = table.partition_key.as_ref().filter(|key| key.is_divided);
-        attnum.is_some_and(|attnum| key.is_some_and(|key| schema::partition_routing::read_columns(key).contains(&attnum)))
+        attnum.is_some_and(|attnum| {
+            key.is_some_and(|key| schema::partition_routing::read_columns(key).contains(&attnum))
+        })
     };
     let keep = |verb: &str, name: &str| {
-        Err(invalid(format!("cannot {verb} column \"{name}\" because it is part of the partition key of relation \"{}\"", table.name)))
+        Err(invalid(format!(
+            "cannot {verb} column \"{name}\" because it is part of the partition key of relation \
+             \"{}\"",
+            table.name
+        )))
     };
     let operation = match action {
         TableAction::Plain(operation) => operation.as_ref(),
-        TableAction::SetType { column, .. } if in_key(&folded(column)) => return keep("alter", &folded(column)),
+        TableAction::SetType { column, .. } if in_key(&folded(column)) => {
+            return keep("alter", &folded(column));
+        }
         _ => return Ok(()),
     };
     match operation {
         AlterTableOperation::AddColumn { .. } if table.partition_bound.is_some() => {
             Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "cannot add column to a partition"))
         }
-        AlterTableOperation::DropColumn { column_names, .. } => match column_names.iter().map(folded).find(|name| in_key(name)) {
-            Some(name) => keep("drop", &name),
-            None => Ok(()),
-        },
+        AlterTableOperation::DropColumn { column_names, .. } => {
+            match column_names.iter().map(folded).find(|name| in_key(name)) {
+                Some(name) => keep("drop", &name),
+                None => Ok(()),
+            }
+        }
         _ => Ok(()),
     }
 }
 
 /// 42P16 for a column of a partition that is NOT NULL in the partitioned table.
 fn refuse_null(session: &SessionState, table: &Table, column: &str) -> Result<(), Report> {
-    let whole = table.parents.first().filter(|_| table.partition_bound.is_some()).and_then(|whole| session.state().table(*whole));
-    match whole.is_some_and(|whole| whole.column_named(column).is_some_and(|column| column.not_null)) {
+    let whole = table
+        .parents
+        .first()
+        .filter(|_| table.partition_bound.is_some())
+        .and_then(|whole| session.state().table(*whole));
+    match whole
+        .is_some_and(|whole| whole.column_named(column).is_some_and(|column| column.not_null))
+    {
         true => Err(invalid(format!("column \"{column}\" is marked NOT NULL in parent table"))),
         false => Ok(()),
     }
@@ -210,14 +269,31 @@ fn refuse_inherited(table: &Table, column: &str, verb: &str) -> Result<(), Repor
 }
 
 /// 42P16 for ONLY before a table with children.
-fn refuse_alone(session: &SessionState, table: Oid, only: bool, message: impl Fn() -> String) -> Result<(), Report> {
-    if only && session.state().children(table).next().is_some() { Err(invalid(message())) } else { Ok(()) }
+fn refuse_alone(
+    session: &SessionState,
+    table: Oid,
+    only: bool,
+    message: impl Fn() -> String,
+) -> Result<(), Report> {
+    if only && session.state().children(table).next().is_some() {
+        Err(invalid(message()))
+    } else {
+        Ok(())
+    }
 }
 
 /// 42P16 when a column of an heir comes from other tables than those that are changed, too.
-fn refuse_other_parents(session: &SessionState, table: &Table, heir: &Table, column: &str) -> Result<(), Report> {
+fn refuse_other_parents(
+    session: &SessionState,
+    table: &Table,
+    heir: &Table,
+    column: &str,
+) -> Result<(), Report> {
     let state = session.state();
-    let changed = |parent: &&Oid| **parent == table.oid || state.descendants(table.oid).iter().any(|other| other.oid == **parent);
+    let changed = |parent: &&Oid| {
+        **parent == table.oid
+            || state.descendants(table.oid).iter().any(|other| other.oid == **parent)
+    };
     let expected = heir.parents.iter().filter(changed).count();
     let parents = heir.column_named(column).map_or(0, |column| column.inheritance.parents);
     match usize::try_from(parents).unwrap_or(0) > expected {
@@ -227,14 +303,19 @@ fn refuse_other_parents(session: &SessionState, table: &Table, heir: &Table, col
 }
 
 /// The columns of a primary key are NOT NULL in all tables that inherit them.
-async fn add_primary_key(session: &mut SessionState, table: Oid, operation: &AlterTableOperation) -> Result<(), Report> {
+async fn add_primary_key(
+    session: &mut SessionState,
+    table: Oid,
+    operation: &AlterTableOperation,
+) -> Result<(), Report> {
     alter_table::plain(session, table, operation).await?;
     let now = session.state().table(table).ok_or_else(gone)?;
     let columns = now.primary_key().map(|key| key.columns.clone()).unwrap_or_default();
     for column in columns.iter().filter_map(|attnum| now.column(*attnum)) {
         for heir in session.state().descendants(table) {
             locked(session, heir.oid).await?;
-            alter_column::alter(session, heir.oid, &column.name, &AlterColumnOperation::SetNotNull).await?;
+            alter_column::alter(session, heir.oid, &column.name, &AlterColumnOperation::SetNotNull)
+                .await?;
         }
     }
     Ok(())
@@ -248,7 +329,9 @@ async fn rename_column(
     only: bool,
 ) -> Result<(), Report> {
     refuse_inherited(table, name, "rename")?;
-    refuse_alone(session, table.oid, only, || format!("inherited column \"{name}\" must be renamed in child tables too"))?;
+    refuse_alone(session, table.oid, only, || {
+        format!("inherited column \"{name}\" must be renamed in child tables too")
+    })?;
     for heir in with_descendants(session, table, false) {
         refuse_other_parents(session, table, &heir, name)?;
         locked(session, heir.oid).await?;
@@ -264,38 +347,58 @@ async fn add_column(
     operation: &AlterTableOperation,
     only: bool,
 ) -> Result<(), Report> {
-    refuse_alone(session, table.oid, only, || "column must be added to child tables too".to_owned())?;
+    refuse_alone(session, table.oid, only, || {
+        "column must be added to child tables too".to_owned()
+    })?;
     let has_children = session.state().children(table.oid).next().is_some();
-    let is_identity = |option: &ColumnOption| matches!(option, ColumnOption::Generated { generation_expr: None, .. });
+    let is_identity = |option: &ColumnOption| {
+        matches!(option, ColumnOption::Generated { generation_expr: None, .. })
+    };
     if has_children && tree.options.iter().any(|option| is_identity(&option.option)) {
-        return Err(invalid("cannot recursively add identity column to table that has child tables".to_owned()));
+        return Err(invalid(
+            "cannot recursively add identity column to table that has child tables".to_owned(),
+        ));
     }
     if has_children && tree.data_type.to_string().to_lowercase().contains("serial") {
-        return Err(Report::unsupported("ADD COLUMN of a serial type to a table that has child tables"));
+        return Err(Report::unsupported(
+            "ADD COLUMN of a serial type to a table that has child tables",
+        ));
     }
     // The table's constraints go down by themselves.
     alter_table::plain(session, table.oid, operation).await?;
     let name = folded(&tree.name);
-    let added = session.state().table(table.oid).and_then(|table| table.column_named(&name).cloned()).ok_or_else(gone)?;
-    let mut waiting: Vec<Oid> = session.state().children(table.oid).map(|child| child.oid).collect();
+    let added = session
+        .state()
+        .table(table.oid)
+        .and_then(|table| table.column_named(&name).cloned())
+        .ok_or_else(gone)?;
+    let mut waiting: Vec<Oid> =
+        session.state().children(table.oid).map(|child| child.oid).collect();
     while let Some(oid) = waiting.pop() {
         let child = locked(session, oid).await?;
         if let Some(column) = child.column_named(&name) {
             refuse_different(&child.name, column, &added)?;
-            let message = format!("merging definition of column \"{name}\" for child \"{}\"", child.name);
+            let message =
+                format!("merging definition of column \"{name}\" for child \"{}\"", child.name);
             session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
             change_column(session, oid, &name, |inheritance| inheritance.parents += 1).await?;
             continue;
         }
         alter_table::add_column(session, oid, tree, &mut TableDraft::default()).await?;
-        change_column(session, oid, &name, |inheritance| *inheritance = Inheritance::FROM_PARENT).await?;
+        change_column(session, oid, &name, |inheritance| *inheritance = Inheritance::FROM_PARENT)
+            .await?;
         waiting.extend(session.state().children(oid).map(|child| child.oid));
     }
     Ok(())
 }
 
 /// Says anew where a column comes from.
-async fn change_column(session: &SessionState, table: Oid, column: &str, change: impl Fn(&mut Inheritance)) -> Result<(), Report> {
+async fn change_column(
+    session: &SessionState,
+    table: Oid,
+    column: &str,
+    change: impl Fn(&mut Inheritance),
+) -> Result<(), Report> {
     redefine(session, table, |table, _| {
         let at = column_index(table, column)?;
         change(&mut table.columns[at].inheritance);
@@ -315,13 +418,21 @@ async fn drop_column(
     let mut waiting = vec![table];
     while let Some(oid) = waiting.pop() {
         let children: Vec<Oid> = session.state().children(oid).map(|child| child.oid).collect();
-        let is_there = session.state().table(oid).is_some_and(|table| table.column_named(name).is_some());
+        let is_there =
+            session.state().table(oid).is_some_and(|table| table.column_named(name).is_some());
         alter_column::drop(session, oid, name, if_exists, cascade).await?;
         for child in children.into_iter().filter(|_| is_there) {
             let child = locked(session, child).await?;
-            let Some(column) = child.column_named(name).filter(|column| column.inheritance.is_inherited()) else { continue };
+            let Some(column) =
+                child.column_named(name).filter(|column| column.inheritance.is_inherited())
+            else {
+                continue;
+            };
             let goes = column.inheritance == Inheritance::FROM_PARENT && !only;
-            change_column(session, child.oid, name, |inheritance| one_parent_less(inheritance, only)).await?;
+            change_column(session, child.oid, name, |inheritance| {
+                one_parent_less(inheritance, only)
+            })
+            .await?;
             waiting.extend(goes.then_some(child.oid));
         }
     }
@@ -335,19 +446,29 @@ fn one_parent_less(inheritance: &mut Inheritance, only: bool) {
 }
 
 /// Adds a CHECK constraint, under one name, to a table and those that inherit from it.
-pub(super) async fn add_check(session: &mut SessionState, table: Oid, draft: CheckDraft, only: bool) -> Result<(), Report> {
+pub(super) async fn add_check(
+    session: &mut SessionState,
+    table: Oid,
+    draft: CheckDraft,
+    only: bool,
+) -> Result<(), Report> {
     if !draft.no_inherit {
-        refuse_alone(session, table, only, || "constraint must be added to child tables too".to_owned())?;
+        refuse_alone(session, table, only, || {
+            "constraint must be added to child tables too".to_owned()
+        })?;
     }
     let no_inherit = draft.no_inherit;
     let added = alter_table::add_check(session, table, draft).await?;
-    let children = |session: &SessionState, oid: Oid| -> Vec<Oid> { session.state().children(oid).map(|child| child.oid).collect() };
+    let children = |session: &SessionState, oid: Oid| -> Vec<Oid> {
+        session.state().children(oid).map(|child| child.oid).collect()
+    };
     let mut waiting = if no_inherit { Vec::new() } else { children(session, table) };
     while let Some(oid) = waiting.pop() {
         let child = locked(session, oid).await?;
         if let Some(check) = child.checks.iter().find(|check| check.name == added.name) {
             refuse_different_check(&child.name, check, &added.expression)?;
-            let message = format!("merging constraint \"{}\" with inherited definition", added.name);
+            let message =
+                format!("merging constraint \"{}\" with inherited definition", added.name);
             session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
             change_check(session, oid, &added.name, |inheritance| inheritance.parents += 1).await?;
             continue;
@@ -366,9 +487,18 @@ pub(super) async fn add_check(session: &mut SessionState, table: Oid, draft: Che
 }
 
 /// Says anew where a constraint comes from.
-async fn change_check(session: &SessionState, table: Oid, name: &str, change: impl Fn(&mut Inheritance)) -> Result<(), Report> {
+async fn change_check(
+    session: &SessionState,
+    table: Oid,
+    name: &str,
+    change: impl Fn(&mut Inheritance),
+) -> Result<(), Report> {
     redefine(session, table, |table, _| {
-        table.checks.iter_mut().filter(|check| check.name == name).for_each(|check| change(&mut check.inheritance));
+        table
+            .checks
+            .iter_mut()
+            .filter(|check| check.name == name)
+            .for_each(|check| change(&mut check.inheritance));
         Ok(Vec::new())
     })
     .await
@@ -385,7 +515,10 @@ async fn drop_constraint(
         return drop_key(session, table, name, operation).await;
     };
     if check.inheritance.is_inherited() {
-        return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
+        return Err(invalid(format!(
+            "cannot drop inherited constraint \"{name}\" of relation \"{}\"",
+            table.name
+        )));
     }
     let mut waiting = vec![(table.oid, check.no_inherit)];
     while let Some((oid, stays_here)) = waiting.pop() {
@@ -394,29 +527,50 @@ async fn drop_constraint(
         for child in children.into_iter().filter(|_| !stays_here) {
             let child = locked(session, child).await?;
             let has_it = |check: &&Check| check.name == name && check.inheritance.is_inherited();
-            let check = child.checks.iter().find(has_it).ok_or_else(|| missing_constraint(&child, name))?;
+            let check =
+                child.checks.iter().find(has_it).ok_or_else(|| missing_constraint(&child, name))?;
             let goes = check.inheritance == Inheritance::FROM_PARENT && !only;
-            change_check(session, child.oid, name, |inheritance| one_parent_less(inheritance, only)).await?;
+            change_check(session, child.oid, name, |inheritance| {
+                one_parent_less(inheritance, only)
+            })
+            .await?;
             waiting.extend(goes.then_some((child.oid, false)));
         }
     }
     Ok(())
 }
 
-/// A key or a foreign key of a partitioned table goes with those of its partitions, which cannot go alone.
-async fn drop_key(session: &mut SessionState, table: &Table, name: &str, operation: &AlterTableOperation) -> Result<(), Report> {
+/// A key or a foreign key of a partitioned table goes with those of its partitions, which cannot go
+/// alone.
+async fn drop_key(
+    session: &mut SessionState,
+    table: &Table,
+    name: &str,
+    operation: &AlterTableOperation,
+) -> Result<(), Report> {
     let state = session.state();
-    let whole = table.parents.first().filter(|_| table.partition_bound.is_some()).and_then(|whole| state.table(*whole));
+    let whole = table
+        .parents
+        .first()
+        .filter(|_| table.partition_bound.is_some())
+        .and_then(|whole| state.table(*whole));
     if whole.is_some_and(|whole| same_key(table, name, &whole).is_some()) {
-        return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
+        return Err(invalid(format!(
+            "cannot drop inherited constraint \"{name}\" of relation \"{}\"",
+            table.name
+        )));
     }
     alter_table::plain(session, table.oid, operation).await?;
     for partition in state.descendants(table.oid).iter().filter(|_| table.is_divided()) {
         let Some(own) = same_key(table, name, partition) else { continue };
         let name = sqlparser::ast::Ident::with_quote('"', own);
         locked(session, partition.oid).await?;
-        alter_table::plain(session, partition.oid, &AlterTableOperation::DropConstraint { if_exists: false, name, drop_behavior: None })
-            .await?;
+        alter_table::plain(
+            session,
+            partition.oid,
+            &AlterTableOperation::DropConstraint { if_exists: false, name, drop_behavior: None },
+        )
+        .await?;
     }
     Ok(())
 }
@@ -431,7 +585,8 @@ async fn of_constraint(
 ) -> Result<(), Report> {
     let renames = matches!(operation, AlterTableOperation::RenameConstraint { .. });
     let check = table.checks.iter().find(|check| check.name == name);
-    let Some(check) = check.filter(|check| !check.no_inherit && (renames || check.not_valid)) else {
+    let Some(check) = check.filter(|check| !check.no_inherit && (renames || check.not_valid))
+    else {
         return alter_table::plain(session, table.oid, operation).await;
     };
     if renames && check.inheritance.is_inherited() {

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use binder::expr::type_name::named_type;
 use binder::pinning::type_name;
-use catalog::objects::{Column, Enforcement, ForeignKey, Generated, Index, IndexScope, PartitionMethod, Partitioning, Table, View};
+use catalog::objects::{
+    Column, Enforcement, ForeignKey, Generated, Index, IndexScope, PartitionMethod, Partitioning,
+    Table, View,
+};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
@@ -35,17 +38,31 @@ use crate::table::alter_foreign_key;
 use crate::table::rewrite::{Rewrite, rewrite};
 
 /// ALTER COLUMN.
-pub(super) async fn alter(session: &mut SessionState, table: Oid, name: &str, op: &AlterColumnOperation) -> Result<(), Report> {
+pub(super) async fn alter(
+    session: &mut SessionState,
+    table: Oid,
+    name: &str,
+    op: &AlterColumnOperation,
+) -> Result<(), Report> {
     match op {
         AlterColumnOperation::SetNotNull => set_not_null(session, table, name).await,
         AlterColumnOperation::DropNotNull => {
             redefine(session, table, |table, _| {
                 let at = column_index(table, name)?;
-                if table.primary_key().is_some_and(|k| k.columns.contains(&table.columns[at].attnum)) {
-                    return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, format!("column \"{name}\" is in a primary key")));
+                if table
+                    .primary_key()
+                    .is_some_and(|k| k.columns.contains(&table.columns[at].attnum))
+                {
+                    return Err(Report::new(
+                        SqlState::INVALID_TABLE_DEFINITION,
+                        format!("column \"{name}\" is in a primary key"),
+                    ));
                 }
                 if table.columns[at].generated.is_some_and(Generated::is_identity) {
-                    let message = format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
+                    let message = format!(
+                        "column \"{name}\" of relation \"{}\" is an identity column",
+                        table.name
+                    );
                     return Err(Report::new(SqlState::SYNTAX_ERROR, message));
                 }
                 table.columns[at].not_null = false;
@@ -72,7 +89,8 @@ pub(super) async fn alter(session: &mut SessionState, table: Oid, name: &str, op
             .await
         }
         // They are actions of their own.
-        other @ (AlterColumnOperation::SetDataType { .. } | AlterColumnOperation::AddGenerated { .. }) => {
+        other @ (AlterColumnOperation::SetDataType { .. }
+        | AlterColumnOperation::AddGenerated { .. }) => {
             Err(Report::internal(format!("{other} is no plain change of a column")))
         }
     }
@@ -82,8 +100,12 @@ fn refuse_generated(table: &Table, at: usize) -> Result<(), Report> {
     let column = &table.columns[at];
     let (what, hint) = match column.generated {
         None => return Ok(()),
-        Some(Generated::Stored) => ("a generated column", "Use ALTER TABLE ... ALTER COLUMN ... DROP EXPRESSION instead."),
-        Some(_) => ("an identity column", "Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead."),
+        Some(Generated::Stored) => {
+            ("a generated column", "Use ALTER TABLE ... ALTER COLUMN ... DROP EXPRESSION instead.")
+        }
+        Some(_) => {
+            ("an identity column", "Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead.")
+        }
     };
     let message = format!("column \"{}\" of relation \"{}\" is {what}", column.name, table.name);
     Err(Report::new(SqlState::SYNTAX_ERROR, message).with_hint(hint))
@@ -101,7 +123,11 @@ async fn set_not_null(session: &mut SessionState, oid: Oid, name: &str) -> Resul
     .await?;
     let (schema, table, was_set) = found;
     let column = quote_ident(name);
-    let probe = format!("SELECT 1 FROM ONLY {}.{} WHERE {column} IS NULL LIMIT 1", quote_ident(&schema), quote_ident(&table));
+    let probe = format!(
+        "SELECT 1 FROM ONLY {}.{} WHERE {column} IS NULL LIMIT 1",
+        quote_ident(&schema),
+        quote_ident(&table)
+    );
     if was_set || !has_row(session, &probe).await? {
         return Ok(());
     }
@@ -118,7 +144,10 @@ pub(super) async fn set_type(
     using: Option<&Expr>,
 ) -> Result<(), Report> {
     let around = DdlContext::of(session);
-    let table = around.state.table(oid).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let table = around
+        .state
+        .table(oid)
+        .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     let at = column_index(&table, name)?;
     around.refuse_used_rows(&table)?;
     let column = &table.columns[at];
@@ -134,9 +163,16 @@ pub(super) async fn set_type(
     if let Some(default) = &default {
         // Casts to the new type as an assignment does.
         let typed = format!("CAST({default} AS {})", type_name(column.ty));
-        binder::bind_expression(&typed, &[], ty, &around.settings.for_definition()).map_err(|_| {
-            Report::new(SqlState::DATATYPE_MISMATCH, format!("default for column \"{name}\" cannot be cast automatically to type {ty}"))
-        })?;
+        binder::bind_expression(&typed, &[], ty, &around.settings.for_definition()).map_err(
+            |_| {
+                Report::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!(
+                        "default for column \"{name}\" cannot be cast automatically to type {ty}"
+                    ),
+                )
+            },
+        )?;
     }
     let (from, changed) = (column.ty, column.attnum);
     check_foreign_keys(session, &table, at, ty, using.is_some().then_some(value.as_str())).await?;
@@ -162,41 +198,80 @@ pub(super) async fn set_type(
     .map(|_| ())
 }
 
-/// The foreign keys of a column and to it, when it has another type: 42804 when they cannot be, and with other values 23503 when a row violates one.
-async fn check_foreign_keys(session: &mut SessionState, table: &Table, at: usize, ty: SqlType, value: Option<&str>) -> Result<(), Report> {
+/// The foreign keys of a column and to it, when it has another type: 42804 when they cannot be, and
+/// with other values 23503 when a row violates one.
+async fn check_foreign_keys(
+    session: &mut SessionState,
+    table: &Table,
+    at: usize,
+    ty: SqlType,
+    value: Option<&str>,
+) -> Result<(), Report> {
     let state = session.state();
     let mut changed = table.clone();
     changed.columns[at].ty = ty;
     let (attnum, name) = (table.columns[at].attnum, &table.columns[at].name);
     let changed = Arc::new(changed);
     for (child, key) in keys_of_column(&state, table, attnum) {
-        let child = if child == table.oid { Some(Arc::clone(&changed)) } else { state.table(child) };
-        let parent = if key.referenced == table.oid { Some(Arc::clone(&changed)) } else { state.table(key.referenced) };
+        let child =
+            if child == table.oid { Some(Arc::clone(&changed)) } else { state.table(child) };
+        let parent = if key.referenced == table.oid {
+            Some(Arc::clone(&changed))
+        } else {
+            state.table(key.referenced)
+        };
         let (Some(child), Some(parent)) = (child, parent) else { continue };
         foreign_key::refuse_types(&child, &parent, &key)?;
         let Some(value) = value.filter(|_| key.is_validated) else { continue };
         let value = format!("CAST(({value}) AS {})", type_name(ty));
         let new = Some((name.as_str(), value.as_str()));
-        let child_source = alter_foreign_key::source_of(session, &child, new.filter(|_| Arc::ptr_eq(&child, &changed)));
-        let parent_source = alter_foreign_key::source_of(session, &parent, new.filter(|_| Arc::ptr_eq(&parent, &changed)));
-        alter_foreign_key::check_rows(session, &key, (&child, &child_source), (&parent, &parent_source)).await?;
+        let child_source = alter_foreign_key::source_of(
+            session,
+            &child,
+            new.filter(|_| Arc::ptr_eq(&child, &changed)),
+        );
+        let parent_source = alter_foreign_key::source_of(
+            session,
+            &parent,
+            new.filter(|_| Arc::ptr_eq(&parent, &changed)),
+        );
+        alter_foreign_key::check_rows(
+            session,
+            &key,
+            (&child, &child_source),
+            (&parent, &parent_source),
+        )
+        .await?;
     }
     Ok(())
 }
 
 /// The foreign keys of a column and to it, with their tables.
 fn keys_of_column(state: &CatalogState, table: &Table, attnum: i16) -> Vec<(Oid, ForeignKey)> {
-    let own = table.foreign_keys.iter().filter(|key| key.columns.contains(&attnum)).map(|key| (table.oid, key.clone()));
+    let own = table
+        .foreign_keys
+        .iter()
+        .filter(|key| key.columns.contains(&attnum))
+        .map(|key| (table.oid, key.clone()));
     let mut found: Vec<(Oid, ForeignKey)> = own.collect();
     for child in state.referencing(table.oid) {
-        let keys = child.foreign_keys.iter().filter(|key| key.referenced == table.oid && key.referenced_columns.contains(&attnum));
+        let keys = child
+            .foreign_keys
+            .iter()
+            .filter(|key| key.referenced == table.oid && key.referenced_columns.contains(&attnum));
         found.extend(keys.map(|key| (child.oid, key.clone())));
     }
     found
 }
 
 /// SQL for the value in the new type.
-fn new_value(around: &DdlContext, table: &Table, column: &Column, ty: SqlType, using: Option<&Expr>) -> Result<String, Report> {
+fn new_value(
+    around: &DdlContext,
+    table: &Table,
+    column: &Column,
+    ty: SqlType,
+    using: Option<&Expr>,
+) -> Result<String, Report> {
     let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
     let name = &column.name;
     if let Some(using) = using {
@@ -206,28 +281,52 @@ fn new_value(around: &DdlContext, table: &Table, column: &Column, ty: SqlType, u
             if report.sqlstate != SqlState::DATATYPE_MISMATCH {
                 return report;
             }
-            let message = format!("result of USING clause for column \"{name}\" cannot be cast automatically to type {ty}");
-            Report::new(SqlState::DATATYPE_MISMATCH, message).with_hint("You might need to add an explicit cast.")
+            let message = format!(
+                "result of USING clause for column \"{name}\" cannot be cast automatically to \
+                 type {ty}"
+            );
+            Report::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint("You might need to add an explicit cast.")
         })?;
         return Ok(text);
     }
     let own = quote_ident(name);
     binder::bind_expression(&own, &columns, ty, &around.settings).map_err(|_| {
         let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
-        Report::new(SqlState::DATATYPE_MISMATCH, message).with_hint(format!("You might need to specify \"USING {own}::{ty}\"."))
+        Report::new(SqlState::DATATYPE_MISMATCH, message)
+            .with_hint(format!("You might need to specify \"USING {own}::{ty}\"."))
     })?;
     Ok(own)
 }
 
-fn refuse_views(session: &SessionState, around: &DdlContext, table: &Table, attnum: i16) -> Result<(), Report> {
+fn refuse_views(
+    session: &SessionState,
+    around: &DdlContext,
+    table: &Table,
+    attnum: i16,
+) -> Result<(), Report> {
     let column = table.column(attnum).map_or("", |c| c.name.as_str());
     if let Some(policy) = policies_reading(&around.state, table.oid, Some(attnum)).first() {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a policy definition")
-            .with_detail(format!("{} depends on column \"{column}\"", describe_policy(around, policy))));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot alter type of a column used in a policy definition",
+        )
+        .with_detail(format!(
+            "{} depends on column \"{column}\"",
+            describe_policy(around, policy)
+        )));
     }
-    let Some(view) = dependent_views(session, table, attnum).into_iter().next() else { return Ok(()) };
-    Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")
-        .with_detail(format!("rule _RETURN on {} depends on column \"{column}\"", describe_relation(around, view.oid))))
+    let Some(view) = dependent_views(session, table, attnum).into_iter().next() else {
+        return Ok(());
+    };
+    Err(Report::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        "cannot alter type of a column used by a view or rule",
+    )
+    .with_detail(format!(
+        "rule _RETURN on {} depends on column \"{column}\"",
+        describe_relation(around, view.oid)
+    )))
 }
 
 /// The views that depend on a column.
@@ -236,14 +335,27 @@ fn dependent_views(session: &SessionState, table: &Table, attnum: i16) -> Vec<Ar
     views.into_iter().filter(|view| needs_column(session, &view.query, table.oid, attnum)).collect()
 }
 
-/// DROP COLUMN: its constraints and indexes go with it; what else depends on it goes by CASCADE alone.
-pub(super) async fn drop(session: &mut SessionState, oid: Oid, name: &str, if_exists: bool, cascade: bool) -> Result<(), Report> {
+/// DROP COLUMN: its constraints and indexes go with it; what else depends on it goes by CASCADE
+/// alone.
+pub(super) async fn drop(
+    session: &mut SessionState,
+    oid: Oid,
+    name: &str,
+    if_exists: bool,
+    cascade: bool,
+) -> Result<(), Report> {
     let around = DdlContext::of(session);
-    let table = around.state.table(oid).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let table = around
+        .state
+        .table(oid)
+        .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     let at = match column_index(&table, name) {
         Ok(at) => at,
         Err(error) if if_exists => {
-            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message)));
+            session.notices.push(Report::new(
+                SqlState::SUCCESSFUL_COMPLETION,
+                format!("{}, skipping", error.message),
+            ));
             return Ok(());
         }
         Err(error) => return Err(error),
@@ -268,24 +380,41 @@ fn column_dependents(
     cascade: bool,
 ) -> Result<Vec<Change>, Report> {
     let column = &table.columns[at];
-    let what = format!("column {} of {}", quote_ident(&column.name), describe_relation(around, table.oid));
+    let what =
+        format!("column {} of {}", quote_ident(&column.name), describe_relation(around, table.oid));
     let (mut lines, mut names, mut views) = (Vec::new(), Vec::new(), Vec::new());
     let generated = |c: &&Column| c.generated == Some(Generated::Stored);
     for other in table.visible_columns().filter(generated).filter(|c| c.attnum != column.attnum) {
-        if names_of(other.default.as_deref().unwrap_or("NULL"), table, other.ty, around).contains(&column.attnum) {
+        if names_of(other.default.as_deref().unwrap_or("NULL"), table, other.ty, around)
+            .contains(&column.attnum)
+        {
             if cascade {
-                return Err(Report::unsupported("dropping a column with the generated columns that are made of it"));
+                return Err(Report::unsupported(
+                    "dropping a column with the generated columns that are made of it",
+                ));
             }
-            lines.push(format!("column {} of {} depends on {what}", quote_ident(&other.name), describe_relation(around, table.oid)));
+            lines.push(format!(
+                "column {} of {} depends on {what}",
+                quote_ident(&other.name),
+                describe_relation(around, table.oid)
+            ));
         }
     }
-    let is_other = |child: &Table, key: &ForeignKey| child.oid != table.oid || !key.columns.contains(&column.attnum);
-    let depends = |child: &Table, key: &ForeignKey| key.referenced_columns.contains(&column.attnum) && is_other(child, key);
+    let is_other = |child: &Table, key: &ForeignKey| {
+        child.oid != table.oid || !key.columns.contains(&column.attnum)
+    };
+    let depends = |child: &Table, key: &ForeignKey| {
+        key.referenced_columns.contains(&column.attnum) && is_other(child, key)
+    };
     let keys = referencing_keys(around, table, &what, depends);
     lines.extend(keys.iter().map(|key| key.line(around)));
     names.extend(keys.iter().map(|key| key.described(around)));
     for trigger in triggers_on_column(table, column) {
-        let trigger = format!("trigger {} on {}", quote_ident(&trigger.name), describe_relation(around, table.oid));
+        let trigger = format!(
+            "trigger {} on {}",
+            quote_ident(&trigger.name),
+            describe_relation(around, table.oid)
+        );
         lines.push(format!("{trigger} depends on {what}"));
         names.push(trigger);
     }
@@ -293,7 +422,11 @@ fn column_dependents(
         lines.push(format!("{} depends on {what}", describe_relation(around, view.oid)));
         let above = views_reading(&around.state, view.oid);
         for dependent in &above {
-            lines.push(format!("{} depends on {}", describe_relation(around, dependent.view.oid), describe_relation(around, dependent.of)));
+            lines.push(format!(
+                "{} depends on {}",
+                describe_relation(around, dependent.view.oid),
+                describe_relation(around, dependent.of)
+            ));
         }
         for gone in std::iter::once(view.oid).chain(above.iter().map(|d| d.view.oid)) {
             if !views.contains(&gone) {
@@ -309,9 +442,12 @@ fn column_dependents(
         names.push(policy);
     }
     if !lines.is_empty() && !cascade {
-        return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because other objects depend on it"))
-            .with_detail(lines.join("\n"))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        return Err(Report::new(
+            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+            format!("cannot drop {what} because other objects depend on it"),
+        )
+        .with_detail(lines.join("\n"))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
     if !names.is_empty() {
         session.notices.push(cascades_to(&names));
@@ -322,8 +458,13 @@ fn column_dependents(
     Ok(changes)
 }
 
-/// Takes the primary key from a table, and one of its columns too, if given: the rows get a hidden row id.
-pub(super) async fn drop_key(session: &mut SessionState, oid: Oid, column: Option<i16>) -> Result<(), Report> {
+/// Takes the primary key from a table, and one of its columns too, if given: the rows get a hidden
+/// row id.
+pub(super) async fn drop_key(
+    session: &mut SessionState,
+    oid: Oid,
+    column: Option<i16>,
+) -> Result<(), Report> {
     let around = DdlContext::of(session);
     rewrite(session, oid, |state, old| {
         let mut table = old.clone();
@@ -331,18 +472,25 @@ pub(super) async fn drop_key(session: &mut SessionState, oid: Oid, column: Optio
         table.uniques.retain(|u| u.enforced_by != Enforcement::TableKey);
         let mut more = Vec::new();
         if let Some(column) = column {
-            if table.partitioning.columns.contains(&column) && sorted(&table.partitioning.columns) != sorted(&key) {
+            if table.partitioning.columns.contains(&column)
+                && sorted(&table.partitioning.columns) != sorted(&key)
+            {
                 return Err(Report::unsupported("dropping a column by which a table is cut"));
             }
             more = without_column(&mut table, column, &around);
         }
         let number = attnum(table.columns.len())?;
         table.columns.push(row_id(number));
-        let is_dropped = |index: &Index| more.iter().any(|change| matches!(change, Change::DropIndex(oid) if *oid == index.oid));
+        let is_dropped = |index: &Index| {
+            more.iter().any(|change| matches!(change, Change::DropIndex(oid) if *oid == index.oid))
+        };
         // A local unique index holds only as long as equal values are in one partition.
-        let has_local_key = state.indexes_of(old).any(|index| index.unique && index.scope == IndexScope::Local && !is_dropped(index));
-        let stays =
-            has_local_key || table.partitioning.method == PartitionMethod::Range || sorted(&table.partitioning.columns) != sorted(&key);
+        let has_local_key = state
+            .indexes_of(old)
+            .any(|index| index.unique && index.scope == IndexScope::Local && !is_dropped(index));
+        let stays = has_local_key
+            || table.partitioning.method == PartitionMethod::Range
+            || sorted(&table.partitioning.columns) != sorted(&key);
         if stays && column.is_some_and(|c| table.partitioning.columns.contains(&c)) {
             return Err(Report::unsupported("dropping a column by which a table is cut"));
         }
@@ -352,11 +500,18 @@ pub(super) async fn drop_key(session: &mut SessionState, oid: Oid, column: Optio
             key_columns.push(number);
         }
         columns.dedup();
-        let hashed = if table.partitioning.method == PartitionMethod::Hash { columns.len() } else { 0 };
-        let key = key_schema(&table.columns, &key_columns, hashed, table.partitioning.key.hash_buckets)?;
-        table.partitioning = Partitioning { columns, key_columns, key, ..table.partitioning.clone() };
-        let (dropped, more) = more.into_iter().partition::<Vec<_>, _>(|c| matches!(c, Change::DropIndex(_)));
-        let dropped = dropped.into_iter().filter_map(|c| if let Change::DropIndex(oid) = c { Some(oid) } else { None }).collect();
+        let hashed =
+            if table.partitioning.method == PartitionMethod::Hash { columns.len() } else { 0 };
+        let key =
+            key_schema(&table.columns, &key_columns, hashed, table.partitioning.key.hash_buckets)?;
+        table.partitioning =
+            Partitioning { columns, key_columns, key, ..table.partitioning.clone() };
+        let (dropped, more) =
+            more.into_iter().partition::<Vec<_>, _>(|c| matches!(c, Change::DropIndex(_)));
+        let dropped = dropped
+            .into_iter()
+            .filter_map(|c| if let Change::DropIndex(oid) = c { Some(oid) } else { None })
+            .collect();
         Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more, source: None })
     })
     .await
@@ -371,7 +526,8 @@ fn sorted(attnums: &[i16]) -> Vec<i16> {
 
 /// RENAME COLUMN, in the table's own expressions too. Views keep the names that they know.
 pub(super) fn rename(table: &mut Table, old: &str, new: &str) -> Result<(), Report> {
-    let missing = |_| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist"));
+    let missing =
+        |_| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist"));
     let at = column_index(table, old).map_err(missing)?;
     if table.column_named(new).is_some() {
         let message = format!("column \"{new}\" of relation \"{}\" already exists", table.name);

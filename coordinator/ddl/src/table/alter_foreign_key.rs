@@ -1,7 +1,8 @@
 //! ALTER TABLE … ADD FOREIGN KEY, VALIDATE CONSTRAINT, ALTER CONSTRAINT.
 //!
-//! When a key is added, both tables are locked against writers until the constraint is there, so that nobody has written rows that were not checked.
-//! Writers that planned before are refused, because the epochs of both tables rise.
+//! When a key is added, both tables are locked against writers until the constraint is there, so
+//! that nobody has written rows that were not checked. Writers that planned before are refused,
+//! because the epochs of both tables rise.
 
 use std::sync::Arc;
 
@@ -19,7 +20,9 @@ use sqlparser::ast::ConstraintCharacteristics;
 use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
-use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};
+use crate::change::proposal::{
+    ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
+};
 use crate::definition::foreign_key::{self, ForeignDraft};
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::context::DdlContext;
@@ -30,13 +33,23 @@ fn gone() -> Report {
 }
 
 /// ADD FOREIGN KEY.
-pub(super) async fn add(session: &mut SessionState, oid: Oid, draft: &ForeignDraft, is_validated: bool) -> Result<(), Report> {
+pub(super) async fn add(
+    session: &mut SessionState,
+    oid: Oid,
+    draft: &ForeignDraft,
+    is_validated: bool,
+) -> Result<(), Report> {
     let mut locked = None;
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let table = around.state.table(oid).ok_or_else(gone)?;
         let mut ids = Ids::take(session, 1).await?;
-        let new = NewTable { table: Table::clone(&table), indexes: Vec::new(), maps: Vec::new(), sequences: Vec::new() };
+        let new = NewTable {
+            table: Table::clone(&table),
+            indexes: Vec::new(),
+            maps: Vec::new(),
+            sequences: Vec::new(),
+        };
         let mut key = TableBuilder::of(&around, &table, &mut ids).foreign_key(&new, draft)?;
         key.is_validated = is_validated;
         let parent = around.state.table(key.referenced).ok_or_else(gone)?;
@@ -58,7 +71,11 @@ pub(super) async fn add(session: &mut SessionState, oid: Oid, draft: &ForeignDra
 }
 
 /// Adds the copy of a partitioned table's foreign key to a table that becomes a partition.
-pub(super) async fn add_copy(session: &mut SessionState, table: Oid, key: ForeignKey) -> Result<(), Report> {
+pub(super) async fn add_copy(
+    session: &mut SessionState,
+    table: Oid,
+    key: ForeignKey,
+) -> Result<(), Report> {
     let around = DdlContext::of(session);
     let parent = around.state.table(key.referenced).ok_or_else(gone)?;
     lock_referenced(session, &around, &parent).await?;
@@ -72,11 +89,16 @@ pub(super) async fn add_copy(session: &mut SessionState, table: Oid, key: Foreig
 
 /// A referenced table and its partitions.
 fn members(around: &DdlContext, parent: &Arc<Table>) -> Vec<Arc<Table>> {
-    let partitions = if parent.is_divided() { around.state.descendants(parent.oid) } else { Vec::new() };
+    let partitions =
+        if parent.is_divided() { around.state.descendants(parent.oid) } else { Vec::new() };
     std::iter::once(Arc::clone(parent)).chain(partitions).collect()
 }
 
-async fn lock_referenced(session: &mut SessionState, around: &DdlContext, parent: &Arc<Table>) -> Result<(), Report> {
+async fn lock_referenced(
+    session: &mut SessionState,
+    around: &DdlContext,
+    parent: &Arc<Table>,
+) -> Result<(), Report> {
     for member in members(around, parent) {
         lock_table(session, &around.state, &member, LockMode::ShareRowExclusive).await?;
     }
@@ -84,31 +106,51 @@ async fn lock_referenced(session: &mut SessionState, around: &DdlContext, parent
 }
 
 /// What refuses the writers of a referenced table that have planned without the key.
-fn referenced_changes(around: &DdlContext, parent: &Arc<Table>, child: Oid) -> Result<Vec<Change>, Report> {
+fn referenced_changes(
+    around: &DdlContext,
+    parent: &Arc<Table>,
+    child: Oid,
+) -> Result<Vec<Change>, Report> {
     let mut changes = Vec::new();
     for member in members(around, parent).iter().filter(|member| member.oid != child) {
-        changes.extend([Change::PutPartitionMap(with_next_epochs(&around.state, member)?), Change::AlterTable(Table::clone(member))]);
+        changes.extend([
+            Change::PutPartitionMap(with_next_epochs(&around.state, member)?),
+            Change::AlterTable(Table::clone(member)),
+        ]);
     }
     Ok(changes)
 }
 
 async fn set_validated(session: &SessionState, table: Oid, key: Oid) -> Result<(), Report> {
     redefine(session, table, |table, _| {
-        table.foreign_keys.iter_mut().filter(|other| other.oid == key).for_each(|key| key.is_validated = true);
+        table
+            .foreign_keys
+            .iter_mut()
+            .filter(|other| other.oid == key)
+            .for_each(|key| key.is_validated = true);
         Ok(Vec::new())
     })
     .await
 }
 
-/// VALIDATE CONSTRAINT: what is written is checked already, so that the rows that were there are looked at.
-pub(super) async fn validate(session: &mut SessionState, table: Oid, name: &str) -> Result<(), Report> {
+/// VALIDATE CONSTRAINT: what is written is checked already, so that the rows that were there are
+/// looked at.
+pub(super) async fn validate(
+    session: &mut SessionState,
+    table: Oid,
+    name: &str,
+) -> Result<(), Report> {
     let found = session.state().table(table).ok_or_else(gone)?;
     let Some(key) = found.foreign_keys.iter().find(|key| key.name == name) else {
         if let Some(check) = found.checks.iter().find(|check| check.name == name) {
             if check.not_valid {
                 alter_table::validate_check(session, &found, check).await?;
                 redefine(session, table, |table, _| {
-                    table.checks.iter_mut().filter(|other| other.oid == check.oid).for_each(|check| check.not_valid = false);
+                    table
+                        .checks
+                        .iter_mut()
+                        .filter(|other| other.oid == check.oid)
+                        .for_each(|check| check.not_valid = false);
                     Ok(Vec::new())
                 })
                 .await?;
@@ -116,7 +158,10 @@ pub(super) async fn validate(session: &mut SessionState, table: Oid, name: &str)
             return Ok(());
         }
         if found.uniques.iter().any(|unique| unique.name == name) {
-            let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint", found.name);
+            let message = format!(
+                "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
+                found.name
+            );
             return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         return Err(alter_table::missing_constraint(&found, name));
@@ -137,9 +182,17 @@ pub(super) async fn alter(
 ) -> Result<(), Report> {
     let (is_deferrable, initially_deferred) = foreign_key::deferral(characteristics)?;
     redefine(session, table, |table, _| {
-        let others = table.checks.iter().map(|c| &c.name).chain(table.uniques.iter().map(|u| &u.name)).any(|other| other == name);
+        let others = table
+            .checks
+            .iter()
+            .map(|c| &c.name)
+            .chain(table.uniques.iter().map(|u| &u.name))
+            .any(|other| other == name);
         if others {
-            let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", table.name);
+            let message = format!(
+                "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
+                table.name
+            );
             return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         let missing = alter_table::missing_constraint(table, name);
@@ -151,17 +204,36 @@ pub(super) async fn alter(
 }
 
 /// The violation of a row that is there, if there is one.
-pub(super) async fn validate_rows(session: &mut SessionState, table: Oid, key: &ForeignKey) -> Result<(), Report> {
+pub(super) async fn validate_rows(
+    session: &mut SessionState,
+    table: Oid,
+    key: &ForeignKey,
+) -> Result<(), Report> {
     let state = session.state();
     let child = state.table(table).ok_or_else(gone)?;
     let parent = state.table(key.referenced).ok_or_else(gone)?;
-    check_rows(session, key, (&child, &source_of(session, &child, None)), (&parent, &source_of(session, &parent, None))).await
+    check_rows(
+        session,
+        key,
+        (&child, &source_of(session, &child, None)),
+        (&parent, &source_of(session, &parent, None)),
+    )
+    .await
 }
 
 /// A table in FROM; one column may have another value there.
-pub(super) fn source_of(session: &SessionState, table: &Table, changed: Option<(&str, &str)>) -> String {
+pub(super) fn source_of(
+    session: &SessionState,
+    table: &Table,
+    changed: Option<(&str, &str)>,
+) -> String {
     let schema = session.state().schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-    let qualified = format!("{}{}.{}", if table.is_divided() { "" } else { "ONLY " }, quote_ident(&schema), quote_ident(&table.name));
+    let qualified = format!(
+        "{}{}.{}",
+        if table.is_divided() { "" } else { "ONLY " },
+        quote_ident(&schema),
+        quote_ident(&table.name)
+    );
     let Some((column, value)) = changed else { return qualified };
     let columns = table.visible_columns().map(|c| {
         let name = quote_ident(&c.name);
@@ -178,19 +250,26 @@ pub(super) async fn check_rows(
     (parent, parent_source): (&Arc<Table>, &str),
 ) -> Result<(), Report> {
     let columns = |table: &Table, attnums: &[i16]| -> Vec<String> {
-        attnums.iter().filter_map(|attnum| table.column(*attnum)).map(|c| quote_ident(&c.name)).collect()
+        attnums
+            .iter()
+            .filter_map(|attnum| table.column(*attnum))
+            .map(|c| quote_ident(&c.name))
+            .collect()
     };
-    let (referencing, referenced) = (columns(child, &key.columns), columns(parent, &key.referenced_columns));
+    let (referencing, referenced) =
+        (columns(child, &key.columns), columns(parent, &key.referenced_columns));
     let pairs = referencing.iter().zip(&referenced).map(|(a, b)| format!("fk.{a} = pk.{b}"));
     let not_null = referencing.iter().map(|a| format!("fk.{a} IS NOT NULL"));
     let text = format!(
-        "SELECT {} FROM {child_source} fk LEFT JOIN {parent_source} pk ON {} WHERE pk.{} IS NULL AND ({}) LIMIT 1",
+        "SELECT {} FROM {child_source} fk LEFT JOIN {parent_source} pk ON {} WHERE pk.{} IS NULL \
+         AND ({}) LIMIT 1",
         referencing.iter().map(|a| format!("fk.{a}")).collect::<Vec<_>>().join(", "),
         pairs.collect::<Vec<_>>().join(" AND "),
         referenced.first().cloned().unwrap_or_default(),
         not_null.collect::<Vec<_>>().join(if key.is_full { " OR " } else { " AND " }),
     );
-    let types: Vec<_> = key.columns.iter().filter_map(|attnum| child.column(*attnum)).map(|c| c.ty).collect();
+    let types: Vec<_> =
+        key.columns.iter().filter_map(|attnum| child.column(*attnum)).map(|c| c.ty).collect();
     match rows_of(session, &text, &types).await?.into_iter().next() {
         Some(values) => Err(violation_of_existing(&session.state(), child, key, &values, session)?),
         None => Ok(()),

@@ -17,7 +17,9 @@ use syntax::statement::alter_table::TableAction;
 use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
-use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};
+use crate::change::proposal::{
+    ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
+};
 use crate::definition::draft::{CheckDraft, TableDraft};
 use crate::definition::ignored_options;
 use crate::definition::table_builder::TableBuilder;
@@ -30,15 +32,29 @@ use crate::lookup::new_names::{constraint_names, refuse_taken_name};
 use crate::role::{owners, policies, roles};
 use crate::sequence::OwnedSequence;
 use crate::table::add_key::add_unique;
-use crate::table::{alter_children, alter_column, alter_foreign_key, identity, inherits, partitions, rewrite, typed_tables, using_index};
+use crate::table::{
+    alter_children, alter_column, alter_foreign_key, identity, inherits, partitions, rewrite,
+    typed_tables, using_index,
+};
 use crate::trigger;
 
 /// Carries out an action on one table alone.
-pub(crate) async fn action(session: &mut SessionState, table: Oid, action: &TableAction) -> Result<(), Report> {
+pub(crate) async fn action(
+    session: &mut SessionState,
+    table: Oid,
+    action: &TableAction,
+) -> Result<(), Report> {
     match action {
         TableAction::Plain(operation) => plain(session, table, operation).await,
         TableAction::SetType { column, ty, collation, using } => {
-            alter_column::set_type(session, table, &folded(column), (ty, collation.as_ref()), using.as_ref()).await
+            alter_column::set_type(
+                session,
+                table,
+                &folded(column),
+                (ty, collation.as_ref()),
+                using.as_ref(),
+            )
+            .await
         }
         TableAction::AddIdentity { column, generated_as, options } => {
             identity::add(session, table, &folded(column), *generated_as, options).await
@@ -55,44 +71,74 @@ pub(crate) async fn action(session: &mut SessionState, table: Oid, action: &Tabl
         TableAction::AlterConstraint { name, characteristics } => {
             alter_foreign_key::alter(session, table, &folded(name), characteristics.as_ref()).await
         }
-        TableAction::Inherit { parent, inherits } => inherits::alter(session, table, parent, *inherits).await,
+        TableAction::Inherit { parent, inherits } => {
+            inherits::alter(session, table, parent, *inherits).await
+        }
         TableAction::Of(of) => typed_tables::set(session, table, of.as_ref()).await,
-        TableAction::AttachPartition { partition, bound } => partitions::attach(session, table, partition, bound.as_deref()).await,
-        TableAction::DetachPartition { partition, finalize } => partitions::detach(session, table, partition, *finalize).await,
-        TableAction::OwnerTo(to) => roles::work_through(session, 0, |work, _| owners::give_table(work, table, to)).await,
-        TableAction::Triggers { which, state } => trigger::switch(session, table, which, *state).await,
+        TableAction::AttachPartition { partition, bound } => {
+            partitions::attach(session, table, partition, bound.as_deref()).await
+        }
+        TableAction::DetachPartition { partition, finalize } => {
+            partitions::detach(session, table, partition, *finalize).await
+        }
+        TableAction::OwnerTo(to) => {
+            roles::work_through(session, 0, |work, _| owners::give_table(work, table, to)).await
+        }
+        TableAction::Triggers { which, state } => {
+            trigger::switch(session, table, which, *state).await
+        }
         TableAction::RowSecurity { enables, forces } => {
-            roles::work_through(session, 0, |work, _| policies::switch(work, table, *enables, *forces)).await
+            roles::work_through(session, 0, |work, _| {
+                policies::switch(work, table, *enables, *forces)
+            })
+            .await
         }
         TableAction::Options(_) | TableAction::Storage { .. } => {
             let state = session.state();
-            state.table(table).map_or(Ok(()), |table| ignored_options::check_table(&state, &table, action))
+            state
+                .table(table)
+                .map_or(Ok(()), |table| ignored_options::check_table(&state, &table, action))
         }
         TableAction::Rule(name) => {
-            let table = session.state().table(table).map(|table| table.name.clone()).unwrap_or_default();
-            let message = format!("rule \"{}\" for relation \"{table}\" does not exist", folded(name));
+            let table =
+                session.state().table(table).map(|table| table.name.clone()).unwrap_or_default();
+            let message =
+                format!("rule \"{}\" for relation \"{table}\" does not exist", folded(name));
             Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
         }
         other @ (TableAction::Rename(_)
         | TableAction::SetSchema(_)
         | TableAction::Cut { .. }
         | TableAction::PartitionBy { .. }
-        | TableAction::ForeignOptions(_)) => Err(Report::internal(format!("{} is no action beside others", other.words()))),
+        | TableAction::ForeignOptions(_)) => {
+            Err(Report::internal(format!("{} is no action beside others", other.words())))
+        }
     }
 }
 
 /// The same for one that the parser has a tree for.
-pub(super) async fn plain(session: &mut SessionState, table: Oid, operation: &AlterTableOperation) -> Result<(), Report> {
+pub(super) async fn plain(
+    session: &mut SessionState,
+    table: Oid,
+    operation: &AlterTableOperation,
+) -> Result<(), Report> {
     match operation {
-        AlterTableOperation::AddConstraint { constraint, not_valid } => add_constraint(session, table, constraint, !not_valid).await,
-        AlterTableOperation::ValidateConstraint { name } => alter_foreign_key::validate(session, table, &folded(name)).await,
+        AlterTableOperation::AddConstraint { constraint, not_valid } => {
+            add_constraint(session, table, constraint, !not_valid).await
+        }
+        AlterTableOperation::ValidateConstraint { name } => {
+            alter_foreign_key::validate(session, table, &folded(name)).await
+        }
         AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
             let if_not_exists = *if_not_exists;
             let name = folded(&column_def.name);
-            let exists = session.state().table(table).is_some_and(|t| t.column_named(&name).is_some());
+            let exists =
+                session.state().table(table).is_some_and(|t| t.column_named(&name).is_some());
             if exists && if_not_exists {
-                let table = session.state().table(table).map(|t| t.name.clone()).unwrap_or_default();
-                let message = format!("column \"{name}\" of relation \"{table}\" already exists, skipping");
+                let table =
+                    session.state().table(table).map(|t| t.name.clone()).unwrap_or_default();
+                let message =
+                    format!("column \"{name}\" of relation \"{table}\" already exists, skipping");
                 session.notices.push(Report::new(SqlState::DUPLICATE_COLUMN, message));
                 return Ok(());
             }
@@ -109,7 +155,9 @@ pub(super) async fn plain(session: &mut SessionState, table: Oid, operation: &Al
             }
             Ok(())
         }
-        AlterTableOperation::AlterColumn { column_name, op } => alter_column::alter(session, table, &folded(column_name), op).await,
+        AlterTableOperation::AlterColumn { column_name, op } => {
+            alter_column::alter(session, table, &folded(column_name), op).await
+        }
         AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
             let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
             for name in column_names {
@@ -128,7 +176,11 @@ pub(super) async fn plain(session: &mut SessionState, table: Oid, operation: &Al
     }
 }
 
-fn simple(table: &mut Table, around: &DdlContext, operation: &AlterTableOperation) -> Result<Vec<Change>, Report> {
+fn simple(
+    table: &mut Table,
+    around: &DdlContext,
+    operation: &AlterTableOperation,
+) -> Result<Vec<Change>, Report> {
     match operation {
         AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
             let (old, new) = (folded(old_column_name), folded(new_column_name));
@@ -148,9 +200,15 @@ fn simple(table: &mut Table, around: &DdlContext, operation: &AlterTableOperatio
 }
 
 /// A unique constraint and its index have one name.
-fn rename_constraint(table: &mut Table, around: &DdlContext, old: &str, new: String) -> Result<Vec<Change>, Report> {
+fn rename_constraint(
+    table: &mut Table,
+    around: &DdlContext,
+    old: &str,
+    new: String,
+) -> Result<Vec<Change>, Report> {
     if constraint_names(table).any(|taken| *taken == new) {
-        let message = format!("constraint \"{new}\" for relation \"{}\" already exists", table.name);
+        let message =
+            format!("constraint \"{new}\" for relation \"{}\" already exists", table.name);
         return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
     }
     if let Some(check) = table.checks.iter_mut().find(|c| c.name == old) {
@@ -178,10 +236,19 @@ fn rename_constraint(table: &mut Table, around: &DdlContext, old: &str, new: Str
 }
 
 pub(super) fn missing_constraint(table: &Table, name: &str) -> Report {
-    Report::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name))
+    Report::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name),
+    )
 }
 
-async fn drop_constraint(session: &mut SessionState, oid: Oid, name: &str, if_exists: bool, cascade: bool) -> Result<(), Report> {
+async fn drop_constraint(
+    session: &mut SessionState,
+    oid: Oid,
+    name: &str,
+    if_exists: bool,
+    cascade: bool,
+) -> Result<(), Report> {
     drop_keys_to(session, oid, name, cascade).await?;
     let mut notice = None;
     let mut is_key = false;
@@ -194,7 +261,12 @@ async fn drop_constraint(session: &mut SessionState, oid: Oid, name: &str, if_ex
             table.foreign_keys.remove(at);
             return Ok(Vec::new());
         }
-        match table.uniques.iter().position(|u| u.name == name).map(|at| (at, table.uniques[at].enforced_by)) {
+        match table
+            .uniques
+            .iter()
+            .position(|u| u.name == name)
+            .map(|at| (at, table.uniques[at].enforced_by))
+        {
             Some((_, Enforcement::TableKey)) => is_key = true,
             Some((at, Enforcement::Index(index))) => {
                 table.uniques.remove(at);
@@ -215,19 +287,28 @@ async fn drop_constraint(session: &mut SessionState, oid: Oid, name: &str, if_ex
 }
 
 /// The foreign keys that rest on a unique constraint go before it.
-async fn drop_keys_to(session: &mut SessionState, oid: Oid, name: &str, cascade: bool) -> Result<(), Report> {
+async fn drop_keys_to(
+    session: &mut SessionState,
+    oid: Oid,
+    name: &str,
+    cascade: bool,
+) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let Some(table) = around.state.table(oid) else { return Ok(()) };
-        let Some(unique) = table.uniques.iter().find(|unique| unique.name == name) else { return Ok(()) };
+        let Some(unique) = table.uniques.iter().find(|unique| unique.name == name) else {
+            return Ok(());
+        };
         let by = match unique.enforced_by {
             Enforcement::TableKey => unique.oid,
             Enforcement::Index(index) => index,
         };
-        let keys = referencing_keys(&around, &table, &format!("index {name}"), |_, key| key.unique == by);
+        let keys =
+            referencing_keys(&around, &table, &format!("index {name}"), |_, key| key.unique == by);
         let what = format!("constraint {name} on {}", describe_relation(&around, oid));
         let changes = cascade_to_foreign_keys(&around, session, &what, &keys, cascade)?;
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        {
             return Ok(());
         }
     }
@@ -243,22 +324,32 @@ pub(super) async fn add_column(
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
-        let table = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+        let table = around.state.table(table).ok_or_else(|| {
+            Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
+        })?;
         let mut table = Table::clone(&table);
         let mut draft = TableDraft { columns: table.columns.clone(), ..TableDraft::default() };
         draft.add_column(tree, &table.name, &around).map_err(|e| match e.sqlstate {
             SqlState::DUPLICATE_COLUMN if e.message.ends_with("specified more than once") => {
-                let message = format!("column \"{}\" of relation \"{}\" already exists", folded(&tree.name), table.name);
+                let message = format!(
+                    "column \"{}\" of relation \"{}\" already exists",
+                    folded(&tree.name),
+                    table.name
+                );
                 Report { message, ..e }
             }
             _ => e,
         })?;
-        let mut column = draft.columns.pop().ok_or_else(|| Report::internal("the new column has gone"))?;
-        let is_computed = !draft.sequences.is_empty() || column.generated.is_some() || is_volatile(&column, &around)?;
+        let mut column =
+            draft.columns.pop().ok_or_else(|| Report::internal("the new column has gone"))?;
+        let is_computed = !draft.sequences.is_empty()
+            || column.generated.is_some()
+            || is_volatile(&column, &around)?;
         if is_computed {
             around.refuse_used_rows(&table)?;
             add_computed(session, &table, column, &draft.sequences, &around).await?;
-            (out.uniques, out.checks, out.foreign_keys) = (draft.uniques, draft.checks, draft.foreign_keys);
+            (out.uniques, out.checks, out.foreign_keys) =
+                (draft.uniques, draft.checks, draft.foreign_keys);
             return Ok(());
         }
         column.missing = default_now(session, &column.default, column.ty, &around)?;
@@ -278,7 +369,8 @@ pub(super) async fn add_column(
         let epochs = with_next_epochs(&around.state, &table)?;
         let changes = [Change::AlterTable(table), Change::PutPartitionMap(epochs)];
         if propose(session, around.state.version(), &changes).await?.is_some() {
-            (out.uniques, out.checks, out.foreign_keys) = (draft.uniques, draft.checks, draft.foreign_keys);
+            (out.uniques, out.checks, out.foreign_keys) =
+                (draft.uniques, draft.checks, draft.foreign_keys);
             return Ok(());
         }
     }
@@ -287,7 +379,8 @@ pub(super) async fn add_column(
 
 fn is_volatile(column: &Column, around: &DdlContext) -> Result<bool, Report> {
     let Some(text) = &column.default else { return Ok(false) };
-    let bound = binder::bind_expression(text, &[], column.ty, &around.settings.for_definition()).map_err(|e| e.report())?;
+    let bound = binder::bind_expression(text, &[], column.ty, &around.settings.for_definition())
+        .map_err(|e| e.report())?;
     Ok(bound.expr.is_volatile())
 }
 
@@ -304,7 +397,10 @@ async fn add_computed(
     let mut new = table.clone();
     new.columns.push(column);
     let mut builder = TableBuilder::of(around, table, &mut ids);
-    let made = sequences.iter().map(|owned| builder.owned_sequence(&mut new, owned)).collect::<Result<Vec<_>, _>>()?;
+    let made = sequences
+        .iter()
+        .map(|owned| builder.owned_sequence(&mut new, owned))
+        .collect::<Result<Vec<_>, _>>()?;
     check_generated(&mut new.columns, |column| column.attnum == attnum, &around.settings)?;
     // The sequence is there before the rows ask it.
     if !made.is_empty() {
@@ -319,49 +415,94 @@ async fn add_computed(
         if table.columns.len() + 1 != usize::try_from(attnum).unwrap_or(0) {
             return Err(too_many_attempts());
         }
-        let fresh = if column.generated == Some(Generated::Stored) { Vec::new() } else { vec![attnum] };
+        let fresh =
+            if column.generated == Some(Generated::Stored) { Vec::new() } else { vec![attnum] };
         table.columns.push(column);
-        Ok(rewrite::Rewrite { table, values: Vec::new(), fresh, dropped: Vec::new(), more: Vec::new(), source: None })
+        Ok(rewrite::Rewrite {
+            table,
+            values: Vec::new(),
+            fresh,
+            dropped: Vec::new(),
+            more: Vec::new(),
+            source: None,
+        })
     })
     .await
     .map(|_| ())
 }
 
 /// What rows that are there already read in a new column.
-fn default_now(session: &SessionState, default: &Option<String>, ty: SqlType, around: &DdlContext) -> Result<Datum, Report> {
+fn default_now(
+    session: &SessionState,
+    default: &Option<String>,
+    ty: SqlType,
+    around: &DdlContext,
+) -> Result<Datum, Report> {
     match default {
         None => Ok(Datum::Null),
         Some(text) => {
-            let bound = binder::bind_expression(text, &[], ty, &around.settings.for_definition()).map_err(|e| e.report())?;
+            let bound = binder::bind_expression(text, &[], ty, &around.settings.for_definition())
+                .map_err(|e| e.report())?;
             if bound.expr.is_volatile() {
                 return Err(Report::unsupported("ADD COLUMN with a volatile default"));
             }
             let lookup = session.catalog_lookup(&session.view());
-            RowExpression::compile_here(&bound.expr, &[], &[], ty, &around.settings, lookup)?.evaluate(&[], &[])
+            RowExpression::compile_here(&bound.expr, &[], &[], ty, &around.settings, lookup)?
+                .evaluate(&[], &[])
         }
     }
 }
 
-pub(super) async fn has_rows(session: &mut SessionState, around: &DdlContext, table: &Table) -> Result<bool, Report> {
-    let schema = around.state.schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
-    has_row(session, &format!("SELECT 1 FROM ONLY {schema}.{} LIMIT 1", quote_ident(&table.name))).await
+pub(super) async fn has_rows(
+    session: &mut SessionState,
+    around: &DdlContext,
+    table: &Table,
+) -> Result<bool, Report> {
+    let schema =
+        around.state.schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
+    has_row(session, &format!("SELECT 1 FROM ONLY {schema}.{} LIMIT 1", quote_ident(&table.name)))
+        .await
 }
 
-async fn refuse_rows(session: &mut SessionState, around: &DdlContext, table: &Table, column: &str) -> Result<(), Report> {
+async fn refuse_rows(
+    session: &mut SessionState,
+    around: &DdlContext,
+    table: &Table,
+    column: &str,
+) -> Result<(), Report> {
     if has_rows(session, around, table).await? {
-        let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+        let message =
+            format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
         return Err(Report::new(SqlState::NOT_NULL_VIOLATION, message));
     }
     Ok(())
 }
 
-async fn add_constraint(session: &mut SessionState, table: Oid, tree: &TableConstraint, is_validated: bool) -> Result<(), Report> {
-    if let TableConstraint::UniqueUsingIndex(given) | TableConstraint::PrimaryKeyUsingIndex(given) = tree {
-        return using_index::add(session, table, given, matches!(tree, TableConstraint::PrimaryKeyUsingIndex(_))).await;
+async fn add_constraint(
+    session: &mut SessionState,
+    table: Oid,
+    tree: &TableConstraint,
+    is_validated: bool,
+) -> Result<(), Report> {
+    if let TableConstraint::UniqueUsingIndex(given) | TableConstraint::PrimaryKeyUsingIndex(given) =
+        tree
+    {
+        return using_index::add(
+            session,
+            table,
+            given,
+            matches!(tree, TableConstraint::PrimaryKeyUsingIndex(_)),
+        )
+        .await;
     }
-    if !is_validated && matches!(tree, TableConstraint::Unique(_) | TableConstraint::PrimaryKey(_)) {
-        let kind = if matches!(tree, TableConstraint::Unique(_)) { "UNIQUE" } else { "PRIMARY KEY" };
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{kind} constraints cannot be marked NOT VALID")));
+    if !is_validated && matches!(tree, TableConstraint::Unique(_) | TableConstraint::PrimaryKey(_))
+    {
+        let kind =
+            if matches!(tree, TableConstraint::Unique(_)) { "UNIQUE" } else { "PRIMARY KEY" };
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("{kind} constraints cannot be marked NOT VALID"),
+        ));
     }
     let mut draft = TableDraft::default();
     draft.add_constraint(tree)?;
@@ -378,9 +519,16 @@ async fn add_constraint(session: &mut SessionState, table: Oid, tree: &TableCons
 }
 
 /// A CHECK constraint holds for all rows before it is there, unless it is added as NOT VALID.
-pub(super) async fn add_check(session: &mut SessionState, table: Oid, draft: CheckDraft) -> Result<Check, Report> {
+pub(super) async fn add_check(
+    session: &mut SessionState,
+    table: Oid,
+    draft: CheckDraft,
+) -> Result<Check, Report> {
     let around = DdlContext::of(session);
-    let found = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let found = around
+        .state
+        .table(table)
+        .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     let mut ids = Ids::take(session, 1).await?;
     let check = TableBuilder::of(&around, &found, &mut ids).check(&found, draft)?;
     redefine(session, table, |table, _| {
@@ -395,11 +543,23 @@ pub(super) async fn add_check(session: &mut SessionState, table: Oid, draft: Che
 }
 
 /// Refuses a condition that some row does not fulfil.
-pub(super) async fn validate_check(session: &mut SessionState, table: &Table, check: &Check) -> Result<(), Report> {
-    let schema = session.state().schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
-    let probe = format!("SELECT 1 FROM ONLY {schema}.{} WHERE NOT ({}) LIMIT 1", quote_ident(&table.name), check.expression);
+pub(super) async fn validate_check(
+    session: &mut SessionState,
+    table: &Table,
+    check: &Check,
+) -> Result<(), Report> {
+    let schema =
+        session.state().schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
+    let probe = format!(
+        "SELECT 1 FROM ONLY {schema}.{} WHERE NOT ({}) LIMIT 1",
+        quote_ident(&table.name),
+        check.expression
+    );
     if has_row(session, &probe).await? {
-        let message = format!("check constraint \"{}\" of relation \"{}\" is violated by some row", check.name, table.name);
+        let message = format!(
+            "check constraint \"{}\" of relation \"{}\" is violated by some row",
+            check.name, table.name
+        );
         return Err(Report::new(SqlState::CHECK_VIOLATION, message));
     }
     Ok(())

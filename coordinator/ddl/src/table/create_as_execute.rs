@@ -1,4 +1,5 @@
-//! CREATE TABLE … AS EXECUTE: replaces the EXECUTE with the prepared query and the values of its parameters.
+//! CREATE TABLE … AS EXECUTE: replaces the EXECUTE with the prepared query and the values of its
+//! parameters.
 
 use std::ops::ControlFlow;
 
@@ -7,16 +8,26 @@ use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::names::split_name;
 use sqlparser::ast::{
-    CastKind, CreateTable, Expr, FunctionArg, FunctionArgExpr, ObjectName, Query, SetExpr, Statement, TableFactor, Value,
-    visit_expressions_mut,
+    CastKind, CreateTable, Expr, FunctionArg, FunctionArgExpr, ObjectName, Query, SetExpr,
+    Statement, TableFactor, Value, visit_expressions_mut,
 };
 use syntax::parse::{Syntax, parse_type};
 use syntax::rewrite::EXECUTED;
 
 /// The statement with the query that it names; `None` when it has one of its own.
-pub(super) fn resolved(session: &SessionState, create: &CreateTable) -> Result<Option<CreateTable>, Report> {
-    let Some((name, arguments)) = create.query.as_deref().and_then(executed) else { return Ok(None) };
-    let missing = || Report::new(SqlState::INVALID_SQL_STATEMENT_NAME, format!("prepared statement \"{name}\" does not exist"));
+pub(super) fn resolved(
+    session: &SessionState,
+    create: &CreateTable,
+) -> Result<Option<CreateTable>, Report> {
+    let Some((name, arguments)) = create.query.as_deref().and_then(executed) else {
+        return Ok(None);
+    };
+    let missing = || {
+        Report::new(
+            SqlState::INVALID_SQL_STATEMENT_NAME,
+            format!("prepared statement \"{name}\" does not exist"),
+        )
+    };
     let prepared = session.prepared.get(&name).ok_or_else(missing)?;
     let Syntax::Statement(tree) = &prepared.statement.syntax else { return Err(no_query()) };
     let Statement::Query(query) = tree.as_ref() else { return Err(no_query()) };
@@ -28,7 +39,8 @@ pub(super) fn resolved(session: &SessionState, create: &CreateTable) -> Result<O
     }
     let mut values = Vec::with_capacity(types.len());
     for (expr, ty) in arguments.into_iter().zip(types) {
-        let (expr, data_type) = (Box::new(Expr::Nested(Box::new(expr))), parse_type(&ty.to_string())?);
+        let (expr, data_type) =
+            (Box::new(Expr::Nested(Box::new(expr))), parse_type(&ty.to_string())?);
         values.push(Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, format: None });
     }
     let mut query = query.clone();
@@ -55,7 +67,9 @@ fn no_query() -> Report {
 /// The name and the arguments of an EXECUTE, as `syntax::rewrite` has written it.
 fn executed(query: &Query) -> Option<(String, Vec<Expr>)> {
     let SetExpr::Select(select) = query.body.as_ref() else { return None };
-    let TableFactor::Table { name, args: Some(args), .. } = &select.from.first()?.relation else { return None };
+    let TableFactor::Table { name, args: Some(args), .. } = &select.from.first()?.relation else {
+        return None;
+    };
     let name = bare(name)?;
     let arguments = args.args.iter().map(|argument| match argument {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr.clone()),

@@ -48,7 +48,8 @@ pub(crate) async fn execute(
     }
 }
 
-/// The table of a materialized view, without rows; `None` when there is something of the name already.
+/// The table of a materialized view, without rows; `None` when there is something of the name
+/// already.
 pub(crate) async fn materialized(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
@@ -87,22 +88,35 @@ async fn define(
         let around = DdlContext::of(session);
         let (schema, name) = around.new_name(&create.name, temporary)?;
         if is_name_taken(&around.state, schema.oid, &name) {
-            let report = Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"));
+            let report = Report::new(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
+            );
             if create.if_not_exists {
-                session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+                session
+                    .notices
+                    .push(Report { message: format!("{}, skipping", report.message), ..report });
                 return Ok(None);
             }
             return Err(report);
         }
         let draft = draft(session, prepared, (create, whole.as_deref()), &name, &around)?;
         let of_type = draft.of_type;
-        let (draft, ancestry) = Ancestry::of(session, &around, create, (draft, &name), (whole, temporary)).await?;
+        let (draft, ancestry) =
+            Ancestry::of(session, &around, create, (draft, &name), (whole, temporary)).await?;
         let mut wish = partition_options(&options, clause, &around)?;
         if temporary && clause.is_none() && wish.colocate_with.is_none() {
             wish.partitions.get_or_insert(1);
         }
-        let count = wish.partitions.map_or(1, |n| usize::try_from(n).unwrap_or(usize::MAX)).max(clause.map_or(1, |c| c.splits.len() + 1));
-        let count = wish.colocate_with.as_ref().and_then(|t| around.state.partition_map(t.storage)).map_or(count, |m| m.partitions.len());
+        let count = wish
+            .partitions
+            .map_or(1, |n| usize::try_from(n).unwrap_or(usize::MAX))
+            .max(clause.map_or(1, |c| c.splits.len() + 1));
+        let count = wish
+            .colocate_with
+            .as_ref()
+            .and_then(|t| around.state.partition_map(t.storage))
+            .map_or(count, |m| m.partitions.len());
         let mut ids = Ids::take(session, draft.ids_needed(count) + ancestry.ids_needed()).await?;
         let builder = TableBuilder {
             state: &around.state,
@@ -113,16 +127,23 @@ async fn define(
             wish,
             taken: Vec::new(),
         };
-        let NewTable { mut table, indexes, maps, sequences } = builder.define(draft, options.clone())?;
+        let NewTable { mut table, indexes, maps, sequences } =
+            builder.define(draft, options.clone())?;
         // The changes that make indexes name them in the table.
         table.indexes.clear();
-        let partitions = maps.iter().find(|map| map.relation == table.storage).map_or(1, |map| map.partitions.len());
+        let partitions = maps
+            .iter()
+            .find(|map| map.relation == table.storage)
+            .map_or(1, |map| map.partitions.len());
         switches::settle(&around.state, &mut table, partitions)?;
         (table.on_commit, table.of_type) = (on_commit, of_type);
         table.partition_key = partition_key(declared.as_ref(), &options, &table, &around.settings)?;
         let of_parent = ancestry.settle(&around, &mut table, &mut ids)?;
         table.materialized = match &materialized {
-            Some((query, _)) => Some(Materialized { query: stored_query(session, &around, query)?, is_populated: false }),
+            Some((query, _)) => Some(Materialized {
+                query: stored_query(session, &around, query)?,
+                is_populated: false,
+            }),
             None => None,
         };
         let oid = table.oid;
@@ -162,11 +183,16 @@ impl Ancestry {
     ) -> Result<(TableDraft, Self), Report> {
         if let Some(whole) = whole {
             partitions::refuse_persistence(around, &whole, temporary, "create")?;
-            let bound = partitions::bound(session, &whole, name, create.for_values.as_ref()).await?;
+            let bound =
+                partitions::bound(session, &whole, name, create.for_values.as_ref()).await?;
             let draft = partitions::complete(draft, name, &whole, around)?;
-            return Ok((draft, Self { parents: vec![whole], bound: Some(bound), notices: Vec::new() }));
+            return Ok((
+                draft,
+                Self { parents: vec![whole], bound: Some(bound), notices: Vec::new() },
+            ));
         }
-        let parents = inherits::parents(around, create.inherits.as_deref().unwrap_or_default(), temporary)?;
+        let parents =
+            inherits::parents(around, create.inherits.as_deref().unwrap_or_default(), temporary)?;
         if parents.is_empty() {
             return Ok((draft, Self { parents, bound: None, notices: Vec::new() }));
         }
@@ -187,7 +213,12 @@ impl Ancestry {
     }
 
     /// Says it in the table; gives the changes of the partitioned one.
-    fn settle(&self, around: &DdlContext, table: &mut Table, ids: &mut Ids) -> Result<Vec<Change>, Report> {
+    fn settle(
+        &self,
+        around: &DdlContext,
+        table: &mut Table,
+        ids: &mut Ids,
+    ) -> Result<Vec<Change>, Report> {
         table.parents = self.parents.iter().map(|parent| parent.oid).collect();
         table.partition_bound.clone_from(&self.bound);
         let Some(whole) = self.whole() else { return Ok(Vec::new()) };
@@ -201,7 +232,10 @@ impl Ancestry {
 /// What ON COMMIT says, which only a temporary table may have.
 fn on_commit(create: &CreateTable, temporary: bool) -> Result<Option<OnCommit>, Report> {
     if create.on_commit.is_some() && !temporary {
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "ON COMMIT can only be used on temporary tables"));
+        return Err(Report::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "ON COMMIT can only be used on temporary tables",
+        ));
     }
     Ok(match create.on_commit {
         Some(sqlparser::ast::OnCommit::DeleteRows) => Some(OnCommit::DeleteRows),
@@ -232,20 +266,31 @@ fn draft(
 ) -> Result<TableDraft, Report> {
     let mut draft = TableDraft::default();
     for (at, column) in whole.iter().flat_map(|whole| whole.visible_columns()).enumerate() {
-        let plain = Column { attnum: attnum(at)?, default: None, generated: None, ..column.clone() };
+        let plain =
+            Column { attnum: attnum(at)?, default: None, generated: None, ..column.clone() };
         draft.columns.push(Column { inheritance: Inheritance::default(), ..plain });
     }
     if let Some(query) = &create.query {
         let parsed = prepared.statement.with_statement(Statement::Query(query.clone()));
         let bound = session.prepare(&parsed, Vec::new())?;
-        let main = if let BoundStatement::Parts(parts) = &bound.bound.statement { &parts.main } else { &bound.bound.statement };
+        let main = if let BoundStatement::Parts(parts) = &bound.bound.statement {
+            &parts.main
+        } else {
+            &bound.bound.statement
+        };
         let BoundStatement::Query { query, .. } = main else {
             return Err(Report::unsupported("CREATE TABLE AS of something that is no query"));
         };
         for (at, column) in query.columns.iter().enumerate() {
-            let shown = create.columns.get(at).map_or_else(|| column.name.clone(), |c| schema::names::folded(&c.name));
+            let shown = create
+                .columns
+                .get(at)
+                .map_or_else(|| column.name.clone(), |c| schema::names::folded(&c.name));
             if draft.columns.iter().any(|c| c.name == shown) {
-                return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{shown}\" specified more than once")));
+                return Err(Report::new(
+                    SqlState::DUPLICATE_COLUMN,
+                    format!("column \"{shown}\" specified more than once"),
+                ));
             }
             draft::refuse_pseudo_type(&shown, column.ty)?;
             draft.columns.push(Column {
@@ -268,8 +313,12 @@ fn draft(
     for column in &create.columns {
         match like_of(&column.data_type).filter(|_| column.name.value == LIKE_COLUMN) {
             Some(like) => like::expand(&mut draft, &like, around)?,
-            None if column.name.value == TYPE_COLUMN => draft.add_type(&column.data_type, around)?,
-            None if draft.of_type.is_some() || whole.is_some() => draft.add_options(column, name, around)?,
+            None if column.name.value == TYPE_COLUMN => {
+                draft.add_type(&column.data_type, around)?
+            }
+            None if draft.of_type.is_some() || whole.is_some() => {
+                draft.add_options(column, name, around)?
+            }
             None => draft.add_column(column, name, around)?,
         }
     }
@@ -278,23 +327,34 @@ fn draft(
     }
     if whole.is_some() {
         // The others are as the partitioned table has them.
-        draft.columns.retain(|column| create.columns.iter().any(|said| schema::names::folded(&said.name) == column.name));
+        draft.columns.retain(|column| {
+            create.columns.iter().any(|said| schema::names::folded(&said.name) == column.name)
+        });
     }
     Ok(draft)
 }
 
 /// The rows of CREATE TABLE AS.
-async fn fill(session: &mut SessionState, create: &CreateTable, query: &Query) -> Result<StatementResult, Report> {
+async fn fill(
+    session: &mut SessionState,
+    create: &CreateTable,
+    query: &Query,
+) -> Result<StatementResult, Report> {
     if create.with_data.as_ref().is_some_and(|w| w.to_string().contains("NO DATA")) {
         return Ok(StatementResult::Command("CREATE TABLE AS".into()));
     }
     // Changes in WITH stand before the whole statement.
     let with = query.with.as_ref().filter(|with| with.cte_tables.iter().any(binder::is_change));
     let text = match with {
-        Some(with) => format!("{with} INSERT INTO {} {}", create.name, Query { with: None, ..query.clone() }),
+        Some(with) => {
+            format!("{with} INSERT INTO {} {}", create.name, Query { with: None, ..query.clone() })
+        }
         None => format!("INSERT INTO {} {query}", create.name),
     };
-    let parsed = syntax::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let parsed = syntax::parse::parse_generated(&text)?
+        .into_iter()
+        .next()
+        .ok_or_else(|| Report::internal("no statement"))?;
     let mut insert = Prepared::bind(session, &parsed, Vec::new())?;
     insert.allow_insert(session);
     match executor::execute::execute_inside(session, &Arc::new(insert)).await? {

@@ -1,4 +1,5 @@
-//! SPLIT AT VALUES and MERGE AT VALUES, of a table or a global index that is partitioned by range. Each makes a plan, and waits for it.
+//! SPLIT AT VALUES and MERGE AT VALUES, of a table or a global index that is partitioned by range.
+//! Each makes a plan, and waits for it.
 
 use catalog::objects::PartitionMethod;
 use catalog::objects::rebalancing::PlanState;
@@ -15,29 +16,56 @@ use crate::definition::split_points::range_lowers;
 use crate::lookup::context::DdlContext;
 
 /// Runs one; the session holds nothing, and owns the relation.
-pub(crate) async fn execute(session: &SessionState, alter: &AlterTable, splits: bool, bounds: &[Vec<SplitValue>]) -> Result<(), Report> {
+pub(crate) async fn execute(
+    session: &SessionState,
+    alter: &AlterTable,
+    splits: bool,
+    bounds: &[Vec<SplitValue>],
+) -> Result<(), Report> {
     let coordinator = &session.coordinator;
     let state = coordinator.state_for_plans().await?;
     let (around, name) = (DdlContext::of(session), split_name(&alter.name)?.1);
-    let Some(relation) = find(&around, alter)? else { return if alter.if_exists { Ok(()) } else { Err(around.missing(&alter.name)) } };
+    let Some(relation) = find(&around, alter)? else {
+        return if alter.if_exists { Ok(()) } else { Err(around.missing(&alter.name)) };
+    };
     let table = state.table_of_storage(relation).filter(|table| !table.is_divided());
-    let partitioning = state.partitioned(relation).map(|(_, partitioning)| partitioning).filter(|cut| cut.method == PartitionMethod::Range);
-    let (Some(table), Some(partitioning), Some(map)) = (table, partitioning, state.partition_map(relation)) else {
-        let report = Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not split by ranges of values"));
+    let partitioning = state
+        .partitioned(relation)
+        .map(|(_, partitioning)| partitioning)
+        .filter(|cut| cut.method == PartitionMethod::Range);
+    let (Some(table), Some(partitioning), Some(map)) =
+        (table, partitioning, state.partition_map(relation))
+    else {
+        let report = Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{name}\" is not split by ranges of values"),
+        );
         return Err(report.with_hint("Use partita.split_partition or partita.merge_partitions."));
     };
     if splits && bounds.iter().any(|values| values.len() > partitioning.columns.len()) {
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a split has more values than there are partition columns"));
+        return Err(Report::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "a split has more values than there are partition columns",
+        ));
     }
-    let column_name = |attnum: &i16| table.column(*attnum).map(|column| column.name.clone()).unwrap_or_default();
+    let column_name =
+        |attnum: &i16| table.column(*attnum).map(|column| column.name.clone()).unwrap_or_default();
     let names: Vec<String> = partitioning.key_columns.iter().map(column_name).collect();
     let keys = range_lowers(&partitioning.key, &names, bounds, &around.settings)?.split_off(1);
-    let is_bound = |key: &_| map.partitions.binary_search_by(|partition| partition.lower.cmp(key)).is_ok();
+    let is_bound =
+        |key: &_| map.partitions.binary_search_by(|partition| partition.lower.cmp(key)).is_ok();
     if let Some((values, _)) = bounds.iter().zip(&keys).find(|(_, key)| !splits && !is_bound(key)) {
         let values: Vec<String> = values.iter().map(|value| value.value.to_string()).collect();
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("\"{name}\" is not split at ({})", values.join(", "))));
+        return Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("\"{name}\" is not split at ({})", values.join(", ")),
+        ));
     }
-    let draft = if splits { planning::split_at(&state, relation, keys) } else { planning::merge_at(&state, relation, keys) };
+    let draft = if splits {
+        planning::split_at(&state, relation, keys)
+    } else {
+        planning::merge_at(&state, relation, keys)
+    };
     session.connected.effects.note();
     coordinator.wait_plan(coordinator.submit_plan(&draft, PlanState::Running).await?).await
 }

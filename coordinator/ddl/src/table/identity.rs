@@ -43,7 +43,12 @@ pub(super) async fn add(
             return unfit("already has a default value");
         }
         column.generated = Some(identity_kind(column.ty, generated_as)?);
-        let owned = OwnedSequence { column: name.to_owned(), ty: column.ty, options: options.clone(), is_identity: true };
+        let owned = OwnedSequence {
+            column: name.to_owned(),
+            ty: column.ty,
+            options: options.clone(),
+            is_identity: true,
+        };
         let before = table.clone();
         let sequence = TableBuilder::of(around, &before, &mut ids).owned_sequence(table, &owned)?;
         refuse_taken_name(around, sequence.schema, &sequence.name)?;
@@ -62,22 +67,33 @@ pub(super) async fn alter(
 ) -> Result<(), Report> {
     if options.owned_by.is_some() || options.ty.is_some() {
         let option = if options.ty.is_some() { "as" } else { "owned_by" };
-        return Err(Report::new(SqlState::SYNTAX_ERROR, format!("sequence option \"{option}\" not supported here")));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("sequence option \"{option}\" not supported here"),
+        ));
     }
     let mut sequence = None;
     redefine(session, table, |table, around| {
         let at = column_index(table, name)?;
         let column = &mut table.columns[at];
         if !column.generated.is_some_and(Generated::is_identity) {
-            let message = format!("column \"{name}\" of relation \"{}\" is not an identity column", table.name);
+            let message = format!(
+                "column \"{name}\" of relation \"{}\" is not an identity column",
+                table.name
+            );
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         if let Some(generated_as) = generated_as {
             column.generated = Some(identity_kind(column.ty, generated_as)?);
         }
         let attnum = column.attnum;
-        let is_its = |owner: catalog::objects::SequenceOwner| owner.is_identity && owner.attnum == attnum;
-        sequence = around.state.sequences_of(table.oid).find(|sequence| sequence.owner.is_some_and(is_its)).map(|sequence| sequence.oid);
+        let is_its =
+            |owner: catalog::objects::SequenceOwner| owner.is_identity && owner.attnum == attnum;
+        sequence = around
+            .state
+            .sequences_of(table.oid)
+            .find(|sequence| sequence.owner.is_some_and(is_its))
+            .map(|sequence| sequence.oid);
         Ok(Vec::new())
     })
     .await?;
@@ -101,9 +117,13 @@ pub(super) async fn drop_generated(
         let is_it = table.columns[at].generated.is_some_and(|g| g.is_identity() == identity);
         if !is_it {
             let what = if identity { "an identity column" } else { "a stored generated column" };
-            let message = format!("column \"{column}\" of relation \"{}\" is not {what}", table.name);
+            let message =
+                format!("column \"{column}\" of relation \"{}\" is not {what}", table.name);
             if if_exists {
-                notice = Some(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping")));
+                notice = Some(Report::new(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("{message}, skipping"),
+                ));
                 return Ok(Vec::new());
             }
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -111,7 +131,10 @@ pub(super) async fn drop_generated(
         table.columns[at].generated = None;
         table.columns[at].default = None;
         let attnum = table.columns[at].attnum;
-        let owned = around.state.sequences_of(table.oid).filter(|s| s.owner.is_some_and(|o| o.attnum == attnum && o.is_identity));
+        let owned = around
+            .state
+            .sequences_of(table.oid)
+            .filter(|s| s.owner.is_some_and(|o| o.attnum == attnum && o.is_identity));
         Ok(owned.map(|s| Change::DropSequence(s.oid)).collect())
     })
     .await?;

@@ -1,7 +1,9 @@
 //! INHERITS of CREATE TABLE, and ALTER TABLE … INHERIT and NO INHERIT.
 //!
-//! A table that inherits has the columns and CHECK constraints of its parents as its own; [`Inheritance`] says of each how many parents have it. What its
-//! parents' names mean to a query is in [`query::access::table_tree`], what a change of a parent does to it in [`crate::table::alter_children`].
+//! A table that inherits has the columns and CHECK constraints of its parents as its own;
+//! [`Inheritance`] says of each how many parents have it. What its parents' names mean to a query
+//! is in [`query::access::table_tree`], what a change of a parent does to it in
+//! [`crate::table::alter_children`].
 
 use std::sync::Arc;
 
@@ -21,7 +23,11 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
 
 /// The tables that a new one inherits from.
-pub(super) fn parents(around: &DdlContext, names: &[ObjectName], is_temporary: bool) -> Result<Vec<Arc<Table>>, Report> {
+pub(super) fn parents(
+    around: &DdlContext,
+    names: &[ObjectName],
+    is_temporary: bool,
+) -> Result<Vec<Arc<Table>>, Report> {
     let mut parents: Vec<Arc<Table>> = Vec::with_capacity(names.len());
     for name in names {
         let parent = parent(around, name, is_temporary)?;
@@ -33,16 +39,32 @@ pub(super) fn parents(around: &DdlContext, names: &[ObjectName], is_temporary: b
     Ok(parents)
 }
 
-fn parent(around: &DdlContext, name: &ObjectName, is_temporary: bool) -> Result<Arc<Table>, Report> {
+fn parent(
+    around: &DdlContext,
+    name: &ObjectName,
+    is_temporary: bool,
+) -> Result<Arc<Table>, Report> {
     let found = around.table(name)?.filter(|table| table.materialized.is_none());
     let Some(parent) = found else {
-        let is_other = around.table(name)?.is_some() || around.view(name)?.is_some() || around.sequence(name)?.is_some();
-        let message = format!("inherited relation \"{}\" is not a table or foreign table", split_name(name)?.1);
-        return Err(if is_other { Report::new(SqlState::WRONG_OBJECT_TYPE, message) } else { missing_relation(name) });
+        let is_other = around.table(name)?.is_some()
+            || around.view(name)?.is_some()
+            || around.sequence(name)?.is_some();
+        let message = format!(
+            "inherited relation \"{}\" is not a table or foreign table",
+            split_name(name)?.1
+        );
+        return Err(if is_other {
+            Report::new(SqlState::WRONG_OBJECT_TYPE, message)
+        } else {
+            missing_relation(name)
+        });
     };
     if parent.is_divided() || parent.partition_bound.is_some() {
         let what = if parent.is_divided() { "partitioned table" } else { "partition" };
-        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot inherit from {what} \"{}\"", parent.name)));
+        return Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot inherit from {what} \"{}\"", parent.name),
+        ));
     }
     let owner = around.state.schema(parent.schema).and_then(|schema| schema.owner.clone());
     if owner.is_some() && !is_temporary {
@@ -53,7 +75,10 @@ fn parent(around: &DdlContext, name: &ObjectName, is_temporary: bool) -> Result<
 }
 
 fn inherited_twice(parent: &Table) -> Report {
-    Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{}\" would be inherited from more than once", parent.name))
+    Report::new(
+        SqlState::DUPLICATE_TABLE,
+        format!("relation \"{}\" would be inherited from more than once", parent.name),
+    )
 }
 
 fn notice(message: String) -> Report {
@@ -61,13 +86,21 @@ fn notice(message: String) -> Report {
 }
 
 /// The definition with what the parents have: their columns come first.
-pub(super) fn merge(own: TableDraft, name: &str, parents: &[Arc<Table>], notices: &mut Vec<Report>) -> Result<TableDraft, Report> {
+pub(super) fn merge(
+    own: TableDraft,
+    name: &str,
+    parents: &[Arc<Table>],
+    notices: &mut Vec<Report>,
+) -> Result<TableDraft, Report> {
     let mut columns: Vec<Column> = Vec::new();
     let mut conflicting: Vec<String> = Vec::new();
     for inherited in parents.iter().flat_map(|parent| parent.visible_columns()) {
         match columns.iter_mut().find(|column| column.name == inherited.name) {
             Some(column) => {
-                notices.push(notice(format!("merging multiple inherited definitions of column \"{}\"", column.name)));
+                notices.push(notice(format!(
+                    "merging multiple inherited definitions of column \"{}\"",
+                    column.name
+                )));
                 refuse_other_type(column, inherited, "inherited column")?;
                 column.inheritance.parents += 1;
                 column.not_null |= inherited.not_null;
@@ -89,8 +122,11 @@ pub(super) fn merge(own: TableDraft, name: &str, parents: &[Arc<Table>], notices
         let inherited = &mut columns[at];
         notices.push(match at == place {
             true => notice(format!("merging column \"{}\" with inherited definition", column.name)),
-            false => notice(format!("moving and merging column \"{}\" with inherited definition", column.name))
-                .with_detail("User-specified column moved to the position of the inherited column."),
+            false => notice(format!(
+                "moving and merging column \"{}\" with inherited definition",
+                column.name
+            ))
+            .with_detail("User-specified column moved to the position of the inherited column."),
         });
         refuse_other_type(inherited, &column, "column")?;
         refuse_other_generation(inherited, &column)?;
@@ -104,9 +140,8 @@ pub(super) fn merge(own: TableDraft, name: &str, parents: &[Arc<Table>], notices
     }
     if let Some(name) = conflicting.first() {
         let message = format!("column \"{name}\" inherits conflicting default values");
-        return Err(
-            Report::new(SqlState::INVALID_COLUMN_DEFINITION, message).with_hint("To resolve the conflict, specify a default explicitly.")
-        );
+        return Err(Report::new(SqlState::INVALID_COLUMN_DEFINITION, message)
+            .with_hint("To resolve the conflict, specify a default explicitly."));
     }
     let checks = merged_checks(own.checks, name, parents, notices)?;
     Ok(TableDraft { columns, checks, ..own })
@@ -128,10 +163,14 @@ fn taken_over(column: &Column, attnum: i16) -> Column {
 fn refuse_other_type(column: &Column, other: &Column, what: &str) -> Result<(), Report> {
     if column.ty != other.ty {
         let message = format!("{what} \"{}\" has a type conflict", column.name);
-        return Err(Report::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!("{} versus {}", column.ty, other.ty)));
+        return Err(Report::new(SqlState::DATATYPE_MISMATCH, message)
+            .with_detail(format!("{} versus {}", column.ty, other.ty)));
     }
     if column.collation != other.collation && other.collation.is_some() {
-        return Err(Report::new(SqlState::COLLATION_MISMATCH, format!("{what} \"{}\" has a collation conflict", column.name)));
+        return Err(Report::new(
+            SqlState::COLLATION_MISMATCH,
+            format!("{what} \"{}\" has a collation conflict", column.name),
+        ));
     }
     Ok(())
 }
@@ -139,27 +178,45 @@ fn refuse_other_type(column: &Column, other: &Column, what: &str) -> Result<(), 
 fn refuse_other_generation(inherited: &Column, own: &Column) -> Result<(), Report> {
     let is_generated = |column: &Column| column.generated == Some(Generated::Stored);
     let name = &own.name;
-    if is_generated(inherited) && !is_generated(own) && (own.default.is_some() || own.generated.is_some()) {
+    if is_generated(inherited)
+        && !is_generated(own)
+        && (own.default.is_some() || own.generated.is_some())
+    {
         let what = if own.generated.is_some() { "identity" } else { "default" };
-        let message = format!("column \"{name}\" inherits from generated column but specifies {what}");
+        let message =
+            format!("column \"{name}\" inherits from generated column but specifies {what}");
         return Err(Report::new(SqlState::INVALID_COLUMN_DEFINITION, message));
     }
     if is_generated(own) {
         let message = format!("child column \"{name}\" specifies generation expression");
-        let hint = "Omit the generation expression in the definition of the child table column to inherit the generation expression from the parent table.";
+        let hint = "Omit the generation expression in the definition of the child table column to \
+                    inherit the generation expression from the parent table.";
         return Err(Report::new(SqlState::INVALID_COLUMN_DEFINITION, message).with_hint(hint));
     }
     Ok(())
 }
 
 /// The parents' constraints, and then the table's own.
-fn merged_checks(own: Vec<CheckDraft>, table: &str, parents: &[Arc<Table>], notices: &mut Vec<Report>) -> Result<Vec<CheckDraft>, Report> {
+fn merged_checks(
+    own: Vec<CheckDraft>,
+    table: &str,
+    parents: &[Arc<Table>],
+    notices: &mut Vec<Report>,
+) -> Result<Vec<CheckDraft>, Report> {
     let mut checks: Vec<CheckDraft> = Vec::new();
-    for inherited in parents.iter().flat_map(|parent| &parent.checks).filter(|check| !check.no_inherit) {
+    for inherited in
+        parents.iter().flat_map(|parent| &parent.checks).filter(|check| !check.no_inherit)
+    {
         match checks.iter_mut().find(|check| check.name.as_ref() == Some(&inherited.name)) {
-            Some(check) if check.expression == inherited.expression => check.inheritance.parents += 1,
+            Some(check) if check.expression == inherited.expression => {
+                check.inheritance.parents += 1
+            }
             Some(_) => {
-                let message = format!("check constraint name \"{}\" appears multiple times but with different expressions", inherited.name);
+                let message = format!(
+                    "check constraint name \"{}\" appears multiple times but with different \
+                     expressions",
+                    inherited.name
+                );
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
             }
             None => checks.push(CheckDraft {
@@ -171,13 +228,18 @@ fn merged_checks(own: Vec<CheckDraft>, table: &str, parents: &[Arc<Table>], noti
         }
     }
     for check in own {
-        let Some(inherited) = checks.iter_mut().find(|inherited| check.name.is_some() && inherited.name == check.name) else {
+        let Some(inherited) = checks
+            .iter_mut()
+            .find(|inherited| check.name.is_some() && inherited.name == check.name)
+        else {
             checks.push(check);
             continue;
         };
         let name = check.name.as_deref().unwrap_or_default();
         if check.no_inherit {
-            let message = format!("constraint \"{name}\" conflicts with inherited constraint on relation \"{table}\"");
+            let message = format!(
+                "constraint \"{name}\" conflicts with inherited constraint on relation \"{table}\""
+            );
             return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
         if inherited.expression != check.expression {
@@ -191,9 +253,19 @@ fn merged_checks(own: Vec<CheckDraft>, table: &str, parents: &[Arc<Table>], noti
 }
 
 /// ALTER TABLE … INHERIT, or NO INHERIT.
-pub(super) async fn alter(session: &mut SessionState, table: Oid, parent_name: &ObjectName, inherits: bool) -> Result<(), Report> {
+pub(super) async fn alter(
+    session: &mut SessionState,
+    table: Oid,
+    parent_name: &ObjectName,
+    inherits: bool,
+) -> Result<(), Report> {
     let table = locked(session, table).await?;
-    let wrong = |what: &str| Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot change inheritance of {what}")));
+    let wrong = |what: &str| {
+        Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot change inheritance of {what}"),
+        ))
+    };
     if table.partition_bound.is_some() {
         return wrong("a partition");
     }
@@ -201,7 +273,8 @@ pub(super) async fn alter(session: &mut SessionState, table: Oid, parent_name: &
         return wrong("partitioned table");
     }
     let around = DdlContext::of(session);
-    let is_temporary = around.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some());
+    let is_temporary =
+        around.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some());
     let parent = if inherits {
         parent(&around, parent_name, is_temporary)?
     } else {
@@ -224,9 +297,14 @@ fn refuse_circle(around: &DdlContext, table: &Table, parent: &Table) -> Result<(
     if table.parents.contains(&parent.oid) {
         return Err(inherited_twice(parent));
     }
-    if table.oid == parent.oid || around.state.descendants(table.oid).iter().any(|heir| heir.oid == parent.oid) {
+    if table.oid == parent.oid
+        || around.state.descendants(table.oid).iter().any(|heir| heir.oid == parent.oid)
+    {
         return Err(Report::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
-            .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, table.name)));
+            .with_detail(format!(
+                "\"{}\" is already a child of \"{}\".",
+                parent.name, table.name
+            )));
     }
     Ok(())
 }
@@ -236,7 +314,11 @@ pub(super) fn inherit(table: &mut Table, parent: &Table) -> Result<(), Report> {
     let mismatch = |message: String| Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
     for inherited in parent.visible_columns() {
         let name = &inherited.name;
-        let Some(column) = table.columns.iter_mut().find(|column| column.name == *name && !column.dropped && !column.hidden) else {
+        let Some(column) = table
+            .columns
+            .iter_mut()
+            .find(|column| column.name == *name && !column.dropped && !column.hidden)
+        else {
             return mismatch(format!("child table is missing column \"{name}\""));
         };
         refuse_different(&table.name, column, inherited)?;
@@ -246,7 +328,9 @@ pub(super) fn inherit(table: &mut Table, parent: &Table) -> Result<(), Report> {
         let is_generated = |column: &Column| column.generated == Some(Generated::Stored);
         if is_generated(inherited) != is_generated(column) {
             let must = if is_generated(inherited) { "must" } else { "must not" };
-            return mismatch(format!("column \"{name}\" in child table {must} be a generated column"));
+            return mismatch(format!(
+                "column \"{name}\" in child table {must} be a generated column"
+            ));
         }
         column.inheritance.parents += 1;
     }
@@ -262,9 +346,17 @@ pub(super) fn inherit(table: &mut Table, parent: &Table) -> Result<(), Report> {
 }
 
 /// 42804 when a column of a child is not as its parent's.
-pub(super) fn refuse_different(child: &str, column: &Column, inherited: &Column) -> Result<(), Report> {
-    let different =
-        |state, what: &str| Err(Report::new(state, format!("child table \"{child}\" has different {what} for column \"{}\"", column.name)));
+pub(super) fn refuse_different(
+    child: &str,
+    column: &Column,
+    inherited: &Column,
+) -> Result<(), Report> {
+    let different = |state, what: &str| {
+        Err(Report::new(
+            state,
+            format!("child table \"{child}\" has different {what} for column \"{}\"", column.name),
+        ))
+    };
     if column.ty != inherited.ty {
         return different(SqlState::DATATYPE_MISMATCH, "type");
     }
@@ -275,14 +367,23 @@ pub(super) fn refuse_different(child: &str, column: &Column, inherited: &Column)
 }
 
 /// As [`refuse_different`], for a constraint.
-pub(super) fn refuse_different_check(child: &str, check: &Check, expression: &str) -> Result<(), Report> {
+pub(super) fn refuse_different_check(
+    child: &str,
+    check: &Check,
+    expression: &str,
+) -> Result<(), Report> {
     let name = &check.name;
     if check.expression != expression {
-        let message = format!("child table \"{child}\" has different definition for check constraint \"{name}\"");
+        let message = format!(
+            "child table \"{child}\" has different definition for check constraint \"{name}\""
+        );
         return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
     }
     if check.no_inherit {
-        let message = format!("constraint \"{name}\" conflicts with non-inherited constraint on child table \"{child}\"");
+        let message = format!(
+            "constraint \"{name}\" conflicts with non-inherited constraint on child table \
+             \"{child}\""
+        );
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
     Ok(())
@@ -291,14 +392,21 @@ pub(super) fn refuse_different_check(child: &str, check: &Check, expression: &st
 /// Makes what the table has from a parent its own.
 pub(super) fn leave(table: &mut Table, parent: &Table) -> Result<(), Report> {
     let Some(at) = table.parents.iter().position(|oid| *oid == parent.oid) else {
-        let message = format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, table.name);
+        let message =
+            format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, table.name);
         return Err(Report::new(SqlState::UNDEFINED_TABLE, message));
     };
     table.parents.remove(at);
-    for column in table.columns.iter_mut().filter(|column| !column.dropped && parent.column_named(&column.name).is_some()) {
+    for column in table
+        .columns
+        .iter_mut()
+        .filter(|column| !column.dropped && parent.column_named(&column.name).is_some())
+    {
         column.inheritance = without_parent(column.inheritance);
     }
-    for check in table.checks.iter_mut().filter(|check| parent.checks.iter().any(|other| other.name == check.name && !other.no_inherit)) {
+    for check in table.checks.iter_mut().filter(|check| {
+        parent.checks.iter().any(|other| other.name == check.name && !other.no_inherit)
+    }) {
         check.inheritance = without_parent(check.inheritance);
     }
     Ok(())

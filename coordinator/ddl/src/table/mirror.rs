@@ -1,12 +1,16 @@
 //! Changes the partitioning of a table while others read and write it.
 //!
-//! 1. A *mirror* gets the new key and indexes. From then on, whoever writes or locks a row does the same there ([`schema::mirror`]).
+//! 1. A *mirror* gets the new key and indexes. From then on, whoever writes or locks a row does the
+//!    same there ([`schema::mirror`]).
 //! 2. When the transactions from before that have ended, all rows are [copied](super::mirror_fill).
-//! 3. Table and mirror exchange their key spaces in one change of the catalog. No lock is needed: each open transaction has all its writes and locks
-//!    in both. Writers go on writing both, so a group that has not heard of the exchange yet has no outdated row.
-//! 4. When all the former groups know of it, the mirror is dropped with the old rows. Older snapshots still read those ([`Origin`]).
+//! 3. Table and mirror exchange their key spaces in one change of the catalog. No lock is needed:
+//!    each open transaction has all its writes and locks in both. Writers go on writing both, so a
+//!    group that has not heard of the exchange yet has no outdated row.
+//! 4. When all the former groups know of it, the mirror is dropped with the old rows. Older
+//!    snapshots still read those ([`Origin`]).
 //!
-//! The mirror is in a temporary schema of its own, so it is dropped whatever ends the statement or its coordinator.
+//! The mirror is in a temporary schema of its own, so it is dropped whatever ends the statement or
+//! its coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +36,8 @@ use crate::change::table_locks::locked_in;
 use crate::table::mirror_fill;
 use crate::table::rewrite::{Hidden, Rewrite, hidden};
 
-/// How long the exchange waits for the transactions that began before the mirror was complete. After it, those that keep a snapshot can read the
-/// table but not write it.
+/// How long the exchange waits for the transactions that began before the mirror was complete.
+/// After it, those that keep a snapshot can read the table but not write it.
 const OLD_SNAPSHOTS_WAIT: Duration = Duration::from_secs(2);
 const OLD_SNAPSHOTS_POLL: Duration = Duration::from_millis(20);
 /// The earlier key spaces of a table that old snapshots can read.
@@ -49,7 +53,10 @@ struct Definition {
 impl Definition {
     fn of(state: &CatalogState, oid: Oid) -> Option<Self> {
         let table = state.table(oid)?;
-        let indexes = state.indexes_of(&table).map(|index| Index { damage: None, ..Index::clone(index) }).collect();
+        let indexes = state
+            .indexes_of(&table)
+            .map(|index| Index { damage: None, ..Index::clone(index) })
+            .collect();
         Some(Self { table: Table::clone(&table), indexes })
     }
 
@@ -78,9 +85,19 @@ impl Definition {
             partition_key: None,
             partition_bound: None,
         };
-        let index =
-            |(at, index): (usize, &Index)| Ok(Index { oid: ids.oid()?, schema, table: oid, name: format!("{name}_{at}"), ..index.clone() });
-        Ok(Self { table, indexes: self.indexes.iter().enumerate().map(index).collect::<Result<_, Report>>()? })
+        let index = |(at, index): (usize, &Index)| {
+            Ok(Index {
+                oid: ids.oid()?,
+                schema,
+                table: oid,
+                name: format!("{name}_{at}"),
+                ..index.clone()
+            })
+        };
+        Ok(Self {
+            table,
+            indexes: self.indexes.iter().enumerate().map(index).collect::<Result<_, Report>>()?,
+        })
     }
 }
 
@@ -92,8 +109,9 @@ struct Exchange {
     mirror: (Oid, Oid),
 }
 
-/// Gives a table, which is locked against other schema changes, the definition that `rewrite` has and the partitions of `layout`. `before` are the
-/// changes of its indexes that this takes. `caller` is the session that waits for it.
+/// Gives a table, which is locked against other schema changes, the definition that `rewrite` has
+/// and the partitions of `layout`. `before` are the changes of its indexes that this takes.
+/// `caller` is the session that waits for it.
 pub(super) async fn repartition(
     session: &mut SessionState,
     before: &[Change],
@@ -101,13 +119,25 @@ pub(super) async fn repartition(
     layout: &PartitionMap,
     caller: i32,
 ) -> Result<(), Report> {
-    let (state, oid, lease) = (session.state(), rewrite.table.oid, SchemaLease::new(&session.coordinator).await?);
-    let scratch = session.coordinator.state().apply(before, state.made_at())?.of_database(state.own_database());
-    let (old, prepared) = Definition::of(&state, oid).zip(scratch.table(oid)).ok_or_else(changed)?;
-    let Hidden { table, indexes, maps } = hidden(session, &scratch, &prepared, &rewrite, Some(layout)).await?;
+    let (state, oid, lease) =
+        (session.state(), rewrite.table.oid, SchemaLease::new(&session.coordinator).await?);
+    let scratch = session
+        .coordinator
+        .state()
+        .apply(before, state.made_at())?
+        .of_database(state.own_database());
+    let (old, prepared) =
+        Definition::of(&state, oid).zip(scratch.table(oid)).ok_or_else(changed)?;
+    let Hidden { table, indexes, maps } =
+        hidden(session, &scratch, &prepared, &rewrite, Some(layout)).await?;
     let mut ids = Ids::take(session, 1 + indexes.len() + old.indexes.len()).await?;
     let schema = lease.schema(ids.oid()?, state.own_database());
-    let named = |(was, new): (Arc<Index>, Index)| Index { oid: was.oid, table: oid, name: was.name.clone(), ..new };
+    let named = |(was, new): (Arc<Index>, Index)| Index {
+        oid: was.oid,
+        table: oid,
+        name: was.name.clone(),
+        ..new
+    };
     let mirroring = Some(Mirroring::To(table.oid));
     let new = Definition {
         table: Table { storage: table.storage, mirroring, ..rewrite.table },
@@ -117,9 +147,18 @@ pub(super) async fn repartition(
 
     let mirror = exchange.new.as_mirror(exchange.mirror, &mut ids)?;
     let mut changes = vec![Change::CreateSchema(schema), Change::CreateTable(mirror.table)];
-    changes.extend(mirror.indexes.into_iter().map(Change::CreateIndex).chain(maps.into_iter().map(Change::PutPartitionMap)));
+    changes.extend(
+        mirror
+            .indexes
+            .into_iter()
+            .map(Change::CreateIndex)
+            .chain(maps.into_iter().map(Change::PutPartitionMap)),
+    );
     changes.push(Change::AlterTable(Table { mirroring, ..exchange.old.table.clone() }));
-    let begin = |state: &CatalogState| Ok([&changes[..], &[Change::PutPartitionMap(raised(state, exchange.old.table.storage)?)]].concat());
+    let begin = |state: &CatalogState| {
+        Ok([&changes[..], &[Change::PutPartitionMap(raised(state, exchange.old.table.storage)?)]]
+            .concat())
+    };
     exchange.propose(session, begin).await?;
     exchange.old.table.mirroring = mirroring;
 
@@ -131,7 +170,12 @@ pub(super) async fn repartition(
 }
 
 impl Exchange {
-    async fn run(&self, session: &mut SessionState, ids: &mut Ids, caller: i32) -> Result<(), Report> {
+    async fn run(
+        &self,
+        session: &mut SessionState,
+        ids: &mut Ids,
+        caller: i32,
+    ) -> Result<(), Report> {
         let (coordinator, old) = (Arc::clone(&session.coordinator), &self.old.table);
         // Its partitions stay where they are meanwhile, as the table's do.
         locked_in(session, self.mirror.0, LockMode::ShareUpdateExclusive).await?;
@@ -143,38 +187,65 @@ impl Exchange {
 
         let former = self.old.as_mirror(self.mirror, ids)?;
         let tables = vec![self.new.table.clone(), Table { colocated_with: None, ..former.table }];
-        let reassign = Change::Reassign { tables, indexes: [&self.new.indexes[..], &former.indexes].concat() };
-        let maps = |state: &CatalogState| self.maps(state, complete_from).map(|maps| maps.map(Change::PutPartitionMap));
-        self.propose(session, |state| Ok([reassign.clone()].into_iter().chain(maps(state)?).collect())).await?;
+        let reassign =
+            Change::Reassign { tables, indexes: [&self.new.indexes[..], &former.indexes].concat() };
+        let maps = |state: &CatalogState| {
+            self.maps(state, complete_from).map(|maps| maps.map(Change::PutPartitionMap))
+        };
+        self.propose(session, |state| {
+            Ok([reassign.clone()].into_iter().chain(maps(state)?).collect())
+        })
+        .await?;
         session.connected.effects.note();
         fail_point::reached("mirror.exchanged");
 
         let (state, coordinator) = (session.state(), &coordinator);
-        let former = owners(&state, self.old.indexes.iter().map(|index| index.storage).chain([old.storage]));
+        let former =
+            owners(&state, self.old.indexes.iter().map(|index| index.storage).chain([old.storage]));
         let version = state.version();
-        let learn = |group| async move { coordinator.leader(group)?.upkeep(UpkeepRequest::Learn { version }).await };
-        for error in join_all(former.into_iter().map(learn)).await.into_iter().filter_map(Result::err) {
+        let learn = |group| async move {
+            coordinator.leader(group)?.upkeep(UpkeepRequest::Learn { version }).await
+        };
+        for error in
+            join_all(former.into_iter().map(learn)).await.into_iter().filter_map(Result::err)
+        {
             tracing::warn!(%error, "a group has not confirmed that it knows of a new partitioning");
         }
         Ok(())
     }
 
     /// The maps of both key spaces after the exchange.
-    fn maps(&self, state: &CatalogState, complete_from: Timestamp) -> Result<[PartitionMap; 2], Report> {
-        let (old, new) = (raised(state, self.old.table.storage)?, raised(state, self.new.table.storage)?);
-        let origin = Origin { complete_from, partitioning: self.old.table.partitioning.clone(), map: with_origins(&old, ORIGINS_MAX - 1) };
+    fn maps(
+        &self,
+        state: &CatalogState,
+        complete_from: Timestamp,
+    ) -> Result<[PartitionMap; 2], Report> {
+        let (old, new) =
+            (raised(state, self.old.table.storage)?, raised(state, self.new.table.storage)?);
+        let origin = Origin {
+            complete_from,
+            partitioning: self.old.table.partitioning.clone(),
+            map: with_origins(&old, ORIGINS_MAX - 1),
+        };
         Ok([old, PartitionMap { origin: Some(Arc::new(origin)), ..new }])
     }
 
-    /// Proposes changes, unless the table is no longer what it was. Renaming it or dropping an index needs no lock, and a lock can be lost.
-    async fn propose(&self, session: &SessionState, changes: impl Fn(&CatalogState) -> Result<Vec<Change>, Report>) -> Result<(), Report> {
+    /// Proposes changes, unless the table is no longer what it was. Renaming it or dropping an
+    /// index needs no lock, and a lock can be lost.
+    async fn propose(
+        &self,
+        session: &SessionState,
+        changes: impl Fn(&CatalogState) -> Result<Vec<Change>, Report>,
+    ) -> Result<(), Report> {
         for _ in 0..ATTEMPTS_MAX {
             let state = session.state();
             if Definition::of(&state, self.old.table.oid).as_ref() != Some(&self.old) {
                 return Err(changed());
             }
             match session.coordinator.propose(state.version(), &changes(&state)?).await {
-                Err(error) if error.retryable => session.coordinator.await_next_version(state.version(), error).await?,
+                Err(error) if error.retryable => {
+                    session.coordinator.await_next_version(state.version(), error).await?
+                }
                 proposed => return proposed.map(drop),
             }
         }
@@ -184,8 +255,17 @@ impl Exchange {
     async fn drop_mirror(&self, session: &SessionState) -> Result<(), Report> {
         for _ in 0..ATTEMPTS_MAX {
             let base = session.state().version();
-            match session.coordinator.propose(base, &[Change::DropTable(self.mirror.0), Change::DropSchema(self.mirror.1)]).await {
-                Err(error) if error.retryable => session.coordinator.await_next_version(base, error).await?,
+            match session
+                .coordinator
+                .propose(
+                    base,
+                    &[Change::DropTable(self.mirror.0), Change::DropSchema(self.mirror.1)],
+                )
+                .await
+            {
+                Err(error) if error.retryable => {
+                    session.coordinator.await_next_version(base, error).await?
+                }
                 proposed => return proposed.map(drop),
             }
         }
@@ -202,14 +282,18 @@ fn raised(state: &CatalogState, relation: RelationId) -> Result<PartitionMap, Re
 
 /// The map with only its last origins.
 fn with_origins(map: &PartitionMap, count: usize) -> PartitionMap {
-    let shortened = |origin: &Arc<Origin>| Arc::new(Origin { map: with_origins(&origin.map, count - 1), ..Origin::clone(origin) });
+    let shortened = |origin: &Arc<Origin>| {
+        Arc::new(Origin { map: with_origins(&origin.map, count - 1), ..Origin::clone(origin) })
+    };
     PartitionMap { origin: map.origin.as_ref().filter(|_| count > 0).map(shortened), ..map.clone() }
 }
 
 async fn await_old_snapshots(session: &SessionState, caller: i32) {
     let own = &session.connected;
     let open = || async {
-        let is_other = |other: &SessionInfo| other.database == own.database && ![own.pid, caller].contains(&other.pid);
+        let is_other = |other: &SessionInfo| {
+            other.database == own.database && ![own.pid, caller].contains(&other.pid)
+        };
         let others = session.coordinator.all_sessions().await.into_iter().filter(is_other);
         others.filter_map(|other| Some((other.pid, other.transaction_micros?))).collect::<Vec<_>>()
     };
@@ -223,5 +307,8 @@ async fn await_old_snapshots(session: &SessionState, caller: i32) {
 }
 
 pub(super) fn changed() -> Report {
-    Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access because the table was altered while it was repartitioned")
+    Report::new(
+        SqlState::SERIALIZATION_FAILURE,
+        "could not serialize access because the table was altered while it was repartitioned",
+    )
 }

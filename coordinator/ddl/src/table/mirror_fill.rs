@@ -1,7 +1,9 @@
-//! Copies the rows of a table to its [mirror](super::mirror), a few at a time, while others write both.
+//! Copies the rows of a table to its [mirror](super::mirror), a few at a time, while others write
+//! both.
 //!
-//! Each row is locked while it is copied, so no change slips between. A batch only tries its locks, and a row that somebody else has is copied by
-//! itself later, so the copy never takes part in a deadlock.
+//! Each row is locked while it is copied, so no change slips between. A batch only tries its locks,
+//! and a row that somebody else has is copied by itself later, so the copy never takes part in a
+//! deadlock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +31,8 @@ const BUSY_PAUSE: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Between looks at whether there are any.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
-/// How often a batch is tried that meets a failover or a move, and the pause before each further attempt.
+/// How often a batch is tried that meets a failover or a move, and the pause before each further
+/// attempt.
 const ATTEMPTS_MAX: u32 = 40;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -43,14 +46,25 @@ pub(super) async fn copy(session: &SessionState, table: &Table) -> Result<(), Re
         }
         let (view, began) = (session.view(), Instant::now());
         let target = view.target_table(table.oid, &session.expression_settings())?;
-        let target = target.filter(|target| target.table.mirroring == table.mirroring).ok_or_else(changed)?;
-        match piece(session, &target, lo, if is_busy { BUSY_BATCH_ROWS } else { BATCH_ROWS }).await {
+        let target = target
+            .filter(|target| target.table.mirroring == table.mirroring)
+            .ok_or_else(changed)?;
+        match piece(session, &target, lo, if is_busy { BUSY_BATCH_ROWS } else { BATCH_ROWS }).await
+        {
             Ok((next, bytes)) => {
                 (from, failures) = (next, 0);
                 let rate = view.state().cluster_settings().rebalance_rate_kb as f64 * 1024.0;
                 if rate > 0.0 && from.is_some() {
-                    let pause = if is_busy { PAUSE_MAX.min(began.elapsed() * BUSY_PAUSE) } else { Duration::ZERO };
-                    tokio::time::sleep_until((began + Duration::from_secs_f64(bytes as f64 / rate)).max(Instant::now() + pause)).await;
+                    let pause = if is_busy {
+                        PAUSE_MAX.min(began.elapsed() * BUSY_PAUSE)
+                    } else {
+                        Duration::ZERO
+                    };
+                    tokio::time::sleep_until(
+                        (began + Duration::from_secs_f64(bytes as f64 / rate))
+                            .max(Instant::now() + pause),
+                    )
+                    .await;
                 }
             }
             Err(error) if is_transient(&error) && failures < ATTEMPTS_MAX => {
@@ -65,30 +79,58 @@ pub(super) async fn copy(session: &SessionState, table: &Table) -> Result<(), Re
 
 /// Whether another session has run a statement since the last look.
 async fn has_clients(session: &SessionState) -> bool {
-    let since = session.coordinator.clock.unix_micros() - 2 * i64::try_from(LOOK_PAUSE.as_micros()).unwrap_or(0);
-    session.coordinator.all_sessions().await.iter().any(|other| other.query_micros.is_some_and(|began| began >= since))
+    let since = session.coordinator.clock.unix_micros()
+        - 2 * i64::try_from(LOOK_PAUSE.as_micros()).unwrap_or(0);
+    session
+        .coordinator
+        .all_sessions()
+        .await
+        .iter()
+        .any(|other| other.query_micros.is_some_and(|began| began >= since))
 }
 
 /// A batch can be copied twice.
 fn is_transient(error: &Report) -> bool {
-    let passing = [SqlState::SERIALIZATION_FAILURE, SqlState::STATEMENT_COMPLETION_UNKNOWN, SqlState::CONNECTION_FAILURE];
+    let passing = [
+        SqlState::SERIALIZATION_FAILURE,
+        SqlState::STATEMENT_COMPLETION_UNKNOWN,
+        SqlState::CONNECTION_FAILURE,
+    ];
     error.retryable || passing.contains(&error.sqlstate)
 }
 
 /// Copies the next rows from `lo` on; answers where to go on, and their bytes.
-async fn piece(session: &SessionState, target: &TargetTable, lo: &Bytes, limit: u32) -> Result<(Option<Bytes>, usize), Report> {
+async fn piece(
+    session: &SessionState,
+    target: &TargetTable,
+    lo: &Bytes,
+    limit: u32,
+) -> Result<(Option<Bytes>, usize), Report> {
     let place = target.bounds.route(lo);
     let (partition, hi) = (&target.map.partitions[place], target.bounds.range(place).hi);
     let mut reading = session.reading(target.version, ReadAt::Newest);
     // It reads for the batches, and not for the transaction that holds the table's lock.
     reading.own = None;
     let (context, relation) = (reading.at_group(partition.group), target.table.storage);
-    let request =
-        RangeRequest { context, relation, partition: partition_ref(partition), lo: lo.clone(), hi: hi.clone(), reverse: false, limit };
+    let request = RangeRequest {
+        context,
+        relation,
+        partition: partition_ref(partition),
+        lo: lo.clone(),
+        hi: hi.clone(),
+        reverse: false,
+        limit,
+    };
     let found = session.coordinator.leader(partition.group)?.range(request).await?;
-    let next = found.rows.last().filter(|_| found.more).map(|(last, _)| Bytes::from([last, &[0][..]].concat())).or(hi);
+    let next = found
+        .rows
+        .last()
+        .filter(|_| found.more)
+        .map(|(last, _)| Bytes::from([last, &[0][..]].concat()))
+        .or(hi);
     let bytes = found.rows.iter().map(|(key, row)| key.len() + row.row.len()).sum();
-    let (keys, wait): (Vec<Bytes>, _) = (found.rows.into_iter().map(|(key, _)| key).collect(), session.lock_wait());
+    let (keys, wait): (Vec<Bytes>, _) =
+        (found.rows.into_iter().map(|(key, _)| key).collect(), session.lock_wait());
     for key in batch(session, target, keys, wait.with_limit(WaitLimit::Skip)).await? {
         batch(session, target, vec![key], wait).await?;
     }
@@ -96,13 +138,30 @@ async fn piece(session: &SessionState, target: &TargetTable, lo: &Bytes, limit: 
 }
 
 /// Copies rows in one transaction; answers those that were skipped.
-async fn batch(session: &SessionState, target: &TargetTable, keys: Vec<Bytes>, wait: LockWait) -> Result<Vec<Bytes>, Report> {
-    let (mirror, coordinator) = (target.mirror.as_ref().ok_or_else(changed)?, Arc::clone(&session.coordinator));
-    let (mut transaction, mut writes, mut skipped) = (Transaction::begin(&coordinator).await?, WriteSet::default(), Vec::new());
-    let rows = try_lock_keys(&mut transaction, target.version, target.destination(), &keys, LockMode::ForShare, wait).await?;
+async fn batch(
+    session: &SessionState,
+    target: &TargetTable,
+    keys: Vec<Bytes>,
+    wait: LockWait,
+) -> Result<Vec<Bytes>, Report> {
+    let (mirror, coordinator) =
+        (target.mirror.as_ref().ok_or_else(changed)?, Arc::clone(&session.coordinator));
+    let (mut transaction, mut writes, mut skipped) =
+        (Transaction::begin(&coordinator).await?, WriteSet::default(), Vec::new());
+    let rows = try_lock_keys(
+        &mut transaction,
+        target.version,
+        target.destination(),
+        &keys,
+        LockMode::ForShare,
+        wait,
+    )
+    .await?;
     for (key, row) in keys.into_iter().zip(rows) {
         match row {
-            LockedRow::Found(found) => mirror.put(&mut writes, &target.decode(&found.row)?, found.row)?,
+            LockedRow::Found(found) => {
+                mirror.put(&mut writes, &target.decode(&found.row)?, found.row)?
+            }
             LockedRow::Skipped => skipped.push(key),
             LockedRow::Missing => {}
         }

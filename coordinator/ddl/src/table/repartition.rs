@@ -1,13 +1,15 @@
-//! Another partitioning for a table that exists: PARTITION BY, and SET of `partitions`, `colocate_with` or a policy.
+//! Another partitioning for a table that exists: PARTITION BY, and SET of `partitions`,
+//! `colocate_with` or a policy.
 //!
-//! A policy is only noted. All else makes the rows again: through a [mirror](super::mirror) while others go on, or inside a transaction block by a
-//! [rewrite](super::rewrite), for which writers wait. Unique keys that the new partitions cannot check by themselves get global indexes.
+//! A policy is only noted. All else makes the rows again: through a [mirror](super::mirror) while
+//! others go on, or inside a transaction block by a [rewrite](super::rewrite), for which writers
+//! wait. Unique keys that the new partitions cannot check by themselves get global indexes.
 
 use std::sync::Arc;
 
 use catalog::objects::{
-    Enforcement, Index, IndexColumn, IndexScope, IndexState, Maintenance, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning,
-    Table,
+    Enforcement, Index, IndexColumn, IndexScope, IndexState, Maintenance, PartitionMap,
+    PartitionMethod, PartitionPolicy, Partitioning, Table,
 };
 use catalog::placement;
 use catalog::state::changes::Change;
@@ -18,7 +20,8 @@ use executor::session::SessionState;
 use partition::hash::buckets_for;
 use schema::names::folded;
 use schema::storage_parameters::{
-    COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, POLICY, Parameter, SCOPE, SWITCHES, colocation, value,
+    COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, POLICY, Parameter, SCOPE,
+    SWITCHES, colocation, value,
 };
 use sqlparser::ast::{Expr, Ident};
 use syntax::statement::partition_clause::{Method, PartitionClause};
@@ -29,7 +32,9 @@ use crate::definition::partition_policy::{self, can_be_set};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::{option_value, partition_options};
 use crate::definition::switches;
-use crate::definition::table_builder::{IndexDraft, PartitionOptions, TableBuilder, key_schema, sorted};
+use crate::definition::table_builder::{
+    IndexDraft, PartitionOptions, TableBuilder, key_schema, sorted,
+};
 use crate::lookup::context::DdlContext;
 use crate::table::mirror;
 use crate::table::rewrite::{Rewrite, rewrite_into};
@@ -39,56 +44,91 @@ pub(crate) type Options = [(Ident, Option<Expr>)];
 
 /// Those that are set.
 pub(crate) fn parameters(options: &Options) -> Vec<Parameter> {
-    options.iter().filter_map(|(name, value)| Some((folded(name), option_value(value.as_ref()?)))).collect()
+    options
+        .iter()
+        .filter_map(|(name, value)| Some((folded(name), option_value(value.as_ref()?))))
+        .collect()
 }
 
-/// The parameters of a relation with those of its policy set or reset, and the policy that they give. A new policy takes the old one's parameter away.
-fn with_policy(before: &[Parameter], options: &Options) -> Result<(Vec<Parameter>, Option<PartitionPolicy>), Report> {
+/// The parameters of a relation with those of its policy set or reset, and the policy that they
+/// give. A new policy takes the old one's parameter away.
+fn with_policy(
+    before: &[Parameter],
+    options: &Options,
+) -> Result<(Vec<Parameter>, Option<PartitionPolicy>), Report> {
     let mut set = parameters(options);
     set.retain(|(name, _)| OF_POLICIES.contains(&name.as_str()));
     let is_other = value(&set, POLICY).is_some_and(|policy| Some(policy) != value(before, POLICY));
-    let goes =
-        |name: &String| OF_POLICIES.contains(&name.as_str()) && (is_other || options.iter().any(|(given, _)| folded(given) == *name));
-    let after: Vec<Parameter> = before.iter().filter(|(name, _)| !goes(name)).cloned().chain(set).collect();
+    let goes = |name: &String| {
+        OF_POLICIES.contains(&name.as_str())
+            && (is_other || options.iter().any(|(given, _)| folded(given) == *name))
+    };
+    let after: Vec<Parameter> =
+        before.iter().filter(|(name, _)| !goes(name)).cloned().chain(set).collect();
     partition_policy::given(&after).map(|policy| (after, policy))
 }
 
 /// Whether setting these options moves rows.
 pub(crate) fn moves_rows(options: &Options) -> bool {
-    parameters(options).iter().any(|(name, _)| can_be_set(name) && !OF_POLICIES.contains(&name.as_str()))
+    parameters(options)
+        .iter()
+        .any(|(name, _)| can_be_set(name) && !OF_POLICIES.contains(&name.as_str()))
 }
 
 /// Sets or resets the switches among some options.
 fn set_switches(table: &mut Table, options: &Options) {
     let is_switch = |name: &String| SWITCHES.contains(&name.as_str());
-    table.options.retain(|(name, _)| !(is_switch(name) && options.iter().any(|(given, _)| folded(given) == *name)));
+    table.options.retain(|(name, _)| {
+        !(is_switch(name) && options.iter().any(|(given, _)| folded(given) == *name))
+    });
     table.options.extend(parameters(options).into_iter().filter(|(name, _)| is_switch(name)));
 }
 
-/// Carries out the switches, and those of the options that [`can_be_set`] names. The table is locked.
-pub(crate) async fn set(session: &mut SessionState, table: &Table, options: &Options) -> Result<(), Report> {
+/// Carries out the switches, and those of the options that [`can_be_set`] names. The table is
+/// locked.
+pub(crate) async fn set(
+    session: &mut SessionState,
+    table: &Table,
+    options: &Options,
+) -> Result<(), Report> {
     if moves_rows(options) {
         return repartition(session, table, None, options).await;
     }
-    if !options.iter().map(|(name, _)| folded(name)).any(|name| OF_POLICIES.contains(&name.as_str()) || SWITCHES.contains(&name.as_str())) {
+    if !options
+        .iter()
+        .map(|(name, _)| folded(name))
+        .any(|name| OF_POLICIES.contains(&name.as_str()) || SWITCHES.contains(&name.as_str()))
+    {
         return Ok(());
     }
     refuse_declarative(table)?;
     redefine(session, table.oid, |table, around| {
         let (with_policy, policy) = with_policy(&table.options, options)?;
-        (table.options, table.partitioning.policy) = (with_policy, policy.unwrap_or(table.partitioning.policy));
+        (table.options, table.partitioning.policy) =
+            (with_policy, policy.unwrap_or(table.partitioning.policy));
         set_switches(table, options);
-        switches::settle(&around.state, table, around.state.partition_map(table.storage).map_or(1, |map| map.partitions.len()))?;
+        switches::settle(
+            &around.state,
+            table,
+            around.state.partition_map(table.storage).map_or(1, |map| map.partitions.len()),
+        )?;
         Ok(Vec::new())
     })
     .await
 }
 
 /// The same for the policy of a global index.
-pub(crate) async fn set_of_index(session: &SessionState, index: &Index, options: &Options) -> Result<(), Report> {
+pub(crate) async fn set_of_index(
+    session: &SessionState,
+    index: &Index,
+    options: &Options,
+) -> Result<(), Report> {
     let mut index = index.clone();
     let IndexScope::Global { partitioning, .. } = &mut index.scope else {
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a local index has the partitions of its table"));
+        return Err(Report::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "a local index has the partitions of its table",
+        ));
     };
     let (options, policy) = with_policy(&index.options, options)?;
     (index.options, partitioning.policy) = (options, policy.unwrap_or(partitioning.policy));
@@ -106,26 +146,51 @@ pub(crate) async fn partition_by(
 }
 
 fn refuse_declarative(table: &Table) -> Result<(), Report> {
-    let refused = || Report::unsupported("changing the partitioning of a table that has tables as its partitions");
+    let refused = || {
+        Report::unsupported(
+            "changing the partitioning of a table that has tables as its partitions",
+        )
+    };
     if table.is_divided() { Err(refused().with_hint("Change its partitions.")) } else { Ok(()) }
 }
 
 /// Without a clause the table keeps its partition columns, or takes those that a partner needs.
-async fn repartition(session: &mut SessionState, old: &Table, clause: Option<&PartitionClause>, options: &Options) -> Result<(), Report> {
+async fn repartition(
+    session: &mut SessionState,
+    old: &Table,
+    clause: Option<&PartitionClause>,
+    options: &Options,
+) -> Result<(), Report> {
     refuse_declarative(old)?;
     let mut given = parameters(options);
-    given.retain(|(name, _)| !SWITCHES.contains(&name.as_str()) && (clause.is_some() || can_be_set(name)));
+    given.retain(|(name, _)| {
+        !SWITCHES.contains(&name.as_str()) && (clause.is_some() || can_be_set(name))
+    });
     let around = DdlContext::of(session);
-    let hashed = PartitionClause { method: Method::Hash, columns: vec![String::new()], splits: Vec::new(), expressions: Vec::new() };
-    let wish = partition_options(&given, clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())), &around)?;
+    let hashed = PartitionClause {
+        method: Method::Hash,
+        columns: vec![String::new()],
+        splits: Vec::new(),
+        expressions: Vec::new(),
+    };
+    let wish = partition_options(
+        &given,
+        clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())),
+        &around,
+    )?;
     let (partitioning, template) = layout(session, &around, old, (clause, &wish)).await?;
     let mut table = Table { partitioning, partition_key: None, ..old.clone() };
     table.options.retain(|(name, _)| !OF_TABLES.contains(&name.as_str()));
     table.options.extend(given.iter().filter(|(name, _)| name != COLOCATE_WITH).cloned());
     // A link to a table that leads back here would be a cycle.
-    let partner = wish.colocate_with.as_ref().map(|partner| colocation::root(&around.state, partner));
-    table.colocated_with = partner.filter(|root| *root != old.oid).or(old.colocated_with.filter(|_| partner.is_some()));
-    if let Some(group) = wish.colocate_with.as_ref().and_then(|partner| value(&partner.options, COLOCATION_GROUP)) {
+    let partner =
+        wish.colocate_with.as_ref().map(|partner| colocation::root(&around.state, partner));
+    table.colocated_with = partner
+        .filter(|root| *root != old.oid)
+        .or(old.colocated_with.filter(|_| partner.is_some()));
+    if let Some(group) =
+        wish.colocate_with.as_ref().and_then(|partner| value(&partner.options, COLOCATION_GROUP))
+    {
         table.options.push((COLOCATION_GROUP.to_owned(), group.to_owned()));
     }
     set_switches(&mut table, options);
@@ -133,7 +198,8 @@ async fn repartition(session: &mut SessionState, old: &Table, clause: Option<&Pa
     carry_out(session, old, table, &template, session.connected.pid).await
 }
 
-/// Gives a locked table a new definition with another key, and the partitions of `template`. `caller` is the session that waits for it.
+/// Gives a locked table a new definition with another key, and the partitions of `template`.
+/// `caller` is the session that waits for it.
 pub(super) async fn carry_out(
     session: &mut SessionState,
     old: &Table,
@@ -141,23 +207,42 @@ pub(super) async fn carry_out(
     template: &PartitionMap,
     caller: i32,
 ) -> Result<(), Report> {
-    let changes = global_indexes(session, &DdlContext::of(session), old, &mut table, template.partitions.len()).await?;
+    let changes = global_indexes(
+        session,
+        &DdlContext::of(session),
+        old,
+        &mut table,
+        template.partitions.len(),
+    )
+    .await?;
     let dropped = Vec::from_iter(spare_index(&mut table));
-    let rewrite = Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more: Vec::new(), source: None };
+    let rewrite = Rewrite {
+        table,
+        values: Vec::new(),
+        fresh: Vec::new(),
+        dropped,
+        more: Vec::new(),
+        source: None,
+    };
     if session.schema_changes.is_none() {
         return Box::pin(mirror::repartition(session, &changes, rewrite, template, caller)).await;
     }
     if !changes.is_empty() {
         propose_now(session, &changes).await?;
     }
-    let plan = |_: &Arc<_>, now: &Table| Ok(Rewrite { table: Table { indexes: now.indexes.clone(), ..rewrite.table }, ..rewrite });
+    let plan = |_: &Arc<_>, now: &Table| {
+        Ok(Rewrite { table: Table { indexes: now.indexes.clone(), ..rewrite.table }, ..rewrite })
+    };
     rewrite_into(session, old.oid, Some(template), plan).await.map(drop)
 }
 
-/// Lets the table's own key enforce a constraint again that an earlier change has given an index; returns that index.
+/// Lets the table's own key enforce a constraint again that an earlier change has given an index;
+/// returns that index.
 fn spare_index(table: &mut Table) -> Option<Oid> {
     let key_columns = sorted(&table.partitioning.key_columns);
-    let key = table.uniques.iter_mut().find(|key| key.enforced_by == Enforcement::Index(key.oid) && sorted(&key.columns) == key_columns)?;
+    let key = table.uniques.iter_mut().find(|key| {
+        key.enforced_by == Enforcement::Index(key.oid) && sorted(&key.columns) == key_columns
+    })?;
     key.enforced_by = Enforcement::TableKey;
     Some(key.oid)
 }
@@ -170,53 +255,115 @@ async fn layout(
     (clause, wish): (Option<&PartitionClause>, &PartitionOptions<'_>),
 ) -> Result<(Partitioning, PartitionMap), Report> {
     let theirs = wish.colocate_with.as_ref().map(|partner| &partner.partitioning);
-    let by_key = old.uniques.iter().find(|unique| unique.enforced_by == Enforcement::TableKey).or(old.primary_key());
-    let row_id = old.partitioning.key_columns.iter().filter(|attnum| old.column(**attnum).is_some_and(|column| column.hidden));
+    let by_key = old
+        .uniques
+        .iter()
+        .find(|unique| unique.enforced_by == Enforcement::TableKey)
+        .or(old.primary_key());
+    let row_id = old
+        .partitioning
+        .key_columns
+        .iter()
+        .filter(|attnum| old.column(**attnum).is_some_and(|column| column.hidden));
     // What tells rows apart.
-    let identity: Vec<i16> =
-        row_id.copied().next().map_or_else(|| by_key.map_or(&old.partitioning.key_columns, |key| &key.columns).clone(), |id| vec![id]);
+    let identity: Vec<i16> = row_id.copied().next().map_or_else(
+        || by_key.map_or(&old.partitioning.key_columns, |key| &key.columns).clone(),
+        |id| vec![id],
+    );
     let columns = match (clause, theirs) {
         (Some(clause), _) => partition_columns(&old.columns, &clause.columns)?,
-        (None, Some(theirs)) => old.partitioning.key_columns.iter().copied().take(theirs.columns.len()).collect(),
+        (None, Some(theirs)) => {
+            old.partitioning.key_columns.iter().copied().take(theirs.columns.len()).collect()
+        }
         (None, None) => old.partitioning.columns.clone(),
     };
-    if let Some(twice) = columns.iter().enumerate().find(|(at, attnum)| columns[..*at].contains(attnum)).and_then(|(_, a)| old.column(*a)) {
-        return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{}\" appears more than once in partition key", twice.name)));
+    if let Some(twice) = columns
+        .iter()
+        .enumerate()
+        .find(|(at, attnum)| columns[..*at].contains(attnum))
+        .and_then(|(_, a)| old.column(*a))
+    {
+        return Err(Report::new(
+            SqlState::DUPLICATE_COLUMN,
+            format!("column \"{}\" appears more than once in partition key", twice.name),
+        ));
     }
-    let key_columns: Vec<i16> = columns.iter().chain(identity.iter().filter(|attnum| !columns.contains(attnum))).copied().collect();
-    let is_range =
-        clause.map_or(theirs.is_some_and(|theirs| theirs.method == PartitionMethod::Range), |clause| clause.method == Method::Range);
+    let key_columns: Vec<i16> = columns
+        .iter()
+        .chain(identity.iter().filter(|attnum| !columns.contains(attnum)))
+        .copied()
+        .collect();
+    let is_range = clause
+        .map_or(theirs.is_some_and(|theirs| theirs.method == PartitionMethod::Range), |clause| {
+            clause.method == Method::Range
+        });
     let count = wish.partitions.unwrap_or(1);
-    let buckets = theirs.map(|theirs| theirs.key.hash_buckets).or(wish.buckets).unwrap_or(buckets_for(count));
-    let key = key_schema(&old.columns, &key_columns, if is_range { 0 } else { columns.len() }, buckets)?;
+    let buckets =
+        theirs.map(|theirs| theirs.key.hash_buckets).or(wish.buckets).unwrap_or(buckets_for(count));
+    let key =
+        key_schema(&old.columns, &key_columns, if is_range { 0 } else { columns.len() }, buckets)?;
     let method = if is_range { PartitionMethod::Range } else { PartitionMethod::Hash };
-    let policy = wish.policy.or(theirs.map(|theirs| theirs.policy)).unwrap_or(PartitionPolicy::Fixed);
+    let policy =
+        wish.policy.or(theirs.map(|theirs| theirs.policy)).unwrap_or(PartitionPolicy::Fixed);
     let partitioning = Partitioning { method, policy, columns, key_columns, key };
     if let Some(partner) = &wish.colocate_with {
         return colocated(around, old, partner, &partitioning).map(|map| (partitioning, map));
     }
-    let names: Vec<String> = partitioning.key_columns.iter().filter_map(|attnum| Some(old.column(*attnum)?.name.clone())).collect();
+    let names: Vec<String> = partitioning
+        .key_columns
+        .iter()
+        .filter_map(|attnum| Some(old.column(*attnum)?.name.clone()))
+        .collect();
     let splits = clause.map_or(&[][..], |clause| &clause.splits);
     if splits.iter().any(|values| values.len() > partitioning.columns.len()) {
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a split has more values than there are partition columns"));
+        return Err(Report::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "a split has more values than there are partition columns",
+        ));
     }
-    let lowers = if is_range { range_lowers(&partitioning.key, &names, splits, &around.settings)? } else { hash_lowers(count) };
+    let lowers = if is_range {
+        range_lowers(&partitioning.key, &names, splits, &around.settings)?
+    } else {
+        hash_lowers(count)
+    };
     let first = Ids::take(session, lowers.len()).await?.run(lowers.len())?;
     Ok((partitioning, placement::place(&around.state, old.storage, &lowers, first)?))
 }
 
-fn colocated(around: &DdlContext, table: &Table, partner: &Table, own: &Partitioning) -> Result<PartitionMap, Report> {
-    let types = |cut: &Partitioning| cut.key.columns.iter().take(cut.columns.len()).map(|c| c.ty.without_typmod()).collect::<Vec<_>>();
-    let is_alike = own.method == partner.partitioning.method && types(own) == types(&partner.partitioning) && partner.oid != table.oid;
-    let map = around.state.partition_map(partner.storage).filter(|_| is_alike).ok_or_else(|| {
-        Report::new(SqlState::INVALID_TABLE_DEFINITION, format!("cannot colocate \"{}\" with \"{}\"", table.name, partner.name))
-            .with_detail("Colocated tables are partitioned by the same method and by columns of the same types.")
+fn colocated(
+    around: &DdlContext,
+    table: &Table,
+    partner: &Table,
+    own: &Partitioning,
+) -> Result<PartitionMap, Report> {
+    let types = |cut: &Partitioning| {
+        cut.key
+            .columns
+            .iter()
+            .take(cut.columns.len())
+            .map(|c| c.ty.without_typmod())
+            .collect::<Vec<_>>()
+    };
+    let is_alike = own.method == partner.partitioning.method
+        && types(own) == types(&partner.partitioning)
+        && partner.oid != table.oid;
+    let map =
+        around.state.partition_map(partner.storage).filter(|_| is_alike).ok_or_else(|| {
+            Report::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                format!("cannot colocate \"{}\" with \"{}\"", table.name, partner.name),
+            )
+            .with_detail(
+                "Colocated tables are partitioned by the same method and by columns of the same \
+                 types.",
+            )
             .with_hint("Name the columns with PARTITION BY.")
-    })?;
+        })?;
     Ok(PartitionMap::clone(&map))
 }
 
-/// The changes that give the old table an empty global index for each unique key that `new` cannot check in one partition, which are noted in `new`.
+/// The changes that give the old table an empty global index for each unique key that `new` cannot
+/// check in one partition, which are noted in `new`.
 async fn global_indexes(
     session: &SessionState,
     around: &DdlContext,
@@ -224,9 +371,14 @@ async fn global_indexes(
     new: &mut Table,
     partitions: usize,
 ) -> Result<Vec<Change>, Report> {
-    let is_of_key = |oid: Oid| old.keys().any(|unique| unique.enforced_by == Enforcement::Index(oid));
+    let is_of_key =
+        |oid: Oid| old.keys().any(|unique| unique.enforced_by == Enforcement::Index(oid));
     let must_be_global = |index: &&Arc<Index>| {
-        let shape = IndexShape { columns: &index.columns, unique: index.unique || is_of_key(index.oid), has_entries: index.has_entries() };
+        let shape = IndexShape {
+            columns: &index.columns,
+            unique: index.unique || is_of_key(index.oid),
+            has_entries: index.has_entries(),
+        };
         index.scope == IndexScope::Local && !shape.can_be_local(new)
     };
     let rescoped: Vec<&Arc<Index>> = around.state.indexes_of(old).filter(must_be_global).collect();
@@ -250,14 +402,28 @@ async fn global_indexes(
     };
     let mut changes = Vec::new();
     for index in rescoped {
-        let (Index { storage, scope, state, .. }, map) = builder.index(old, draft(&index.name, index.columns.clone()))?;
+        let (Index { storage, scope, state, .. }, map) =
+            builder.index(old, draft(&index.name, index.columns.clone()))?;
         let options = index.options.iter().filter(|(name, _)| name != SCOPE).cloned().collect();
-        changes.push(Change::AlterIndex(Index { storage, scope, state, options, ..Index::clone(index) }));
+        changes.push(Change::AlterIndex(Index {
+            storage,
+            scope,
+            state,
+            options,
+            ..Index::clone(index)
+        }));
         changes.extend(map.map(Change::PutPartitionMap));
     }
     let key_columns = sorted(&new.partitioning.key_columns);
-    if let Some(key) = new.uniques.iter_mut().find(|key| key.enforced_by == Enforcement::TableKey && sorted(&key.columns) != key_columns) {
-        let (index, map) = builder.index(old, draft(&key.name, key.columns.iter().copied().map(IndexColumn::plain).collect()))?;
+    if let Some(key) = new
+        .uniques
+        .iter_mut()
+        .find(|key| key.enforced_by == Enforcement::TableKey && sorted(&key.columns) != key_columns)
+    {
+        let (index, map) = builder.index(
+            old,
+            draft(&key.name, key.columns.iter().copied().map(IndexColumn::plain).collect()),
+        )?;
         // Foreign keys name it by the oid that its index has had in pg_class.
         key.enforced_by = Enforcement::Index(key.oid);
         changes.push(Change::CreateIndex(Index { oid: key.oid, ..index }));

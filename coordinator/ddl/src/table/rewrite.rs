@@ -1,13 +1,18 @@
-//! Table rewrites, for changes that affect the stored rows: a new column type, a new column whose value differs by row, a dropped primary key.
+//! Table rewrites, for changes that affect the stored rows: a new column type, a new column whose
+//! value differs by row, a dropped primary key.
 //!
-//! The table is locked until the end of the transaction. A transient table gets the new definition and is filled by INSERT … SELECT, so casts,
-//! defaults, generated columns, checks and unique indexes behave as usual. The two then exchange their key spaces, and the transient table is
-//! dropped with the old rows. All of this stays among the transaction's pending catalog changes, so others see the old rows until it commits.
+//! The table is locked until the end of the transaction. A transient table gets the new definition
+//! and is filled by INSERT … SELECT, so casts, defaults, generated columns, checks and unique
+//! indexes behave as usual. The two then exchange their key spaces, and the transient table is
+//! dropped with the old rows. All of this stays among the transaction's pending catalog changes, so
+//! others see the old rows until it commits.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::{Column, Enforcement, Index, IndexScope, IndexState, Partition, PartitionMap, Table};
+use catalog::objects::{
+    Column, Enforcement, Index, IndexScope, IndexState, Partition, PartitionMap, Table,
+};
 use catalog::placement;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -53,7 +58,8 @@ pub(super) struct Hidden {
     pub(super) maps: Vec<PartitionMap>,
 }
 
-/// Gives a table another definition and its rows another form, or other rows; answers how many there are.
+/// Gives a table another definition and its rows another form, or other rows; answers how many
+/// there are.
 pub(crate) async fn rewrite(
     session: &mut SessionState,
     oid: Oid,
@@ -73,11 +79,14 @@ pub(crate) async fn rewrite_into(
     let state = session.state();
     let rewrite = plan(&state, &old)?;
     let hidden = hidden(session, &state, &old, &rewrite, layout).await?;
-    let mut changes = vec![Change::CreateTable(Table { indexes: Vec::new(), ..hidden.table.clone() })];
+    let mut changes =
+        vec![Change::CreateTable(Table { indexes: Vec::new(), ..hidden.table.clone() })];
     changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));
     changes.extend(hidden.maps.iter().cloned().map(Change::PutPartitionMap));
     propose_now(session, &changes).await?;
-    let count = fill(session, &old, &hidden.table, &rewrite).await.map_err(|error| named_as(error, &hidden, &old.name))?;
+    let count = fill(session, &old, &hidden.table, &rewrite)
+        .await
+        .map_err(|error| named_as(error, &hidden, &old.name))?;
     propose_now(session, &exchange(&old, &hidden, rewrite)).await?;
     Ok(count)
 }
@@ -92,15 +101,22 @@ pub(super) async fn hidden(
 ) -> Result<Hidden, Report> {
     let no_map = || Report::internal("a table has no partition map");
     let map = state.partition_map(old.storage).ok_or_else(no_map)?;
-    let map = layout.cloned().unwrap_or_else(|| recut(&map, &old.partitioning.key, &rewrite.table.partitioning.key));
-    let kept: Vec<Arc<Index>> = state.indexes_of(old).filter(|i| !rewrite.dropped.contains(&i.oid)).cloned().collect();
-    let parts: usize = kept.iter().map(|i| 2 + state.partition_map(i.storage).map_or(0, |m| m.partitions.len())).sum();
+    let map = layout
+        .cloned()
+        .unwrap_or_else(|| recut(&map, &old.partitioning.key, &rewrite.table.partitioning.key));
+    let kept: Vec<Arc<Index>> =
+        state.indexes_of(old).filter(|i| !rewrite.dropped.contains(&i.oid)).cloned().collect();
+    let parts: usize = kept
+        .iter()
+        .map(|i| 2 + state.partition_map(i.storage).map_or(0, |m| m.partitions.len()))
+        .sum();
     let mut ids = Ids::take(session, 2 + map.partitions.len() + parts).await?;
     let oid = ids.oid()?;
     let storage = ids.relation()?;
     let mut maps = vec![placement::colocate(&map, storage, ids.run(map.partitions.len())?)];
     let name = format!("\u{1}rewrite of {}", old.oid);
-    // The rows reference what they have referenced before, may go on violating what was not validated, and no trigger fires for them.
+    // The rows reference what they have referenced before, may go on violating what was not
+    // validated, and no trigger fires for them.
     let mut table = Table {
         oid,
         storage,
@@ -117,14 +133,20 @@ pub(super) async fn hidden(
     };
     let mut indexes = Vec::with_capacity(kept.len());
     for (at, index) in kept.into_iter().enumerate() {
-        let mut new = retyped(&bound_again(&index, &table.columns, &session.expression_settings())?, &table.columns)?;
+        let mut new = retyped(
+            &bound_again(&index, &table.columns, &session.expression_settings())?,
+            &table.columns,
+        )?;
         new.oid = ids.oid()?;
         new.storage = ids.relation()?;
         new.table = oid;
         new.name = format!("{name} {at}");
         new.state = IndexState::Ready;
-        if let (Some(map), IndexScope::Global { partitioning: before, .. }, IndexScope::Global { partitioning: after, .. }) =
-            (state.partition_map(index.storage), &index.scope, &new.scope)
+        if let (
+            Some(map),
+            IndexScope::Global { partitioning: before, .. },
+            IndexScope::Global { partitioning: after, .. },
+        ) = (state.partition_map(index.storage), &index.scope, &new.scope)
         {
             let map = recut(&map, &before.key, &after.key);
             maps.push(placement::colocate(&map, new.storage, ids.run(map.partitions.len())?));
@@ -139,25 +161,35 @@ pub(super) async fn hidden(
     Ok(Hidden { table, indexes, maps })
 }
 
-/// A map for keys of other types. A bound keeps its values where the new types have them, and goes where they have not. Nor can a bound inside a hash
-/// bucket stay, since its values hash differently.
+/// A map for keys of other types. A bound keeps its values where the new types have them, and goes
+/// where they have not. Nor can a bound inside a hash bucket stay, since its values hash
+/// differently.
 fn recut(map: &PartitionMap, old: &KeySchema, new: &KeySchema) -> PartitionMap {
     let format = FormatSettings::default();
     let converted = |lower: &Bytes| {
         let (values, _) = old.decode(lower);
-        if values.is_empty() || (old.hash_columns == new.hash_columns && old.columns.get(..values.len()) == new.columns.get(..values.len()))
+        if values.is_empty()
+            || (old.hash_columns == new.hash_columns
+                && old.columns.get(..values.len()) == new.columns.get(..values.len()))
         {
             return Some(lower.clone());
         }
         let cast = |((value, from), to): ((&Datum, &KeyColumn), &KeyColumn)| match value {
             Datum::Null => Some(Datum::Null),
-            value => text_input::parse(&text_output::to_text(value, from.ty, &format), to.ty, &format).ok(),
+            value => {
+                text_input::parse(&text_output::to_text(value, from.ty, &format), to.ty, &format)
+                    .ok()
+            }
         };
-        let values: Vec<Datum> = values.iter().zip(&old.columns).zip(&new.columns).map(cast).collect::<Option<_>>()?;
+        let values: Vec<Datum> =
+            values.iter().zip(&old.columns).zip(&new.columns).map(cast).collect::<Option<_>>()?;
         new.key(&values).ok().filter(|_| new.hash_columns == 0).map(Bytes::from)
     };
-    let mut partitions: Vec<_> =
-        map.partitions.iter().filter_map(|p| Some(Partition { lower: converted(&p.lower)?, ..p.clone() })).collect();
+    let mut partitions: Vec<_> = map
+        .partitions
+        .iter()
+        .filter_map(|p| Some(Partition { lower: converted(&p.lower)?, ..p.clone() }))
+        .collect();
     partitions.sort_by(|one, other| one.lower.cmp(&other.lower));
     partitions.dedup_by(|one, other| one.lower == other.lower);
     PartitionMap::new(map.relation, partitions)
@@ -174,7 +206,11 @@ fn retyped(index: &Index, columns: &[Column]) -> Result<Index, Report> {
                 Some(expression) => ordered(expression.ty)?,
                 None => key_column(columns, column.attnum)?,
             };
-            Ok(KeyColumn { descending: column.descending, nulls_first: column.nulls_first, ..plain })
+            Ok(KeyColumn {
+                descending: column.descending,
+                nulls_first: column.nulls_first,
+                ..plain
+            })
         });
         Ok(KeySchema {
             columns: key.collect::<Result<_, Report>>()?,
@@ -192,7 +228,12 @@ fn retyped(index: &Index, columns: &[Column]) -> Result<Index, Report> {
 }
 
 /// INSERT INTO hidden SELECT … FROM old.
-async fn fill(session: &mut SessionState, old: &Table, hidden: &Table, rewrite: &Rewrite) -> Result<u64, Report> {
+async fn fill(
+    session: &mut SessionState,
+    old: &Table,
+    hidden: &Table,
+    rewrite: &Rewrite,
+) -> Result<u64, Report> {
     let quoted = |oid: Oid| format!("\"{}\"", oid.reference());
     let (mut names, mut values) = (Vec::new(), Vec::new());
     for column in hidden.visible_columns() {
@@ -201,7 +242,11 @@ async fn fill(session: &mut SessionState, old: &Table, hidden: &Table, rewrite: 
             continue;
         }
         names.push(quote_ident(&column.name));
-        let value = rewrite.values.iter().find(|(attnum, _)| *attnum == column.attnum).map(|(_, value)| value.clone());
+        let value = rewrite
+            .values
+            .iter()
+            .find(|(attnum, _)| *attnum == column.attnum)
+            .map(|(_, value)| value.clone());
         let own = old.column(column.attnum).map(|c| quote_ident(&c.name)).unwrap_or_default();
         values.push(value.unwrap_or(own));
     }
@@ -210,15 +255,25 @@ async fn fill(session: &mut SessionState, old: &Table, hidden: &Table, rewrite: 
     }
     let own = || format!("SELECT {} FROM ONLY {}", values.join(", "), quoted(old.oid));
     let source = rewrite.source.clone().unwrap_or_else(own);
-    let text = format!("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE {source}", quoted(hidden.oid), names.join(", "));
-    let parsed = syntax::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?.own();
+    let text = format!(
+        "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE {source}",
+        quoted(hidden.oid),
+        names.join(", ")
+    );
+    let parsed = syntax::parse::parse_generated(&text)?
+        .into_iter()
+        .next()
+        .ok_or_else(|| Report::internal("no statement"))?
+        .own();
     // The table's own rows are all there, whatever its owner may see of them.
     let insert = match rewrite.source {
         Some(_) => session.prepare(&parsed, Vec::new())?,
         None => prepare_as_server(session, &parsed, Vec::new())?,
     };
     match executor::execute::execute_inside(session, &insert).await? {
-        StatementResult::Command(tag) => Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)),
+        StatementResult::Command(tag) => {
+            Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0))
+        }
         _ => Ok(0),
     }
 }
@@ -226,10 +281,12 @@ async fn fill(session: &mut SessionState, old: &Table, hidden: &Table, rewrite: 
 /// The two tables exchange their key spaces; the old one takes the new definition.
 fn exchange(old: &Table, hidden: &Hidden, rewrite: Rewrite) -> Vec<Change> {
     let pairs = hidden.indexes.iter().map(|(old, new)| (old.oid, new.oid)).collect();
-    let mut changes: Vec<Change> = rewrite.dropped.iter().map(|oid| Change::DropIndex(*oid)).collect();
+    let mut changes: Vec<Change> =
+        rewrite.dropped.iter().map(|oid| Change::DropIndex(*oid)).collect();
     changes.push(Change::ExchangeStorage { tables: (old.oid, hidden.table.oid), indexes: pairs });
     for (index, new) in &hidden.indexes {
-        let taken = Index { oid: index.oid, table: old.oid, name: index.name.clone(), ..new.clone() };
+        let taken =
+            Index { oid: index.oid, table: old.oid, name: index.name.clone(), ..new.clone() };
         changes.push(Change::AlterIndex(taken));
     }
     let mut table = Table { storage: hidden.table.storage, ..rewrite.table };
@@ -243,17 +300,22 @@ fn exchange(old: &Table, hidden: &Hidden, rewrite: Rewrite) -> Vec<Change> {
 /// An error of filling the hidden table, as PostgreSQL tells it of a rewrite.
 fn named_as(mut report: Report, hidden: &Hidden, name: &str) -> Report {
     let mut constraint = report.constraint.clone().unwrap_or_default();
-    if let Some((index, _)) = hidden.indexes.iter().find(|(_, new)| own_name(&new.name) == constraint) {
+    if let Some((index, _)) =
+        hidden.indexes.iter().find(|(_, new)| own_name(&new.name) == constraint)
+    {
         constraint.clone_from(&index.name);
     }
     match report.sqlstate {
         SqlState::NOT_NULL_VIOLATION => {
             let column = report.column.clone().unwrap_or_default();
-            report.message = format!("column \"{column}\" of relation \"{name}\" contains null values");
+            report.message =
+                format!("column \"{column}\" of relation \"{name}\" contains null values");
             report.detail = None;
         }
         SqlState::CHECK_VIOLATION if report.table.is_some() => {
-            report.message = format!("check constraint \"{constraint}\" of relation \"{name}\" is violated by some row");
+            report.message = format!(
+                "check constraint \"{constraint}\" of relation \"{name}\" is violated by some row"
+            );
             report.detail = None;
         }
         SqlState::UNIQUE_VIOLATION => {

@@ -22,7 +22,10 @@ use crate::lookup::relations::missing_relation;
 /// The highest that ALTER STATISTICS can set.
 const TARGET_MAX: i32 = 10_000;
 
-pub(crate) async fn execute(session: &mut SessionState, statement: &StatisticsStatement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    statement: &StatisticsStatement,
+) -> Result<StatementResult, Report> {
     let tag = match statement {
         StatisticsStatement::Create { .. } => "CREATE STATISTICS",
         StatisticsStatement::Drop { .. } => "DROP STATISTICS",
@@ -32,14 +35,19 @@ pub(crate) async fn execute(session: &mut SessionState, statement: &StatisticsSt
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let changes = changes(session, &around, statement).await?;
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        {
             return Ok(StatementResult::Command(tag.to_owned()));
         }
     }
     Err(too_many_attempts())
 }
 
-async fn changes(session: &mut SessionState, around: &DdlContext, statement: &StatisticsStatement) -> Result<Vec<Change>, Report> {
+async fn changes(
+    session: &mut SessionState,
+    around: &DdlContext,
+    statement: &StatisticsStatement,
+) -> Result<Vec<Change>, Report> {
     let altered = |name: &ObjectName, change: &dyn Fn(&mut Statistics)| {
         let mut statistics = Statistics::clone(existing(around, name)?);
         change(&mut statistics);
@@ -49,17 +57,32 @@ async fn changes(session: &mut SessionState, around: &DdlContext, statement: &St
         StatisticsStatement::Create { if_not_exists, name, kinds, columns, table } => {
             let table = around.table(table)?.ok_or_else(|| missing_relation(table))?;
             let (schema, name) = around.new_name(name, false)?;
-            if around.state.statistics().any(|known| known.schema == schema.oid && known.name == name) {
+            if around
+                .state
+                .statistics()
+                .any(|known| known.schema == schema.oid && known.name == name)
+            {
                 let message = format!("statistics object \"{name}\" already exists");
                 if *if_not_exists {
-                    session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping")));
+                    session.notices.push(Report::new(
+                        SqlState::SUCCESSFUL_COMPLETION,
+                        format!("{message}, skipping"),
+                    ));
                     return Ok(Vec::new());
                 }
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
             }
             let (kinds, columns) = (letters(kinds)?, numbers(&table, columns)?);
             let oid = Ids::take(session, 1).await?.oid()?;
-            Ok(vec![Change::PutStatistics(Statistics { oid, schema: schema.oid, name, table: table.oid, columns, kinds, target: None })])
+            Ok(vec![Change::PutStatistics(Statistics {
+                oid,
+                schema: schema.oid,
+                name,
+                table: table.oid,
+                columns,
+                kinds,
+                target: None,
+            })])
         }
         StatisticsStatement::Drop { if_exists, names } => {
             let mut changes = Vec::new();
@@ -67,17 +90,27 @@ async fn changes(session: &mut SessionState, around: &DdlContext, statement: &St
                 match existing(around, name) {
                     Ok(found) => changes.push(Change::DropStatistics(found.oid)),
                     Err(error) if *if_exists => {
-                        session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message)));
+                        session.notices.push(Report::new(
+                            SqlState::SUCCESSFUL_COMPLETION,
+                            format!("{}, skipping", error.message),
+                        ));
                     }
                     Err(error) => return Err(error),
                 }
             }
             Ok(changes)
         }
-        StatisticsStatement::Rename { name, to } => altered(name, &|statistics| statistics.name = folded(to)),
+        StatisticsStatement::Rename { name, to } => {
+            altered(name, &|statistics| statistics.name = folded(to))
+        }
         StatisticsStatement::SetSchema { name, schema } => {
             let schema = folded(schema);
-            let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"));
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_SCHEMA_NAME,
+                    format!("schema \"{schema}\" does not exist"),
+                )
+            };
             let schema = around.state.schema_named(&schema).ok_or_else(missing)?.oid;
             altered(name, &|statistics| statistics.schema = schema)
         }
@@ -86,9 +119,13 @@ async fn changes(session: &mut SessionState, around: &DdlContext, statement: &St
                 let message = format!("lowering statistics target to {TARGET_MAX}");
                 session.notices.push(Report::new(SqlState::WARNING, message));
             }
-            altered(name, &|statistics| statistics.target = (*target >= 0).then_some((*target).min(TARGET_MAX)))
+            altered(name, &|statistics| {
+                statistics.target = (*target >= 0).then_some((*target).min(TARGET_MAX))
+            })
         }
-        StatisticsStatement::Comment { name, text } => Ok(vec![comment::change(existing(around, name)?.oid, 0, text.as_deref())]),
+        StatisticsStatement::Comment { name, text } => {
+            Ok(vec![comment::change(existing(around, name)?.oid, 0, text.as_deref())])
+        }
     }
 }
 
@@ -99,8 +136,15 @@ fn existing<'a>(around: &'a DdlContext, name: &ObjectName) -> Result<&'a Arc<Sta
         None => around.settings.relation_schemas().collect(),
     };
     let mut schemas = schemas.into_iter().filter_map(|schema| around.state.schema_named(schema));
-    let found = schemas.find_map(|schema| around.state.statistics().find(|known| known.schema == schema.oid && known.name == bare));
-    found.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("statistics object \"{name}\" does not exist")))
+    let found = schemas.find_map(|schema| {
+        around.state.statistics().find(|known| known.schema == schema.oid && known.name == bare)
+    });
+    found.ok_or_else(|| {
+        Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("statistics object \"{name}\" does not exist"),
+        )
+    })
 }
 
 /// The kinds as the catalog has them.
@@ -108,25 +152,41 @@ fn letters(kinds: &[Ident]) -> Result<String, Report> {
     const KINDS: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
     let kinds: Vec<String> = kinds.iter().map(folded).collect();
     if let Some(unknown) = kinds.iter().find(|kind| !KINDS.iter().any(|(known, _)| known == kind)) {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, format!("unrecognized statistics kind \"{unknown}\"")));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("unrecognized statistics kind \"{unknown}\""),
+        ));
     }
-    Ok(KINDS.iter().filter(|(known, _)| kinds.is_empty() || kinds.iter().any(|kind| kind == known)).map(|(_, letter)| *letter).collect())
+    Ok(KINDS
+        .iter()
+        .filter(|(known, _)| kinds.is_empty() || kinds.iter().any(|kind| kind == known))
+        .map(|(_, letter)| *letter)
+        .collect())
 }
 
 fn numbers(table: &Table, columns: &[Expr]) -> Result<Vec<i16>, Report> {
     let mut found = Vec::with_capacity(columns.len());
     for column in columns {
-        let Expr::Identifier(name) = column else { return Err(Report::unsupported("CREATE STATISTICS on expressions")) };
+        let Expr::Identifier(name) = column else {
+            return Err(Report::unsupported("CREATE STATISTICS on expressions"));
+        };
         let name = folded(name);
-        let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+        let missing =
+            || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
         found.push(table.column_named(&name).ok_or_else(missing)?.attnum);
     }
     if found.len() < 2 {
-        return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, "extended statistics require at least 2 columns"));
+        return Err(Report::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            "extended statistics require at least 2 columns",
+        ));
     }
     found.sort_unstable();
     if found.windows(2).any(|pair| pair[0] == pair[1]) {
-        return Err(Report::new(SqlState::DUPLICATE_COLUMN, "duplicate column name in statistics definition"));
+        return Err(Report::new(
+            SqlState::DUPLICATE_COLUMN,
+            "duplicate column name in statistics definition",
+        ));
     }
     Ok(found)
 }

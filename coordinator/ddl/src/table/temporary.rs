@@ -1,6 +1,7 @@
 //! The end of temporary objects: ON COMMIT actions and DISCARD TEMP.
 //!
-//! ON COMMIT actions run as a separate step just after the commit, which is safe because no other session sees these tables.
+//! ON COMMIT actions run as a separate step just after the commit, which is safe because no other
+//! session sees these tables.
 
 use catalog::objects::OnCommit;
 use catalog::state::changes::Change;
@@ -22,21 +23,32 @@ pub async fn after_commit(session: &mut SessionState) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let tables = tables_of_commit(session);
         let around = DdlContext::of(session);
-        let mut ids = Ids::take(session, tables.iter().map(|table| 2 + truncate::storages(&around.state, table)).sum()).await?;
+        let mut ids = Ids::take(
+            session,
+            tables.iter().map(|table| 2 + truncate::storages(&around.state, table)).sum(),
+        )
+        .await?;
         let mut changes = Vec::new();
         for table in &tables {
             match table.on_commit {
-                Some(OnCommit::DeleteRows) => truncate::renewed(&around.state, table, &mut ids, &mut changes)?,
+                Some(OnCommit::DeleteRows) => {
+                    truncate::renewed(&around.state, table, &mut ids, &mut changes)?
+                }
                 Some(OnCommit::Drop) => {
                     let mut heirs = heirs(&around, &[table.oid]);
-                    heirs.retain(|heir| !tables.iter().any(|other| other.oid == *heir && other.on_commit == Some(OnCommit::Drop)));
+                    heirs.retain(|heir| {
+                        !tables.iter().any(|other| {
+                            other.oid == *heir && other.on_commit == Some(OnCommit::Drop)
+                        })
+                    });
                     drop_dependents(&around, session, (&[table.oid], &heirs), true, &mut changes)?;
                     changes.push(Change::DropTable(table.oid));
                 }
                 None => {}
             }
         }
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        {
             return Ok(());
         }
     }

@@ -26,14 +26,24 @@ use crate::lookup::relations::missing_relation;
 use crate::permissions::privileges::may_truncate;
 
 fn no_table(name: &ObjectName) -> Result<Report, Report> {
-    Ok(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", split_name(name)?.1)))
+    Ok(Report::new(
+        SqlState::WRONG_OBJECT_TYPE,
+        format!("\"{}\" is not a table", split_name(name)?.1),
+    ))
 }
 
-/// TRUNCATE. By itself it gives the tables and their indexes new, empty key spaces, once nobody writes to the old ones any more; inside a transaction block,
-/// or where triggers belong to it, the rows are deleted with the block's other work.
-pub(crate) async fn truncate(session: &mut SessionState, truncate: &Truncate, is_alone: bool) -> Result<StatementResult, Report> {
+/// TRUNCATE. By itself it gives the tables and their indexes new, empty key spaces, once nobody
+/// writes to the old ones any more; inside a transaction block, or where triggers belong to it, the
+/// rows are deleted with the block's other work.
+pub(crate) async fn truncate(
+    session: &mut SessionState,
+    truncate: &Truncate,
+    is_alone: bool,
+) -> Result<StatementResult, Report> {
     let (tables, _) = truncated_tables(&DdlContext::of(session), truncate)?;
-    if !is_alone || tables.iter().any(|table| table.triggers.iter().any(|trigger| trigger.events.truncate)) {
+    if !is_alone
+        || tables.iter().any(|table| table.triggers.iter().any(|trigger| trigger.events.truncate))
+    {
         return delete_all(session, truncate).await;
     }
     let done = renew(session, truncate).await;
@@ -69,17 +79,26 @@ async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<Statem
 }
 
 /// The tables of a TRUNCATE, with those that CASCADE adds, and the notices of it.
-fn truncated_tables(around: &DdlContext, truncate: &Truncate) -> Result<(Vec<Arc<Table>>, Vec<Report>), Report> {
+fn truncated_tables(
+    around: &DdlContext,
+    truncate: &Truncate,
+) -> Result<(Vec<Arc<Table>>, Vec<Report>), Report> {
     let mut tables: Vec<Arc<Table>> = Vec::with_capacity(truncate.table_names.len());
     for target in &truncate.table_names {
-        let is_materialized = around.table(&target.name)?.is_some_and(|table| table.materialized.is_some());
+        let is_materialized =
+            around.table(&target.name)?.is_some_and(|table| table.materialized.is_some());
         if is_materialized || around.view(&target.name)?.is_some() {
             return Err(no_table(&target.name)?);
         }
         let table = around.table(&target.name)?.ok_or_else(|| missing_relation(&target.name))?;
         if target.only && table.is_divided() {
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
-                .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "cannot truncate only a partitioned table",
+            )
+            .with_hint(
+                "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
+            ));
         }
         let heirs = if target.only { Vec::new() } else { around.state.descendants(table.oid) };
         for table in std::iter::once(table).chain(heirs) {
@@ -100,7 +119,10 @@ fn truncated_tables(around: &DdlContext, truncate: &Truncate) -> Result<(Vec<Arc
                 let message = "cannot truncate a table referenced in a foreign key constraint";
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                     .with_detail(format!("Table \"{}\" references \"{}\".", child.name, table.name))
-                    .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", child.name)));
+                    .with_hint(format!(
+                        "Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.",
+                        child.name
+                    )));
             }
             may_truncate(around, child)?;
             let message = format!("truncate cascades to table \"{}\"", child.name);
@@ -123,25 +145,47 @@ fn restarted<'a>(state: &'a CatalogState, table: &Table) -> impl Iterator<Item =
 /// Ids that new key spaces of a table and its indexes need.
 pub(super) fn storages(state: &CatalogState, table: &Table) -> usize {
     let partitions = |storage| state.partition_map(storage).map_or(0, |m| m.partitions.len());
-    partitions(table.storage) + state.indexes_of(table).map(|i| 1 + partitions(i.storage)).sum::<usize>()
+    partitions(table.storage)
+        + state.indexes_of(table).map(|i| 1 + partitions(i.storage)).sum::<usize>()
 }
 
-pub(super) fn renewed(state: &CatalogState, table: &Table, ids: &mut Ids, changes: &mut Vec<Change>) -> Result<(), Report> {
-    let map = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
+pub(super) fn renewed(
+    state: &CatalogState,
+    table: &Table,
+    ids: &mut Ids,
+    changes: &mut Vec<Change>,
+) -> Result<(), Report> {
+    let map = state
+        .partition_map(table.storage)
+        .ok_or_else(|| Report::internal("a table has no partition map"))?;
     let storage = ids.relation()?;
     changes.push(Change::AlterTable(Table { storage, ..table.clone() }));
-    changes.push(Change::PutPartitionMap(placement::colocate(&map, storage, ids.run(map.partitions.len())?)));
+    changes.push(Change::PutPartitionMap(placement::colocate(
+        &map,
+        storage,
+        ids.run(map.partitions.len())?,
+    )));
     for index in state.indexes_of(table) {
         let storage = ids.relation()?;
-        changes.push(Change::AlterIndex(catalog::objects::Index { storage, ..catalog::objects::Index::clone(index) }));
+        changes.push(Change::AlterIndex(catalog::objects::Index {
+            storage,
+            ..catalog::objects::Index::clone(index)
+        }));
         if let Some(map) = state.partition_map(index.storage) {
-            changes.push(Change::PutPartitionMap(placement::colocate(&map, storage, ids.run(map.partitions.len())?)));
+            changes.push(Change::PutPartitionMap(placement::colocate(
+                &map,
+                storage,
+                ids.run(map.partitions.len())?,
+            )));
         }
     }
     Ok(())
 }
 
-async fn delete_all(session: &mut SessionState, truncate: &Truncate) -> Result<StatementResult, Report> {
+async fn delete_all(
+    session: &mut SessionState,
+    truncate: &Truncate,
+) -> Result<StatementResult, Report> {
     let around = DdlContext::of(session);
     let (tables, notices) = truncated_tables(&around, truncate)?;
     session.notices.extend(notices);
@@ -166,18 +210,27 @@ async fn delete_all(session: &mut SessionState, truncate: &Truncate) -> Result<S
     if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
         session.begin_schema_changes().await?;
         let state = session.state();
-        let changes: Vec<Change> = tables.iter().flat_map(|table| restarted(&state, table)).collect();
+        let changes: Vec<Change> =
+            tables.iter().flat_map(|table| restarted(&state, table)).collect();
         propose_now(session, &changes).await?;
     }
     fire_for_statement(session, &written, false).await?;
     Ok(StatementResult::Command("TRUNCATE TABLE".into()))
 }
 
-async fn delete_from(session: &mut SessionState, around: &DdlContext, tables: &[Arc<Table>]) -> Result<(), Report> {
+async fn delete_from(
+    session: &mut SessionState,
+    around: &DdlContext,
+    tables: &[Arc<Table>],
+) -> Result<(), Report> {
     for table in tables {
         let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-        let text = format!("DELETE FROM ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
-        let parsed = syntax::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+        let text =
+            format!("DELETE FROM ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
+        let parsed = syntax::parse::parse_statements(&text)?
+            .into_iter()
+            .next()
+            .ok_or_else(|| Report::internal("no statement"))?;
         let delete = definer::prepare_as_server(session, &parsed, Vec::new())?;
         executor::execute::execute_inside(session, &delete).await?;
     }

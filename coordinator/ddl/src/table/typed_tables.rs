@@ -12,11 +12,18 @@ use crate::change::proposal::redefine;
 use crate::definition::of_type::composite_type;
 
 /// Makes a table one of a type that has its columns, or one of none.
-pub(super) async fn set(session: &mut SessionState, table: Oid, of: Option<&DataType>) -> Result<(), Report> {
+pub(super) async fn set(
+    session: &mut SessionState,
+    table: Oid,
+    of: Option<&DataType>,
+) -> Result<(), Report> {
     redefine(session, table, |table, around| {
         table.of_type = match of {
             None if table.of_type.is_none() => {
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a typed table", table.name)));
+                return Err(Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{}\" is not a typed table", table.name),
+                ));
             }
             None => None,
             Some(of) => {
@@ -38,10 +45,16 @@ fn check_columns(table: &Table, of: &RowDefinition) -> Result<(), Report> {
         match columns.next() {
             None => return refused(format!("table is missing column \"{}\"", wanted.name)),
             Some(column) if column.name != wanted.name => {
-                return refused(format!("table has column \"{}\" where type requires \"{}\"", column.name, wanted.name));
+                return refused(format!(
+                    "table has column \"{}\" where type requires \"{}\"",
+                    column.name, wanted.name
+                ));
             }
             Some(column) if column.ty != wanted.ty || column.ty.alias != wanted.ty.alias => {
-                return refused(format!("table \"{}\" has different type for column \"{}\"", table.name, wanted.name));
+                return refused(format!(
+                    "table \"{}\" has different type for column \"{}\"",
+                    table.name, wanted.name
+                ));
             }
             Some(_) => {}
         }

@@ -18,25 +18,41 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::refuse_taken_name;
 use crate::table::add_key::add_unique;
 
-pub(super) async fn add(session: &mut SessionState, table: Oid, given: &ConstraintUsingIndex, is_primary: bool) -> Result<(), Report> {
+pub(super) async fn add(
+    session: &mut SessionState,
+    table: Oid,
+    given: &ConstraintUsingIndex,
+    is_primary: bool,
+) -> Result<(), Report> {
     if given.characteristics.as_ref().is_some_and(|given| given.deferrable == Some(true)) {
         return Err(Report::unsupported("a deferrable unique constraint"));
     }
     let around = DdlContext::of(session);
-    let found = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let found = around
+        .state
+        .table(table)
+        .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     let old = folded(&given.index_name);
     let index = fitting(&around, &found, &old)?;
     let name = given.name.as_ref().map_or_else(|| old.clone(), folded);
     if name != old {
-        let message = format!("ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{old}\" to \"{name}\"");
+        let message = format!(
+            "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{old}\" to \"{name}\""
+        );
         session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
     }
-    let column_name = |attnum: i16| found.column(attnum).map(|column| column.name.clone()).unwrap_or_default();
+    let column_name =
+        |attnum: i16| found.column(attnum).map(|column| column.name.clone()).unwrap_or_default();
     if is_primary {
         // The table is kept by its key from now on, which makes the index needless.
         let columns = index.columns.iter().map(|column| column_name(column.attnum)).collect();
         redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
-        return add_unique(session, table, UniqueDraft { name: Some(name), is_primary, columns, ..UniqueDraft::default() }).await;
+        return add_unique(
+            session,
+            table,
+            UniqueDraft { name: Some(name), is_primary, columns, ..UniqueDraft::default() },
+        )
+        .await;
     }
     let oid = Ids::take(session, 1).await?.oid()?;
     redefine(session, table, |table, around| {
@@ -45,7 +61,14 @@ pub(super) async fn add(session: &mut SessionState, table: Oid, given: &Constrai
         }
         let columns = index.columns.iter().map(|column| column.attnum).collect();
         let enforced_by = Enforcement::Index(index.oid);
-        table.uniques.push(UniqueConstraint { oid, name: name.clone(), is_primary, columns, enforced_by, operators: Vec::new() });
+        table.uniques.push(UniqueConstraint {
+            oid,
+            name: name.clone(),
+            is_primary,
+            columns,
+            enforced_by,
+            operators: Vec::new(),
+        });
         Ok(vec![Change::AlterIndex(Index { name: name.clone(), ..Index::clone(&index) })])
     })
     .await
@@ -53,11 +76,17 @@ pub(super) async fn add(session: &mut SessionState, table: Oid, given: &Constrai
 
 /// The index of that name, if it can be a constraint's.
 fn fitting(around: &DdlContext, table: &Table, name: &str) -> Result<Arc<Index>, Report> {
-    let schema = around.state.schema(table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-    let missing = || Report::new(SqlState::UNDEFINED_OBJECT, format!("index \"{name}\" does not exist"));
+    let schema =
+        around.state.schema(table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    let missing =
+        || Report::new(SqlState::UNDEFINED_OBJECT, format!("index \"{name}\" does not exist"));
     let is_key = table.uniques.iter().any(|unique| unique.name == name);
-    let associated =
-        || Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("index \"{name}\" is already associated with a constraint"));
+    let associated = || {
+        Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("index \"{name}\" is already associated with a constraint"),
+        )
+    };
     if is_key {
         return Err(associated());
     }
@@ -79,8 +108,13 @@ fn fitting(around: &DdlContext, table: &Table, name: &str) -> Result<Arc<Index>,
     if index.predicate.is_some() {
         return unfit(&format!("\"{name}\" is a partial index"));
     }
-    if let Some(at) = index.columns.iter().position(|column| column.descending || column.nulls_first) {
-        return unfit(&format!("index \"{name}\" column number {} does not have default sorting behavior", at + 1));
+    if let Some(at) =
+        index.columns.iter().position(|column| column.descending || column.nulls_first)
+    {
+        return unfit(&format!(
+            "index \"{name}\" column number {} does not have default sorting behavior",
+            at + 1
+        ));
     }
     Ok(index)
 }

@@ -16,14 +16,18 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::lookup::context::DdlContext;
 
-/// What a definition says: the locale, if it is none of code points, and whether equal texts have the same bytes.
+/// What a definition says: the locale, if it is none of code points, and whether equal texts have
+/// the same bytes.
 struct Rule {
     locale: Option<String>,
     is_deterministic: bool,
     is_ascii: bool,
 }
 
-pub(crate) async fn create(session: &mut SessionState, create: &CreateCollation) -> Result<StatementResult, Report> {
+pub(crate) async fn create(
+    session: &mut SessionState,
+    create: &CreateCollation,
+) -> Result<StatementResult, Report> {
     let done = || StatementResult::Command("CREATE COLLATION".into());
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
@@ -31,21 +35,38 @@ pub(crate) async fn create(session: &mut SessionState, create: &CreateCollation)
         if around.settings.types.collation(&schema.name, &name).is_some() {
             let message = format!("collation \"{name}\" already exists");
             if create.if_not_exists {
-                session.notices.push(Report::new(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping")));
+                session
+                    .notices
+                    .push(Report::new(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping")));
                 return Ok(done());
             }
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
         let Rule { locale, is_deterministic, is_ascii } = match &create.definition {
             CreateCollationDefinition::From(other) => {
-                let other = named_collation(other, &around.settings).map_err(|e| e.report())?.definition();
-                Rule { locale: other.locale.clone(), is_deterministic: other.is_deterministic, is_ascii: other.is_ascii }
+                let other =
+                    named_collation(other, &around.settings).map_err(|e| e.report())?.definition();
+                Rule {
+                    locale: other.locale.clone(),
+                    is_deterministic: other.is_deterministic,
+                    is_ascii: other.is_ascii,
+                }
             }
             CreateCollationDefinition::Options(options) => rule(options)?,
         };
         let oid = Ids::take(session, 1).await?.oid()?;
-        let definition = CollationDefinition { oid, schema: schema.oid, name, locale, is_deterministic, is_ascii };
-        if propose(session, around.state.version(), &[Change::CreateCollation(definition)]).await?.is_some() {
+        let definition = CollationDefinition {
+            oid,
+            schema: schema.oid,
+            name,
+            locale,
+            is_deterministic,
+            is_ascii,
+        };
+        if propose(session, around.state.version(), &[Change::CreateCollation(definition)])
+            .await?
+            .is_some()
+        {
             return Ok(done());
         }
     }
@@ -56,18 +77,30 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
     let invalid = |message: String| Report::new(SqlState::INVALID_OBJECT_DEFINITION, message);
     let (mut provider, mut locale, mut is_deterministic) = ("libc".to_owned(), None, true);
     for option in options {
-        let SqlOption::KeyValue { key, value } = option else { return Err(Report::unsupported(format!("the option {option}"))) };
+        let SqlOption::KeyValue { key, value } = option else {
+            return Err(Report::unsupported(format!("the option {option}")));
+        };
         let text = match value {
             Expr::Identifier(word) => folded(word),
-            Expr::Value(value) => value.value.clone().into_string().unwrap_or_else(|| value.to_string()),
+            Expr::Value(value) => {
+                value.value.clone().into_string().unwrap_or_else(|| value.to_string())
+            }
             other => other.to_string(),
         };
         match folded(key).as_str() {
             "provider" => provider = text.to_lowercase(),
             "locale" | "lc_collate" | "lc_ctype" => locale = Some(text),
-            "deterministic" => is_deterministic = !matches!(text.to_lowercase().as_str(), "false" | "off" | "0" | "no"),
+            "deterministic" => {
+                is_deterministic =
+                    !matches!(text.to_lowercase().as_str(), "false" | "off" | "0" | "no")
+            }
             "version" => {}
-            other => return Err(Report::new(SqlState::SYNTAX_ERROR, format!("collation attribute \"{other}\" not recognized"))),
+            other => {
+                return Err(Report::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("collation attribute \"{other}\" not recognized"),
+                ));
+            }
         }
     }
     match (provider.as_str(), locale) {
@@ -77,16 +110,22 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
         }
         ("icu", None) => Err(invalid("parameter \"locale\" must be specified".to_owned())),
         ("libc", None) => Err(invalid("parameter \"lc_collate\" must be specified".to_owned())),
-        ("libc", Some(_)) if !is_deterministic => {
-            Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "nondeterministic collations not supported with this provider"))
-        }
-        ("libc", Some(locale)) if matches!(locale.as_str(), "C" | "POSIX" | "C.utf8" | "C.UTF-8") => {
+        ("libc", Some(_)) if !is_deterministic => Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "nondeterministic collations not supported with this provider",
+        )),
+        ("libc", Some(locale))
+            if matches!(locale.as_str(), "C" | "POSIX" | "C.utf8" | "C.UTF-8") =>
+        {
             Ok(Rule { locale: None, is_deterministic, is_ascii: !locale.contains('.') })
         }
         ("libc", Some(locale)) => {
-            let message = format!("could not create locale \"{locale}\": No such file or directory");
-            Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message)
-                .with_detail(format!("The operating system could not find any locale data for the locale name \"{locale}\".")))
+            let message =
+                format!("could not create locale \"{locale}\": No such file or directory");
+            Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail(format!(
+                "The operating system could not find any locale data for the locale name \
+                 \"{locale}\"."
+            )))
         }
         (other, _) => Err(invalid(format!("unrecognized collation provider: {other}"))),
     }
@@ -94,11 +133,17 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
 
 impl DdlContext {
     /// The change that drops a collation; `None` when there is none of the name.
-    pub(crate) fn drop_collation(&self, name: &ObjectName, cascade: bool) -> Result<Option<Change>, Report> {
+    pub(crate) fn drop_collation(
+        &self,
+        name: &ObjectName,
+        cascade: bool,
+    ) -> Result<Option<Change>, Report> {
         let Ok(found) = named_collation(name, &self.settings) else { return Ok(None) };
         let shown = quote_ident(&found.definition().name);
         if self.state.schema(found.definition().schema).is_none() {
-            let message = format!("cannot drop collation {shown} because it is required by the database system");
+            let message = format!(
+                "cannot drop collation {shown} because it is required by the database system"
+            );
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         let dependents = self.columns_in(found);
@@ -106,9 +151,14 @@ impl DdlContext {
             return Ok(Some(Change::DropCollation(found.definition().oid)));
         }
         if cascade {
-            return Err(Report::unsupported("DROP COLLATION … CASCADE of a collation that columns have"));
+            return Err(Report::unsupported(
+                "DROP COLLATION … CASCADE of a collation that columns have",
+            ));
         }
-        let lines: Vec<String> = dependents.into_iter().map(|what| format!("{what} depends on collation {shown}")).collect();
+        let lines: Vec<String> = dependents
+            .into_iter()
+            .map(|what| format!("{what} depends on collation {shown}"))
+            .collect();
         Err(Report::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             format!("cannot drop collation {shown} because other objects depend on it"),
@@ -122,8 +172,13 @@ impl DdlContext {
         let mut out = Vec::new();
         for table in self.state.tables_mentioning(collation.definition().oid) {
             let columns = table.visible_columns().filter(|column| is_its(column.collation));
-            out.extend(columns.map(|column| format!("column {} of table {}", column.name, table.name)));
-            let indexes = self.state.indexes_of(table).filter(|index| index.columns.iter().any(|column| is_its(column.collation)));
+            out.extend(
+                columns.map(|column| format!("column {} of table {}", column.name, table.name)),
+            );
+            let indexes = self
+                .state
+                .indexes_of(table)
+                .filter(|index| index.columns.iter().any(|column| is_its(column.collation)));
             out.extend(indexes.map(|index| format!("index {}", index.name)));
         }
         out

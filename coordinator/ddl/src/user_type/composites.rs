@@ -13,7 +13,10 @@ use common::user_types::{UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::folded;
-use sqlparser::ast::{AlterTableOperation, ColumnDef, DataType, Ident, ObjectName, UserDefinedTypeCompositeAttributeDef};
+use sqlparser::ast::{
+    AlterTableOperation, ColumnDef, DataType, Ident, ObjectName,
+    UserDefinedTypeCompositeAttributeDef,
+};
 use syntax::statement::alter_table::TableAction;
 use syntax::statement::alter_type::AttributeChange;
 
@@ -47,9 +50,16 @@ pub(super) async fn create(
         }
         let mut ids = Ids::take(session, 2).await?;
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
-        let definition = RowDefinition { oid, array_oid, name: name.clone(), display_name: display_name(&schema, &name), attributes };
+        let definition = RowDefinition {
+            oid,
+            array_oid,
+            name: name.clone(),
+            display_name: display_name(&schema, &name),
+            attributes,
+        };
         let kind = UserTypeKind::Composite(RowType::intern(definition));
-        let change = Change::CreateType(UserType { oid, array_oid, schema: schema.oid, name, kind });
+        let change =
+            Change::CreateType(UserType { oid, array_oid, schema: schema.oid, name, kind });
         if propose(session, around.state.version(), &[change]).await?.is_some() {
             return Ok(StatementResult::Command("CREATE TYPE".into()));
         }
@@ -70,15 +80,25 @@ pub(crate) async fn alter(
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
         if ty.rows().is_none() {
-            return Err(Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", plain_name(name))));
+            return Err(Report::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation \"{}\" does not exist", plain_name(name)),
+            ));
         }
-        let old = ty
-            .rows()
-            .filter(|_| around.state.user_type(ty.oid).is_some())
-            .ok_or_else(|| Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a composite type", plain_name(name))))?;
+        let old =
+            ty.rows().filter(|_| around.state.user_type(ty.oid).is_some()).ok_or_else(|| {
+                Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{}\" is not a composite type", plain_name(name)),
+                )
+            })?;
         let mut definition = old.definition().clone();
-        let typed: Vec<Oid> =
-            around.state.tables_mentioning(ty.oid).filter(|table| table.of_type == Some(ty.oid)).map(|table| table.oid).collect();
+        let typed: Vec<Oid> = around
+            .state
+            .tables_mentioning(ty.oid)
+            .filter(|table| table.of_type == Some(ty.oid))
+            .map(|table| table.oid)
+            .collect();
         let mut in_order: Vec<&(AttributeChange, bool)> = changes.iter().collect();
         in_order.sort_by_key(|(change, _)| match change {
             AttributeChange::Drop { .. } => 0,
@@ -87,13 +107,19 @@ pub(crate) async fn alter(
         });
         for (change, cascade) in in_order {
             if !cascade && !typed.is_empty() {
-                let message = format!("cannot alter type \"{}\" because it is the type of a typed table", ty.name);
+                let message = format!(
+                    "cannot alter type \"{}\" because it is the type of a typed table",
+                    ty.name
+                );
                 return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                     .with_hint("Use ALTER ... CASCADE to alter the typed tables too."));
             }
             apply(session, &around, &ty, &mut definition, change)?;
         }
-        let new = UserType { kind: UserTypeKind::Composite(RowType::intern(definition)), ..UserType::clone(&ty) };
+        let new = UserType {
+            kind: UserTypeKind::Composite(RowType::intern(definition)),
+            ..UserType::clone(&ty)
+        };
         if propose(session, around.state.version(), &[Change::AlterType(new)]).await?.is_some() {
             for table in typed {
                 for (change, _) in changes {
@@ -109,17 +135,24 @@ pub(crate) async fn alter(
 /// What ALTER TABLE says for the same.
 fn of_table(change: &AttributeChange) -> TableAction {
     let operation = match change.clone() {
-        AttributeChange::SetType { name, ty } => return TableAction::SetType { column: name, ty, collation: None, using: None },
+        AttributeChange::SetType { name, ty } => {
+            return TableAction::SetType { column: name, ty, collation: None, using: None };
+        }
         AttributeChange::Add { name, ty } => AlterTableOperation::AddColumn {
             column_keyword: true,
             if_not_exists: false,
             column_def: ColumnDef { name, data_type: ty, options: Vec::new() },
             column_position: None,
         },
-        AttributeChange::Drop { name, .. } => {
-            AlterTableOperation::DropColumn { has_column_keyword: true, column_names: vec![name], if_exists: true, drop_behavior: None }
+        AttributeChange::Drop { name, .. } => AlterTableOperation::DropColumn {
+            has_column_keyword: true,
+            column_names: vec![name],
+            if_exists: true,
+            drop_behavior: None,
+        },
+        AttributeChange::Rename { name, to } => {
+            AlterTableOperation::RenameColumn { old_column_name: name, new_column_name: to }
         }
-        AttributeChange::Rename { name, to } => AlterTableOperation::RenameColumn { old_column_name: name, new_column_name: to },
     };
     TableAction::Plain(Box::new(operation))
 }
@@ -132,8 +165,12 @@ fn apply(
     change: &AttributeChange,
 ) -> Result<(), Report> {
     let type_name = ty.name.as_str();
-    let missing =
-        |name: &str| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{type_name}\" does not exist"));
+    let missing = |name: &str| {
+        Report::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" of relation \"{type_name}\" does not exist"),
+        )
+    };
     match change {
         AttributeChange::Add { name, ty: data_type } => {
             return add(around, &mut definition.attributes, name, data_type, Some(ty));
@@ -142,14 +179,19 @@ fn apply(
             Some(at) => definition.attributes[at].dropped = true,
             None if *if_exists => {
                 let report = missing(&folded(name));
-                session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", report.message)));
+                session.notices.push(Report::new(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("{}, skipping", report.message),
+                ));
             }
             None => return Err(missing(&folded(name))),
         },
         AttributeChange::SetType { name, ty: data_type } => {
             let at = place(definition, name).ok_or_else(|| missing(&folded(name)))?;
             if let Some((table, column)) = around.first_column_of(ty) {
-                let message = format!("cannot alter type \"{type_name}\" because column \"{table}.{column}\" uses it");
+                let message = format!(
+                    "cannot alter type \"{type_name}\" because column \"{table}.{column}\" uses it"
+                );
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             let attribute = &mut definition.attributes[at];
@@ -157,8 +199,12 @@ fn apply(
             attribute.collation = attribute.ty.domain_collation();
         }
         AttributeChange::Rename { name, to } => {
-            let at = place(definition, name)
-                .ok_or_else(|| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{}\" does not exist", folded(name))))?;
+            let at = place(definition, name).ok_or_else(|| {
+                Report::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{}\" does not exist", folded(name)),
+                )
+            })?;
             let to = folded(to);
             if definition.named(&to).is_some() {
                 return Err(taken(&to, type_name));
@@ -174,7 +220,10 @@ fn place(definition: &RowDefinition, name: &Ident) -> Option<usize> {
 }
 
 fn taken(name: &str, of: &str) -> Report {
-    Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{of}\" already exists"))
+    Report::new(
+        SqlState::DUPLICATE_COLUMN,
+        format!("column \"{name}\" of relation \"{of}\" already exists"),
+    )
 }
 
 /// Adds a column; `to` is the type that is altered.
@@ -190,18 +239,34 @@ fn add(
     if attributes.iter().any(|other| !other.dropped && other.name == name) {
         return Err(match to {
             Some(of) => taken(&name, &of.name),
-            None => Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")),
+            None => Report::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{name}\" specified more than once"),
+            ),
         });
     }
     if attributes.len() >= ATTRIBUTES_MAX {
-        return Err(Report::new(SqlState::TOO_MANY_COLUMNS, format!("tables can have at most {ATTRIBUTES_MAX} columns")));
+        return Err(Report::new(
+            SqlState::TOO_MANY_COLUMNS,
+            format!("tables can have at most {ATTRIBUTES_MAX} columns"),
+        ));
     }
-    attributes.push(Attribute { name, ty, domain, dropped: false, collation: ty.domain_collation() });
+    attributes.push(Attribute {
+        name,
+        ty,
+        domain,
+        dropped: false,
+        collation: ty.domain_collation(),
+    });
     Ok(())
 }
 
 /// The type of a column, and the domain that it is of.
-fn attribute_type(around: &DdlContext, name: &Ident, data_type: &DataType) -> Result<(SqlType, Option<Oid>), Report> {
+fn attribute_type(
+    around: &DdlContext,
+    name: &Ident,
+    data_type: &DataType,
+) -> Result<(SqlType, Option<Oid>), Report> {
     let named = named_type(data_type, &around.settings).map_err(|error| error.report())?;
     draft::refuse_pseudo_type(&folded(name), named.ty)?;
 

@@ -1,4 +1,5 @@
-//! CREATE DOMAIN and ALTER DOMAIN, which come as a column definition and as ALTER TABLE ([`syntax::rewrite::domain`]).
+//! CREATE DOMAIN and ALTER DOMAIN, which come as a column definition and as ALTER TABLE
+//! ([`syntax::rewrite::domain`]).
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use executor::session::SessionState;
 use functions::context::SessionSettings;
 use schema::names::folded;
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DataType, Expr, ObjectName, TableConstraint, visit_expressions_mut,
+    AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DataType, Expr, ObjectName,
+    TableConstraint, visit_expressions_mut,
 };
 use syntax::rewrite::domain::VALUE;
 use syntax::statement::alter_table::TableAction;
@@ -32,7 +34,11 @@ use crate::lookup::signatures::PSEUDO_TYPES;
 use crate::user_type::type_statements::{display_name, rename_type};
 
 /// CREATE DOMAIN: its definition is a column's.
-pub(crate) async fn create(session: &mut SessionState, name: &ObjectName, column: &ColumnDef) -> Result<StatementResult, Report> {
+pub(crate) async fn create(
+    session: &mut SessionState,
+    name: &ObjectName,
+    column: &ColumnDef,
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let (schema, name) = around.new_type_name(name)?;
@@ -40,11 +46,9 @@ pub(crate) async fn create(session: &mut SessionState, name: &ObjectName, column
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
         let named = base_type(&column.data_type, &around)?;
         let over = named.domain_oid();
-        let collation = match column
-            .options
-            .iter()
-            .find_map(|option| if let ColumnOption::Collation(name) = &option.option { Some(name) } else { None })
-        {
+        let collation = match column.options.iter().find_map(|option| {
+            if let ColumnOption::Collation(name) = &option.option { Some(name) } else { None }
+        }) {
             Some(name) => column_collation(name, named.ty, &around.settings)?,
             None => named.ty.domain_collation(),
         };
@@ -58,10 +62,21 @@ pub(crate) async fn create(session: &mut SessionState, name: &ObjectName, column
             reported_oid: named.ty.reported_oid(),
             typmod: Some(named.ty.reported_typmod()),
         });
-        let mut domain = Domain { base: named.ty, over, default: None, not_null: false, checks: Vec::new(), alias: Some(alias) };
-        let says = |wanted: &ColumnOption| column.options.iter().any(|option| option.option == *wanted);
+        let mut domain = Domain {
+            base: named.ty,
+            over,
+            default: None,
+            not_null: false,
+            checks: Vec::new(),
+            alias: Some(alias),
+        };
+        let says =
+            |wanted: &ColumnOption| column.options.iter().any(|option| option.option == *wanted);
         if says(&ColumnOption::Null) && says(&ColumnOption::NotNull) {
-            return Err(Report::new(SqlState::SYNTAX_ERROR, "conflicting NULL/NOT NULL constraints"));
+            return Err(Report::new(
+                SqlState::SYNTAX_ERROR,
+                "conflicting NULL/NOT NULL constraints",
+            ));
         }
         for option in &column.options {
             let called = option.name.as_ref().map(folded);
@@ -69,12 +84,24 @@ pub(crate) async fn create(session: &mut SessionState, name: &ObjectName, column
                 ColumnOption::Null | ColumnOption::Collation(_) => {}
                 ColumnOption::NotNull => domain.not_null = true,
                 ColumnOption::Default(_) if domain.default.is_some() => {
-                    return Err(Report::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
+                    return Err(Report::new(
+                        SqlState::SYNTAX_ERROR,
+                        "multiple default expressions",
+                    ));
                 }
-                ColumnOption::Default(default) => domain.default = Some(default_text(default, &name, domain.base, &around)?),
+                ColumnOption::Default(default) => {
+                    domain.default = Some(default_text(default, &name, domain.base, &around)?)
+                }
                 ColumnOption::Check(check) => {
                     let called = called.or_else(|| check.name.as_ref().map(folded));
-                    add_check(&mut domain, &name, called, &check.expr, ids.oid()?, &around.settings)?;
+                    add_check(
+                        &mut domain,
+                        &name,
+                        called,
+                        &check.expr,
+                        ids.oid()?,
+                        &around.settings,
+                    )?;
                 }
 
                 ColumnOption::Unique(_) => return Err(not_possible("unique")),
@@ -83,7 +110,13 @@ pub(crate) async fn create(session: &mut SessionState, name: &ObjectName, column
                 other => return Err(Report::unsupported(format!("{other} in CREATE DOMAIN"))),
             }
         }
-        let ty = UserType { oid, array_oid, schema: schema.oid, name, kind: UserTypeKind::Domain(domain) };
+        let ty = UserType {
+            oid,
+            array_oid,
+            schema: schema.oid,
+            name,
+            kind: UserTypeKind::Domain(domain),
+        };
         if propose(session, around.state.version(), &[Change::CreateType(ty)]).await?.is_some() {
             return Ok(StatementResult::Command("CREATE DOMAIN".into()));
         }
@@ -104,7 +137,12 @@ fn base_type(name: &DataType, around: &DdlContext) -> Result<NamedType, Report> 
     };
     named
         .filter(|named| !matches!(named.ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown))
-        .ok_or_else(|| Report::new(SqlState::DATATYPE_MISMATCH, format!("\"{shown}\" is not a valid base type for a domain")))
+        .ok_or_else(|| {
+            Report::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!("\"{shown}\" is not a valid base type for a domain"),
+            )
+        })
 }
 
 fn add_check(
@@ -130,19 +168,25 @@ fn add_check(
     binder::bind_check(&expression, &[(VALUE.to_owned(), domain.base, None)], settings)
         .map_err(|e| Report { position: None, ..e.report() })?;
     let value = [(VALUE.to_owned(), domain.base, None)];
-    let meaning = |text: &str, settings: &SessionSettings| binder::bind_check(text, &value, settings).ok().map(|bound| bound.expr);
+    let meaning = |text: &str, settings: &SessionSettings| {
+        binder::bind_check(text, &value, settings).ok().map(|bound| bound.expr)
+    };
     let expression = pinned_text(&expression, settings, meaning)?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);
     let name = match called {
         Some(name) if is_taken(&name) => {
-            let message = format!("constraint \"{name}\" for domain \"{domain_name}\" already exists");
+            let message =
+                format!("constraint \"{name}\" for domain \"{domain_name}\" already exists");
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
         Some(name) => name,
         None => {
             let first = format!("{domain_name}_check");
             let numbered = (1..).map(|n| format!("{first}{n}"));
-            std::iter::once(first.clone()).chain(numbered).find(|name| !is_taken(name)).unwrap_or(first)
+            std::iter::once(first.clone())
+                .chain(numbered)
+                .find(|name| !is_taken(name))
+                .unwrap_or(first)
         }
     };
     domain.checks.push(DomainCheck { oid, name, expression });
@@ -150,7 +194,11 @@ fn add_check(
 }
 
 /// ALTER DOMAIN.
-pub(crate) async fn alter(session: &mut SessionState, name: &ObjectName, actions: &[TableAction]) -> Result<StatementResult, Report> {
+pub(crate) async fn alter(
+    session: &mut SessionState,
+    name: &ObjectName,
+    actions: &[TableAction],
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let ty = around.existing_type(name)?;
@@ -163,11 +211,16 @@ pub(crate) async fn alter(session: &mut SessionState, name: &ObjectName, actions
                     continue;
                 }
                 TableAction::Plain(operation) => operation,
-                other => return Err(Report::unsupported(format!("ALTER DOMAIN … {}", other.words()))),
+                other => {
+                    return Err(Report::unsupported(format!("ALTER DOMAIN … {}", other.words())));
+                }
             };
             let domain_name = new.name.clone();
             let UserTypeKind::Domain(domain) = &mut new.kind else {
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is not a domain", plain_name(name))));
+                return Err(Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("{} is not a domain", plain_name(name)),
+                ));
             };
             change(session, &around, &ty, domain, &domain_name, operation, ids.oid()?).await?;
         }
@@ -188,7 +241,10 @@ async fn change(
     oid: common::ids::Oid,
 ) -> Result<(), Report> {
     let missing = |constraint: &str| {
-        Report::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{constraint}\" of domain \"{name}\" does not exist"))
+        Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("constraint \"{constraint}\" of domain \"{name}\" does not exist"),
+        )
     };
     match operation {
         AlterTableOperation::AlterColumn { op, .. } => match op {
@@ -197,17 +253,31 @@ async fn change(
                 domain.not_null = true;
             }
             AlterColumnOperation::DropNotNull => domain.not_null = false,
-            AlterColumnOperation::SetDefault { value } => domain.default = Some(default_text(value, name, domain.base, around)?),
+            AlterColumnOperation::SetDefault { value } => {
+                domain.default = Some(default_text(value, name, domain.base, around)?)
+            }
             AlterColumnOperation::DropDefault => domain.default = None,
             other => return Err(Report::unsupported(format!("ALTER DOMAIN … {other}"))),
         },
-        AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(check), not_valid } => {
-            add_check(domain, name, check.name.as_ref().map(folded), &check.expr, oid, &around.settings)?;
+        AlterTableOperation::AddConstraint {
+            constraint: TableConstraint::Check(check),
+            not_valid,
+        } => {
+            add_check(
+                domain,
+                name,
+                check.name.as_ref().map(folded),
+                &check.expr,
+                oid,
+                &around.settings,
+            )?;
             if let (Some(added), false) = (domain.checks.last(), not_valid) {
                 check_rows(session, around, ty, &added.expression, Some(&added.name)).await?;
             }
         }
-        AlterTableOperation::AddConstraint { .. } => return Err(Report::unsupported("a constraint of a domain that is no CHECK")),
+        AlterTableOperation::AddConstraint { .. } => {
+            return Err(Report::unsupported("a constraint of a domain that is no CHECK"));
+        }
         AlterTableOperation::DropConstraint { if_exists, name: constraint, .. } => {
             let wanted = folded(constraint);
             let before = domain.checks.len();
@@ -217,17 +287,28 @@ async fn change(
                     return Err(missing(&wanted));
                 }
                 let report = missing(&wanted);
-                session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", report.message)));
+                session.notices.push(Report::new(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("{}, skipping", report.message),
+                ));
             }
         }
         AlterTableOperation::RenameConstraint { old_name, new_name } => {
             let wanted = folded(old_name);
-            let check = domain.checks.iter_mut().find(|check| check.name == wanted).ok_or_else(|| missing(&wanted))?;
+            let check = domain
+                .checks
+                .iter_mut()
+                .find(|check| check.name == wanted)
+                .ok_or_else(|| missing(&wanted))?;
             check.name = folded(new_name);
         }
         AlterTableOperation::ValidateConstraint { name: constraint } => {
             let wanted = folded(constraint);
-            let check = domain.checks.iter().find(|check| check.name == wanted).ok_or_else(|| missing(&wanted))?;
+            let check = domain
+                .checks
+                .iter()
+                .find(|check| check.name == wanted)
+                .ok_or_else(|| missing(&wanted))?;
             check_rows(session, around, ty, &check.expression, Some(&check.name)).await?;
         }
         other => return Err(Report::unsupported(format!("ALTER DOMAIN … {other}"))),
@@ -235,8 +316,9 @@ async fn change(
     Ok(())
 }
 
-/// Checks that the values in columns of the domain, and of domains made over it, fulfil a condition. A row that is written while the domain
-/// changes may slip through: then it stays as a row under NOT VALID does.
+/// Checks that the values in columns of the domain, and of domains made over it, fulfil a
+/// condition. A row that is written while the domain changes may slip through: then it stays as a
+/// row under NOT VALID does.
 async fn check_rows(
     session: &mut SessionState,
     around: &DdlContext,
@@ -247,14 +329,23 @@ async fn check_rows(
     for (table, attnum) in around.columns_of_domain(ty)? {
         let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
         let name = table.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
-        let (quoted, relation) = (quote(name), format!("{}.{}", quote(&schema), quote(&table.name)));
-        let text = format!("SELECT 1 FROM (SELECT {quoted} AS value FROM ONLY {relation}) AS t WHERE NOT ({condition}) LIMIT 1");
+        let (quoted, relation) =
+            (quote(name), format!("{}.{}", quote(&schema), quote(&table.name)));
+        let text = format!(
+            "SELECT 1 FROM (SELECT {quoted} AS value FROM ONLY {relation}) AS t WHERE NOT \
+             ({condition}) LIMIT 1"
+        );
         if executor::inner_queries::has_row(session, &text).await? {
             let (code, message) = match constraint {
-                Some(_) => (SqlState::CHECK_VIOLATION, "contains values that violate the new constraint"),
+                Some(_) => {
+                    (SqlState::CHECK_VIOLATION, "contains values that violate the new constraint")
+                }
                 None => (SqlState::NOT_NULL_VIOLATION, "contains null values"),
             };
-            return Err(Report::new(code, format!("column \"{name}\" of table \"{}\" {message}", table.name)));
+            return Err(Report::new(
+                code,
+                format!("column \"{name}\" of table \"{}\" {message}", table.name),
+            ));
         }
     }
     Ok(())

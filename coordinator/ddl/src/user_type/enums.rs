@@ -19,7 +19,11 @@ use crate::user_type::type_statements::display_name;
 /// The most bytes of a label.
 const LABEL_BYTES_MAX: usize = 63;
 
-pub(super) async fn create_enum(session: &mut SessionState, name: &ObjectName, labels: &[Ident]) -> Result<StatementResult, Report> {
+pub(super) async fn create_enum(
+    session: &mut SessionState,
+    name: &ObjectName,
+    labels: &[Ident],
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let (schema, name) = around.new_type_name(name)?;
@@ -29,15 +33,24 @@ pub(super) async fn create_enum(session: &mut SessionState, name: &ObjectName, l
         for (label, at) in labels.iter().zip(1..) {
             let name = label_name(label)?;
             if made.iter().any(|other| other.name == name) {
-                let message = "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
-                let detail = format!("Key (enumtypid, enumlabel)=({}, {name}) already exists.", oid.0);
+                let message =
+                    "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
+                let detail =
+                    format!("Key (enumtypid, enumlabel)=({}, {name}) already exists.", oid.0);
                 return Err(Report::new(SqlState::UNIQUE_VIOLATION, message).with_detail(detail));
             }
             made.push(EnumLabel { oid: ids.oid()?, value: at * LABEL_DISTANCE, name });
         }
-        let definition = EnumDefinition { oid, array_oid, name: name.clone(), display_name: display_name(&schema, &name), labels: made };
+        let definition = EnumDefinition {
+            oid,
+            array_oid,
+            name: name.clone(),
+            display_name: display_name(&schema, &name),
+            labels: made,
+        };
         let kind = UserTypeKind::Enum(EnumType::intern(definition));
-        let change = Change::CreateType(UserType { oid, array_oid, schema: schema.oid, name, kind });
+        let change =
+            Change::CreateType(UserType { oid, array_oid, schema: schema.oid, name, kind });
         if propose(session, around.state.version(), &[change]).await?.is_some() {
             return Ok(StatementResult::Command("CREATE TYPE".into()));
         }
@@ -48,7 +61,10 @@ pub(super) async fn create_enum(session: &mut SessionState, name: &ObjectName, l
 pub(super) fn enum_of(ty: &UserType, name: &ObjectName) -> Result<EnumDefinition, Report> {
     match ty.kind {
         UserTypeKind::Enum(ty) => Ok(ty.definition().clone()),
-        _ => Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is not an enum", plain_name(name)))),
+        _ => Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("{} is not an enum", plain_name(name)),
+        )),
     }
 }
 
@@ -65,11 +81,20 @@ pub(super) fn add_label(
         if !add.if_not_exists {
             return Err(report);
         }
-        session.notices.push(Report { message: format!("{}, skipping", report.message), sqlstate: SqlState::DUPLICATE_OBJECT, ..report });
+        session.notices.push(Report {
+            message: format!("{}, skipping", report.message),
+            sqlstate: SqlState::DUPLICATE_OBJECT,
+            ..report
+        });
         return Ok(false);
     }
-    let place =
-        |neighbor: &Ident| definition.labels.iter().position(|l| l.name == neighbor.value).ok_or_else(|| unknown_label(&neighbor.value));
+    let place = |neighbor: &Ident| {
+        definition
+            .labels
+            .iter()
+            .position(|l| l.name == neighbor.value)
+            .ok_or_else(|| unknown_label(&neighbor.value))
+    };
     let at = match &add.position {
         None => definition.labels.len(),
         Some(AlterTypeAddValuePosition::Before(neighbor)) => place(neighbor)?,
@@ -84,14 +109,20 @@ pub(super) fn add_label(
         (Some(before), Some(behind)) => before + (behind - before) / 2,
     };
     if before == Some(value) {
-        return Err(Report::unsupported("a label where so many have been put between two others already"));
+        return Err(Report::unsupported(
+            "a label where so many have been put between two others already",
+        ));
     }
     definition.labels.insert(at, EnumLabel { oid, value, name });
     session.new_labels.push(oid);
     Ok(true)
 }
 
-pub(super) fn rename_label(definition: &mut EnumDefinition, from: &str, to: String) -> Result<(), Report> {
+pub(super) fn rename_label(
+    definition: &mut EnumDefinition,
+    from: &str,
+    to: String,
+) -> Result<(), Report> {
     if definition.label_named(from).is_none() {
         return Err(unknown_label(from));
     }
@@ -106,14 +137,20 @@ pub(super) fn rename_label(definition: &mut EnumDefinition, from: &str, to: Stri
 
 pub(super) fn label_name(ident: &Ident) -> Result<String, Report> {
     if ident.value.len() > LABEL_BYTES_MAX {
-        return Err(Report::new(SqlState::INVALID_NAME, format!("invalid enum label \"{}\"", ident.value))
-            .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")));
+        return Err(Report::new(
+            SqlState::INVALID_NAME,
+            format!("invalid enum label \"{}\"", ident.value),
+        )
+        .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")));
     }
     Ok(ident.value.clone())
 }
 
 fn unknown_label(name: &str) -> Report {
-    Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("\"{name}\" is not an existing enum label"))
+    Report::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        format!("\"{name}\" is not an existing enum label"),
+    )
 }
 
 fn label_exists(name: &str) -> Report {

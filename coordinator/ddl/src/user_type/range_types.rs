@@ -1,8 +1,11 @@
-//! CREATE TYPE … AS RANGE: the types of ranges and multiranges over a type, and the functions that make their values.
+//! CREATE TYPE … AS RANGE: the types of ranges and multiranges over a type, and the functions that
+//! make their values.
 
 use binder::expr::type_name::sql_type;
 use catalog::objects::Schema;
-use catalog::objects::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::objects::routines::{
+    ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility,
+};
 use catalog::state::changes::Change;
 use common::collations::Collation;
 use common::error::{Report, SqlError};
@@ -46,18 +49,40 @@ pub(super) async fn create(
         around.refuse_taken_type(&schema, &multirange).map_err(|taken| match given {
             Some(_) => taken,
             None => taken
-                .with_detail(format!("Failed while creating a multirange type for type \"{name}\"."))
-                .with_hint("You can manually specify a multirange type name using the \"multirange_type_name\" attribute."),
+                .with_detail(format!(
+                    "Failed while creating a multirange type for type \"{name}\"."
+                ))
+                .with_hint(
+                    "You can manually specify a multirange type name using the \
+                     \"multirange_type_name\" attribute.",
+                ),
         })?;
         let mut ids = Ids::take(session, 9).await?;
         let mut named = |name: String| {
-            Ok::<_, Report>(RangeName { oid: ids.oid()?, array_oid: ids.oid()?, display_name: display_name(&schema, &name), name })
+            Ok::<_, Report>(RangeName {
+                oid: ids.oid()?,
+                array_oid: ids.oid()?,
+                display_name: display_name(&schema, &name),
+                name,
+            })
         };
-        let ty = RangeType::intern(RangeDefinition { range: named(name)?, multirange: named(multirange)?, element, collation });
-        let made =
-            |of: &RangeName, kind| UserType { oid: of.oid, array_oid: of.array_oid, schema: schema.oid, name: of.name.clone(), kind };
-        let types =
-            [made(&ty.definition().range, UserTypeKind::Range(ty)), made(&ty.definition().multirange, UserTypeKind::Multirange(ty))];
+        let ty = RangeType::intern(RangeDefinition {
+            range: named(name)?,
+            multirange: named(multirange)?,
+            element,
+            collation,
+        });
+        let made = |of: &RangeName, kind| UserType {
+            oid: of.oid,
+            array_oid: of.array_oid,
+            schema: schema.oid,
+            name: of.name.clone(),
+            kind,
+        };
+        let types = [
+            made(&ty.definition().range, UserTypeKind::Range(ty)),
+            made(&ty.definition().multirange, UserTypeKind::Multirange(ty)),
+        ];
         let [range, ranges] = types.each_ref().map(UserType::value_type);
         let calls: [(&[SqlType], SqlType, &str); 5] = [
             (&[element, element], range, "range_constructor2"),
@@ -68,7 +93,13 @@ pub(super) async fn create(
         ];
         let mut changes = Vec::from(types.map(Change::CreateType));
         for (types, result, body) in calls {
-            changes.push(Change::PutRoutine(Box::new(constructor(ids.oid()?, &schema, types, result, body))));
+            changes.push(Change::PutRoutine(Box::new(constructor(
+                ids.oid()?,
+                &schema,
+                types,
+                result,
+                body,
+            ))));
         }
         if propose(session, around.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("CREATE TYPE".into()));
@@ -78,40 +109,64 @@ pub(super) async fn create(
 }
 
 /// The type of the bounds, and their collation.
-fn subtype(around: &DdlContext, options: &[UserDefinedTypeRangeOption]) -> Result<(SqlType, Option<Collation>), Report> {
+fn subtype(
+    around: &DdlContext,
+    options: &[UserDefinedTypeRangeOption],
+) -> Result<(SqlType, Option<Collation>), Report> {
     let (mut subtype, mut collation, mut difference) = (None, None, None);
     for option in options {
         match option {
-            UserDefinedTypeRangeOption::Subtype(ty) => subtype = Some(sql_type(ty, &around.settings).map_err(|error| error.report())?),
+            UserDefinedTypeRangeOption::Subtype(ty) => {
+                subtype = Some(sql_type(ty, &around.settings).map_err(|error| error.report())?)
+            }
             UserDefinedTypeRangeOption::Canonical(_) => {
-                let message = "cannot specify a canonical function without a pre-created shell type";
-                let hint = "Create the type as a shell type, then create its canonicalization function, then do a full CREATE TYPE.";
-                return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message).with_hint(hint));
+                let message =
+                    "cannot specify a canonical function without a pre-created shell type";
+                let hint = "Create the type as a shell type, then create its canonicalization \
+                            function, then do a full CREATE TYPE.";
+                return Err(
+                    Report::new(SqlState::INVALID_OBJECT_DEFINITION, message).with_hint(hint)
+                );
             }
             UserDefinedTypeRangeOption::Collation(name) => collation = Some(name),
             UserDefinedTypeRangeOption::SubtypeDiff(name) => difference = Some(name),
             UserDefinedTypeRangeOption::SubtypeOpClass(name) => {
                 let name = split_name(name)?.1;
                 if schema::operator_classes::named("btree", &name).is_none() {
-                    let message = format!("operator class \"{name}\" does not exist for access method \"btree\"");
+                    let message = format!(
+                        "operator class \"{name}\" does not exist for access method \"btree\""
+                    );
                     return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
                 }
             }
             UserDefinedTypeRangeOption::MultirangeTypeName(_) => {}
         }
     }
-    let subtype = subtype.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "type attribute \"subtype\" is required"))?;
+    let subtype = subtype.ok_or_else(|| {
+        Report::new(SqlState::SYNTAX_ERROR, "type attribute \"subtype\" is required")
+    })?;
     if matches!(subtype.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
-        return Err(Report::new(SqlState::DATATYPE_MISMATCH, format!("range subtype cannot be {}", subtype.plain_name())));
+        return Err(Report::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!("range subtype cannot be {}", subtype.plain_name()),
+        ));
     }
-    if schema::operator_classes::default_of("btree", subtype).is_none() && !subtype.scalar.is_row() {
-        let message = format!("data type {} has no default operator class for access method \"btree\"", subtype.plain_name());
-        let hint = "You must specify an operator class for the range type or define a default operator class for the subtype.";
+    if schema::operator_classes::default_of("btree", subtype).is_none() && !subtype.scalar.is_row()
+    {
+        let message = format!(
+            "data type {} has no default operator class for access method \"btree\"",
+            subtype.plain_name()
+        );
+        let hint = "You must specify an operator class for the range type or define a default \
+                    operator class for the subtype.";
         return Err(Report::new(SqlState::UNDEFINED_OBJECT, message).with_hint(hint));
     }
     let collation = match collation {
         Some(_) if !functions::collation::is_collatable(subtype) => {
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "range collation specified but subtype does not support collation"));
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "range collation specified but subtype does not support collation",
+            ));
         }
         Some(name) => column_collation(name, subtype, &around.settings)?,
         None => subtype.domain_collation(),
@@ -123,13 +178,24 @@ fn subtype(around: &DdlContext, options: &[UserDefinedTypeRangeOption]) -> Resul
     // It would serve GiST indexes: it is looked for, and not kept.
     if let Some(name) = difference {
         let null = format!("NULL::{}", binder::pinning::type_name(subtype.without_typmod()));
-        let call = binder::bind_expression(&format!("{name}({null}, {null})"), &[], Scalar::Float8.into(), &around.settings);
+        let call = binder::bind_expression(
+            &format!("{name}({null}, {null})"),
+            &[],
+            Scalar::Float8.into(),
+            &around.settings,
+        );
         call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
     }
     Ok((subtype, collation))
 }
 
-fn constructor(oid: Oid, schema: &Schema, types: &[SqlType], result: SqlType, body: &str) -> Routine {
+fn constructor(
+    oid: Oid,
+    schema: &Schema,
+    types: &[SqlType],
+    result: SqlType,
+    body: &str,
+) -> Routine {
     let is_multirange = matches!(result.scalar, Scalar::Multirange(_));
     let argument = |ty: &SqlType| RoutineArgument {
         name: None,

@@ -1,4 +1,5 @@
-//! The entry point of CREATE TYPE and ALTER TYPE, and renaming, moving and dropping a type of any kind.
+//! The entry point of CREATE TYPE and ALTER TYPE, and renaming, moving and dropping a type of any
+//! kind.
 
 use std::sync::Arc;
 
@@ -26,17 +27,23 @@ use crate::user_type::enums::{add_label, create_enum, enum_of, label_name, renam
 use crate::user_type::{composites, range_types};
 
 /// CREATE TYPE and ALTER TYPE.
-pub(crate) async fn execute(session: &mut SessionState, tree: &Statement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    tree: &Statement,
+) -> Result<StatementResult, Report> {
     match tree {
-        Statement::CreateType { name, representation: Some(UserDefinedTypeRepresentation::Enum { labels }) } => {
-            create_enum(session, name, labels).await
-        }
-        Statement::CreateType { name, representation: Some(UserDefinedTypeRepresentation::Composite { attributes }) } => {
-            composites::create(session, name, attributes).await
-        }
-        Statement::CreateType { name, representation: Some(UserDefinedTypeRepresentation::Range { options }) } => {
-            range_types::create(session, name, options).await
-        }
+        Statement::CreateType {
+            name,
+            representation: Some(UserDefinedTypeRepresentation::Enum { labels }),
+        } => create_enum(session, name, labels).await,
+        Statement::CreateType {
+            name,
+            representation: Some(UserDefinedTypeRepresentation::Composite { attributes }),
+        } => composites::create(session, name, attributes).await,
+        Statement::CreateType {
+            name,
+            representation: Some(UserDefinedTypeRepresentation::Range { options }),
+        } => range_types::create(session, name, options).await,
         Statement::CreateType { .. } => Err(Report::unsupported("a base type in CREATE TYPE")),
         Statement::AlterType(alter) => alter_type(session, &alter.name, &alter.operation).await,
         other => Err(Report::unsupported(format!("the statement {other}"))),
@@ -44,24 +51,29 @@ pub(crate) async fn execute(session: &mut SessionState, tree: &Statement) -> Res
 }
 
 /// The changes that drop a type; 2BP01 when something is of it, unless that goes too.
-pub(crate) fn drop_type(around: &DdlContext, session: &mut SessionState, ty: &UserType, cascade: bool) -> Result<Vec<Change>, Report> {
+pub(crate) fn drop_type(
+    around: &DdlContext,
+    session: &mut SessionState,
+    ty: &UserType,
+    cascade: bool,
+) -> Result<Vec<Change>, Report> {
     if around.state.user_type(ty.oid).is_none() {
         let message = format!("cannot drop type {} because table {} requires it", ty.name, ty.name);
-        return Err(
-            Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(format!("You can drop table {} instead.", ty.name))
-        );
+        return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_hint(format!("You can drop table {} instead.", ty.name)));
     }
     if let Some(range) = range_of(around, ty) {
-        let message = format!("cannot drop type {} because type {} requires it", ty.name, range.name);
-        return Err(
-            Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(format!("You can drop type {} instead.", range.name))
-        );
+        let message =
+            format!("cannot drop type {} because type {} requires it", ty.name, range.name);
+        return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_hint(format!("You can drop type {} instead.", range.name)));
     }
     let dependents = around.dependents(ty, &[]);
     let mut changes = Vec::new();
     if !dependents.is_empty() {
         if !cascade {
-            let message = format!("cannot drop type {} because other objects depend on it", ty.name);
+            let message =
+                format!("cannot drop type {} because other objects depend on it", ty.name);
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_detail(dependents.lines().join("\n"))
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
@@ -81,7 +93,11 @@ pub(super) fn display_name(schema: &Schema, name: &str) -> String {
     if schema.name == "public" { quoted } else { format!("{}.{quoted}", quote_ident(&schema.name)) }
 }
 
-async fn alter_type(session: &mut SessionState, name: &ObjectName, operation: &AlterTypeOperation) -> Result<StatementResult, Report> {
+async fn alter_type(
+    session: &mut SessionState,
+    name: &ObjectName,
+    operation: &AlterTypeOperation,
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let ty = around.existing_type(name)?;
@@ -106,7 +122,9 @@ async fn alter_type(session: &mut SessionState, name: &ObjectName, operation: &A
                 true
             }
         };
-        if !changed || propose(session, around.state.version(), &[Change::AlterType(new)]).await?.is_some() {
+        if !changed
+            || propose(session, around.state.version(), &[Change::AlterType(new)]).await?.is_some()
+        {
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
     }
@@ -114,10 +132,22 @@ async fn alter_type(session: &mut SessionState, name: &ObjectName, operation: &A
 }
 
 /// Gives a type another name in its schema.
-pub(super) fn rename_type(around: &DdlContext, ty: &mut UserType, name: &str) -> Result<(), Report> {
-    let schema = around.state.schema(ty.schema).ok_or_else(|| Report::internal("a type without a schema"))?;
-    if around.state.user_types().named(&schema.name, name).is_some() || around.state.relation_named(&schema.name, name).is_some() {
-        return Err(Report::new(SqlState::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")));
+pub(super) fn rename_type(
+    around: &DdlContext,
+    ty: &mut UserType,
+    name: &str,
+) -> Result<(), Report> {
+    let schema = around
+        .state
+        .schema(ty.schema)
+        .ok_or_else(|| Report::internal("a type without a schema"))?;
+    if around.state.user_types().named(&schema.name, name).is_some()
+        || around.state.relation_named(&schema.name, name).is_some()
+    {
+        return Err(Report::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!("type \"{name}\" already exists"),
+        ));
     }
     name.clone_into(&mut ty.name);
     rename_definition(schema, ty);
@@ -129,35 +159,63 @@ pub(crate) fn rename_definition(schema: &Schema, ty: &mut UserType) {
     let (name, display_name) = (ty.name.clone(), display_name(schema, &ty.name));
     match ty.kind {
         UserTypeKind::Enum(old) => {
-            ty.kind = UserTypeKind::Enum(EnumType::intern(EnumDefinition { name, display_name, ..old.definition().clone() }));
+            ty.kind = UserTypeKind::Enum(EnumType::intern(EnumDefinition {
+                name,
+                display_name,
+                ..old.definition().clone()
+            }));
         }
         UserTypeKind::Composite(old) => {
-            ty.kind = UserTypeKind::Composite(RowType::intern(RowDefinition { name, display_name, ..old.definition().clone() }));
+            ty.kind = UserTypeKind::Composite(RowType::intern(RowDefinition {
+                name,
+                display_name,
+                ..old.definition().clone()
+            }));
         }
         UserTypeKind::Range(ref mut of) | UserTypeKind::Multirange(ref mut of) => {
             let mut definition = of.definition().clone();
-            let renamed = if definition.range.oid == ty.oid { &mut definition.range } else { &mut definition.multirange };
+            let renamed = if definition.range.oid == ty.oid {
+                &mut definition.range
+            } else {
+                &mut definition.multirange
+            };
             (renamed.name, renamed.display_name) = (name, display_name);
             *of = common::ranges::RangeType::intern(definition);
         }
         UserTypeKind::Domain(ref mut domain) => {
-            domain.alias = domain.alias.map(|old| TypeAlias::intern(AliasDefinition { name, display_name, ..old.definition().clone() }));
+            domain.alias = domain.alias.map(|old| {
+                TypeAlias::intern(AliasDefinition {
+                    name,
+                    display_name,
+                    ..old.definition().clone()
+                })
+            });
         }
     }
 }
 
 /// ALTER TYPE … SET SCHEMA.
-pub(crate) async fn set_schema(session: &mut SessionState, name: &ObjectName, schema: &str) -> Result<StatementResult, Report> {
+pub(crate) async fn set_schema(
+    session: &mut SessionState,
+    name: &ObjectName,
+    schema: &str,
+) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let mut ty = UserType::clone(&*around.existing_type(name)?);
-        let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"));
+        let missing = || {
+            Report::new(
+                SqlState::INVALID_SCHEMA_NAME,
+                format!("schema \"{schema}\" does not exist"),
+            )
+        };
         let schema = Arc::clone(around.state.schema_named(schema).ok_or_else(missing)?);
         if schema.oid == ty.schema {
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
         if around.state.user_types().named(&schema.name, &ty.name).is_some() {
-            let message = format!("type \"{}\" already exists in schema \"{}\"", ty.name, schema.name);
+            let message =
+                format!("type \"{}\" already exists in schema \"{}\"", ty.name, schema.name);
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
         ty.schema = schema.oid;

@@ -1,7 +1,8 @@
 //! Materialized views: tables that are filled by their query, and by nothing else.
 //!
-//! REFRESH fills a hidden table, which takes the place of the old rows in one step ([`crate::table::rewrite`]): readers see the old rows until then, and so
-//! CONCURRENTLY says nothing more.
+//! REFRESH fills a hidden table, which takes the place of the old rows in one step
+//! ([`crate::table::rewrite`]): readers see the old rows until then, and so CONCURRENTLY says
+//! nothing more.
 
 use std::sync::Arc;
 
@@ -26,20 +27,33 @@ use crate::table::create_table;
 use crate::table::rewrite::{self, Rewrite};
 
 /// CREATE MATERIALIZED VIEW.
-pub(crate) async fn create(session: &mut SessionState, prepared: &Arc<Prepared>, create: &CreateView) -> Result<StatementResult, Report> {
+pub(crate) async fn create(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    create: &CreateView,
+) -> Result<StatementResult, Report> {
     if create.or_replace {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"MATERIALIZED\""));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            "syntax error at or near \"MATERIALIZED\"",
+        ));
     }
     let mut options = table_parameters(&create.options)?;
     let without_data = options.iter().any(|(name, _)| name == WITHOUT_DATA);
     options.retain(|(name, _)| name != WITHOUT_DATA);
-    let named = create.columns.iter().map(|column| ColumnDef { name: column.name.clone(), data_type: DataType::Text, options: Vec::new() });
+    let named = create.columns.iter().map(|column| ColumnDef {
+        name: column.name.clone(),
+        data_type: DataType::Text,
+        options: Vec::new(),
+    });
     let tree = CreateTableBuilder::new(create.name.clone())
         .columns(named.collect())
         .query(Some(create.query.clone()))
         .if_not_exists(create.if_not_exists)
         .build();
-    let Some(oid) = create_table::materialized(session, prepared, &tree, &create.query, options).await? else {
+    let Some(oid) =
+        create_table::materialized(session, prepared, &tree, &create.query, options).await?
+    else {
         return Ok(StatementResult::Command("CREATE MATERIALIZED VIEW".into()));
     };
     if without_data {
@@ -50,7 +64,11 @@ pub(crate) async fn create(session: &mut SessionState, prepared: &Arc<Prepared>,
 }
 
 /// REFRESH MATERIALIZED VIEW.
-pub(crate) async fn refresh(session: &mut SessionState, name: &ObjectName, with_data: bool) -> Result<StatementResult, Report> {
+pub(crate) async fn refresh(
+    session: &mut SessionState,
+    name: &ObjectName,
+    with_data: bool,
+) -> Result<StatementResult, Report> {
     let around = DdlContext::of(session);
     let Some(table) = around.table(name)? else {
         return Err(match around.named(name, catalog::state::CatalogState::relation_named)? {
@@ -60,7 +78,10 @@ pub(crate) async fn refresh(session: &mut SessionState, name: &ObjectName, with_
     };
     if table.materialized.is_none() {
         let bare = split_name(name)?.1;
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("\"{bare}\" is not a materialized view")));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("\"{bare}\" is not a materialized view"),
+        ));
     }
     refill(session, table.oid, with_data).await?;
     Ok(StatementResult::Command("REFRESH MATERIALIZED VIEW".into()))
@@ -78,9 +99,17 @@ async fn refill_here(session: &mut SessionState, oid: Oid, with_data: bool) -> R
     let nothing = if with_data { "" } else { " WHERE false" };
     let source = format!("SELECT * FROM \"{}\"{nothing}", defining_query(oid));
     rewrite::rewrite(session, oid, |_, old| {
-        let materialized = old.materialized.clone().map(|query| Materialized { is_populated: with_data, ..query });
+        let materialized =
+            old.materialized.clone().map(|query| Materialized { is_populated: with_data, ..query });
         let table = Table { materialized, ..old.clone() };
-        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped: Vec::new(), more: Vec::new(), source: Some(source) })
+        Ok(Rewrite {
+            table,
+            values: Vec::new(),
+            fresh: Vec::new(),
+            dropped: Vec::new(),
+            more: Vec::new(),
+            source: Some(source),
+        })
     })
     .await
 }

@@ -12,7 +12,9 @@ use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
 use schema::names::folded;
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, CreateView, Expr, Ident, ObjectName, Statement};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTableOperation, CreateView, Expr, Ident, ObjectName, Statement,
+};
 use syntax::rewrite::create_view::CHECK_OPTION;
 use syntax::statement::alter_table::TableAction;
 
@@ -28,27 +30,41 @@ use crate::expression::stored_query::stored_query;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{missing_relation, unsupported_action};
 
-pub(crate) async fn create(session: &mut SessionState, prepared: &Prepared, create: &CreateView) -> Result<StatementResult, Report> {
+pub(crate) async fn create(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    create: &CreateView,
+) -> Result<StatementResult, Report> {
     let temporary = prepare_temporary_schema(session, &create.name, create.temporary).await?;
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let columns = columns(session, prepared, create)?;
         let query = stored_query(session, &around, &create.query)?;
         // A view of something temporary is temporary too.
-        let reads_temporary = query.uses.iter().any(|u| temporary_tables::is_own(session, u.relation));
+        let reads_temporary =
+            query.uses.iter().any(|u| temporary_tables::is_own(session, u.relation));
         let (schema, name) = around.new_name(&create.name, temporary || reads_temporary)?;
         if reads_temporary && !temporary {
-            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("view \"{name}\" will be a temporary view")));
+            session.notices.push(Report::new(
+                SqlState::SUCCESSFUL_COMPLETION,
+                format!("view \"{name}\" will be a temporary view"),
+            ));
         }
         let existing = around.state.relation_named(&schema.name, &name);
         let oid = match existing {
             None => Ids::take(session, 1).await?.oid()?,
             Some(_) if !create.or_replace => {
-                return Err(Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+                return Err(Report::new(
+                    SqlState::DUPLICATE_TABLE,
+                    format!("relation \"{name}\" already exists"),
+                ));
             }
             Some(oid) => {
                 let Some(old) = around.state.view(oid) else {
-                    return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a view")));
+                    return Err(Report::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        format!("\"{name}\" is not a view"),
+                    ));
                 };
                 check_replacement(&old, &columns)?;
                 refuse_recursion(&around.state, &old, &query)?;
@@ -56,8 +72,22 @@ pub(crate) async fn create(session: &mut SessionState, prepared: &Prepared, crea
             }
         };
         let options = table_parameters(&create.options)?;
-        let (triggers, defaults) = around.state.view(oid).map(|old| (old.triggers.clone(), old.defaults.clone())).unwrap_or_default();
-        let view = View { oid, schema: schema.oid, name, columns, query, options, updatable: Vec::new(), triggers, defaults };
+        let (triggers, defaults) = around
+            .state
+            .view(oid)
+            .map(|old| (old.triggers.clone(), old.defaults.clone()))
+            .unwrap_or_default();
+        let view = View {
+            oid,
+            schema: schema.oid,
+            name,
+            columns,
+            query,
+            options,
+            updatable: Vec::new(),
+            triggers,
+            defaults,
+        };
         let updatable = updatable_columns(session, &view, &schema.name)?;
         let view = View { updatable, ..view };
         if propose(session, around.state.version(), &[Change::PutView(view)]).await?.is_some() {
@@ -68,37 +98,63 @@ pub(crate) async fn create(session: &mut SessionState, prepared: &Prepared, crea
 }
 
 /// ALTER VIEW, but for names.
-pub(crate) async fn alter(session: &mut SessionState, name: &ObjectName, action: &TableAction) -> Result<(), Report> {
+pub(crate) async fn alter(
+    session: &mut SessionState,
+    name: &ObjectName,
+    action: &TableAction,
+) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let found = around.view(name)?.ok_or_else(|| missing_relation(name))?;
         let mut view = View::clone(&found);
         let place = |view: &View, column: &Ident| {
             let column = folded(column);
-            let missing =
-                || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{}\" does not exist", view.name));
+            let missing = || {
+                Report::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{column}\" of relation \"{}\" does not exist", view.name),
+                )
+            };
             view.columns.iter().position(|(name, _)| *name == column).ok_or_else(missing)
         };
         let set_default = |view: &mut View, column: &Ident, default: Option<&Expr>| {
             let at = place(view, column)?;
             view.defaults.resize(view.columns.len(), None);
             let (name, ty) = &view.columns[at];
-            view.defaults[at] = default.map(|default| default_text(default, name, *ty, &around)).transpose()?;
+            view.defaults[at] =
+                default.map(|default| default_text(default, name, *ty, &around)).transpose()?;
             Ok::<_, Report>(())
         };
-        let operation = if let TableAction::Plain(operation) = action { Some(operation.as_ref()) } else { None };
+        let operation = if let TableAction::Plain(operation) = action {
+            Some(operation.as_ref())
+        } else {
+            None
+        };
         match (operation, action) {
-            (Some(AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::SetDefault { value } }), _) => {
+            (
+                Some(AlterTableOperation::AlterColumn {
+                    column_name,
+                    op: AlterColumnOperation::SetDefault { value },
+                }),
+                _,
+            ) => {
                 set_default(&mut view, column_name, Some(value))?;
             }
-            (Some(AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::DropDefault }), _) => {
+            (
+                Some(AlterTableOperation::AlterColumn {
+                    column_name,
+                    op: AlterColumnOperation::DropDefault,
+                }),
+                _,
+            ) => {
                 set_default(&mut view, column_name, None)?;
             }
             (Some(AlterTableOperation::RenameColumn { old_column_name, new_column_name }), _) => {
                 let at = place(&view, old_column_name)?;
                 let to = folded(new_column_name);
                 if place(&view, &Ident::with_quote('"', &to)).is_ok() {
-                    let message = format!("column \"{to}\" of relation \"{}\" already exists", view.name);
+                    let message =
+                        format!("column \"{to}\" of relation \"{}\" already exists", view.name);
                     return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
                 }
                 view.columns[at].0 = to;
@@ -109,7 +165,11 @@ pub(crate) async fn alter(session: &mut SessionState, name: &ObjectName, action:
                     view.options.retain(|(known, _)| *known != name);
                     view.options.extend(value.as_ref().map(|value| (name, option_value(value))));
                 }
-                let schema = around.state.schema(view.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+                let schema = around
+                    .state
+                    .schema(view.schema)
+                    .map(|schema| schema.name.clone())
+                    .unwrap_or_default();
                 view.updatable = updatable_columns(session, &view, &schema)?;
             }
             _ => return Err(unsupported_action(action, &view.name, "views")),
@@ -121,16 +181,25 @@ pub(crate) async fn alter(session: &mut SessionState, name: &ObjectName, action:
     Err(too_many_attempts())
 }
 
-/// Which columns can be updated; a view that new rows are checked for must be one that they can be written through.
-fn updatable_columns(session: &SessionState, view: &View, schema: &str) -> Result<Vec<bool>, Report> {
+/// Which columns can be updated; a view that new rows are checked for must be one that they can be
+/// written through.
+fn updatable_columns(
+    session: &SessionState,
+    view: &View,
+    schema: &str,
+) -> Result<Vec<bool>, Report> {
     ignored_options::check_view_options(&view.options)?;
     let named = view.options.iter().find(|(name, _)| name == CHECK_OPTION);
-    if let Some((_, value)) = named.filter(|(_, value)| !matches!(value.as_str(), "local" | "cascaded")) {
+    if let Some((_, value)) =
+        named.filter(|(_, value)| !matches!(value.as_str(), "local" | "cascaded"))
+    {
         let message = format!("invalid value for enum option \"{CHECK_OPTION}\": {value}");
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail("Valid values are \"local\" and \"cascaded\"."));
+        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message)
+            .with_detail("Valid values are \"local\" and \"cascaded\"."));
     }
     let info = schema::schema_view::view_info(view, schema);
-    match binder::updatable_columns(&info, session.view().as_ref(), &session.expression_settings()) {
+    match binder::updatable_columns(&info, session.view().as_ref(), &session.expression_settings())
+    {
         Ok(columns) => Ok(columns),
         Err(error) if named.is_some() => {
             let message = "WITH CHECK OPTION is supported only on automatically updatable views";
@@ -142,7 +211,11 @@ fn updatable_columns(session: &SessionState, view: &View, schema: &str) -> Resul
 }
 
 /// Names and types of the view's columns.
-fn columns(session: &SessionState, prepared: &Prepared, create: &CreateView) -> Result<Vec<(String, SqlType)>, Report> {
+fn columns(
+    session: &SessionState,
+    prepared: &Prepared,
+    create: &CreateView,
+) -> Result<Vec<(String, SqlType)>, Report> {
     let parsed = prepared.statement.with_statement(Statement::Query(create.query.clone()));
     let bound = session.prepare(&parsed, Vec::new())?;
     let BoundStatement::Query { query, .. } = &bound.bound.statement else {
@@ -152,13 +225,19 @@ fn columns(session: &SessionState, prepared: &Prepared, create: &CreateView) -> 
         return Err(Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
     }
     if create.columns.len() > query.columns.len() {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, "CREATE VIEW specifies more column names than columns"));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            "CREATE VIEW specifies more column names than columns",
+        ));
     }
     let mut columns: Vec<(String, SqlType)> = Vec::with_capacity(query.columns.len());
     for (at, column) in query.columns.iter().enumerate() {
         let name = create.columns.get(at).map_or_else(|| column.name.clone(), |c| folded(&c.name));
         if columns.iter().any(|(other, _)| *other == name) {
-            return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
+            return Err(Report::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{name}\" specified more than once"),
+            ));
         }
         refuse_pseudo_type(&name, column.ty)?;
         columns.push((name, column.ty));
@@ -174,11 +253,18 @@ fn check_replacement(old: &View, new: &[(String, SqlType)]) -> Result<(), Report
     }
     for ((old_name, old_type), (new_name, new_type)) in old.columns.iter().zip(new) {
         if old_name != new_name {
-            return Err(refused(format!("cannot change name of view column \"{old_name}\" to \"{new_name}\""))
-                .with_hint("Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead."));
+            return Err(refused(format!(
+                "cannot change name of view column \"{old_name}\" to \"{new_name}\""
+            ))
+            .with_hint(
+                "Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead.",
+            ));
         }
         if old_type != new_type {
-            let message = format!("cannot change data type of view column \"{old_name}\" from {old_type} to {new_type}");
+            let message = format!(
+                "cannot change data type of view column \"{old_name}\" from {old_type} to \
+                 {new_type}"
+            );
             return Err(refused(message));
         }
     }
@@ -186,9 +272,12 @@ fn check_replacement(old: &View, new: &[(String, SqlType)]) -> Result<(), Report
 }
 
 fn refuse_recursion(state: &CatalogState, view: &View, query: &ViewQuery) -> Result<(), Report> {
-    let above: Vec<Oid> = std::iter::once(view.oid).chain(views_reading(state, view.oid).into_iter().map(|d| d.view.oid)).collect();
+    let above: Vec<Oid> = std::iter::once(view.oid)
+        .chain(views_reading(state, view.oid).into_iter().map(|d| d.view.oid))
+        .collect();
     if query.uses.iter().any(|u| above.contains(&u.relation)) {
-        let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
+        let message =
+            format!("infinite recursion detected in rules for relation \"{}\"", view.name);
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
     Ok(())

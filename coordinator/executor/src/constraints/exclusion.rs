@@ -1,8 +1,9 @@
 //! EXCLUDE constraints, over any partitions.
 //!
-//! A writer locks a key that is made of the values that the constraint compares for equality, and then looks for conflicts in the newest state. Of two
-//! transactions whose rows may conflict, the later one waits for that lock and sees what the other has committed. Without an equality all writers
-//! of the table take one lock.
+//! A writer locks a key that is made of the values that the constraint compares for equality, and
+//! then looks for conflicts in the newest state. Of two transactions whose rows may conflict, the
+//! later one waits for that lock and sees what the other has committed. Without an equality all
+//! writers of the table take one lock.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ use crate::inner_queries::rows_with;
 use crate::locks::lock_rows::lock_keys;
 use crate::session::SessionState;
 
-/// So many rows are checked one by one where that reads the table, and where it reads an index; more by one query.
+/// So many rows are checked one by one where that reads the table, and where it reads an index;
+/// more by one query.
 const SCANNED_MAX: usize = 20;
 const LOOKED_UP_MAX: usize = 1_000;
 
@@ -60,11 +62,14 @@ impl Element<'_> {
 type Conflict = (String, String);
 
 /// The exclusion constraints that ON CONFLICT goes by.
-pub(crate) fn among(table: &Table, arbiter: Option<Oid>) -> impl Iterator<Item = &UniqueConstraint> {
-    table
-        .uniques
-        .iter()
-        .filter(move |unique| unique.is_exclusion() && arbiter.is_none_or(|index| unique.enforced_by == Enforcement::Index(index)))
+pub(crate) fn among(
+    table: &Table,
+    arbiter: Option<Oid>,
+) -> impl Iterator<Item = &UniqueConstraint> {
+    table.uniques.iter().filter(move |unique| {
+        unique.is_exclusion()
+            && arbiter.is_none_or(|index| unique.enforced_by == Enforcement::Index(index))
+    })
 }
 
 /// For ON CONFLICT DO NOTHING: whether a stored row would conflict with one that is there.
@@ -78,7 +83,11 @@ pub(crate) async fn keeps_out(
         let constraint = Constraint::new(session, target, definition)?;
         let Some(values) = constraint.values(row)? else { continue };
         constraint.lock(session, std::slice::from_ref(&values)).await?;
-        let query = format!("SELECT '', '' {} AND {} LIMIT 1", constraint.source, constraint.each(Element::compared));
+        let query = format!(
+            "SELECT '', '' {} AND {} LIMIT 1",
+            constraint.source,
+            constraint.each(Element::compared)
+        );
         if newest(session, &query, constraint.parameters(values)).await?.is_some() {
             return Ok(true);
         }
@@ -96,7 +105,8 @@ pub(super) async fn check(
     let constraint = Constraint::new(session, target, definition)?;
     let mut written = Vec::new();
     for row in rows {
-        let values = |row: &Option<Vec<Datum>>| row.as_ref().map_or(Ok(None), |row| constraint.values(row));
+        let values =
+            |row: &Option<Vec<Datum>>| row.as_ref().map_or(Ok(None), |row| constraint.values(row));
         let old = values(&row.old)?;
         written.extend(values(&row.new)?.filter(|new| Some(new) != old.as_ref()));
     }
@@ -111,22 +121,36 @@ pub(super) async fn check(
         }
     }
     let Some((new, existing)) = found else { return Ok(()) };
-    let message = format!("conflicting key value violates exclusion constraint \"{}\"", definition.name);
+    let message =
+        format!("conflicting key value violates exclusion constraint \"{}\"", definition.name);
     Err(constraint.violation(message, (new, existing), "existing key"))
 }
 
 /// 23P01 if the rows of a table conflict under a new constraint, which is named by its index.
 pub async fn validate(session: &mut SessionState, table: Oid, index: Oid) -> Result<(), Report> {
-    let Some(target) = session.view().target_table(table, &session.expression_settings())? else { return Ok(()) };
+    let Some(target) = session.view().target_table(table, &session.expression_settings())? else {
+        return Ok(());
+    };
     let Some(definition) = among(&target.table, Some(index)).next() else { return Ok(()) };
     let constraint = Constraint::new(session, &target, definition)?;
     let Some((later, earlier)) = constraint.any_conflict(session).await? else { return Ok(()) };
-    Err(constraint.violation(format!("could not create exclusion constraint \"{}\"", definition.name), (earlier, later), "key"))
+    Err(constraint.violation(
+        format!("could not create exclusion constraint \"{}\"", definition.name),
+        (earlier, later),
+        "key",
+    ))
 }
 
 /// The first row of a query of two texts, in the newest state.
-async fn newest(session: &mut SessionState, query: &str, parameters: Vec<(SqlType, Datum)>) -> Result<Option<Conflict>, Report> {
-    let (snapshot, events) = (session.transaction.exchange_snapshot(None), std::mem::take(&mut session.statement.row_events));
+async fn newest(
+    session: &mut SessionState,
+    query: &str,
+    parameters: Vec<(SqlType, Datum)>,
+) -> Result<Option<Conflict>, Report> {
+    let (snapshot, events) = (
+        session.transaction.exchange_snapshot(None),
+        std::mem::take(&mut session.statement.row_events),
+    );
     let rows = rows_with(session, query, parameters, &[Scalar::Text.into(); 2]).await;
     session.transaction.exchange_snapshot(snapshot);
     session.statement.row_events = events;
@@ -137,66 +161,137 @@ async fn newest(session: &mut SessionState, query: &str, parameters: Vec<(SqlTyp
 }
 
 impl<'a> Constraint<'a> {
-    fn new(session: &SessionState, target: &'a TargetTable, definition: &'a UniqueConstraint) -> Result<Self, Report> {
-        let index = if let Enforcement::Index(index) = definition.enforced_by { session.state().index(index) } else { None };
-        let (index, table) = (index.ok_or_else(|| Report::internal("the index of an exclusion constraint has gone"))?, &target.table);
+    fn new(
+        session: &SessionState,
+        target: &'a TargetTable,
+        definition: &'a UniqueConstraint,
+    ) -> Result<Self, Report> {
+        let index = if let Enforcement::Index(index) = definition.enforced_by {
+            session.state().index(index)
+        } else {
+            None
+        };
+        let (index, table) = (
+            index
+                .ok_or_else(|| Report::internal("the index of an exclusion constraint has gone"))?,
+            &target.table,
+        );
         let elements = index.columns.iter().zip(&definition.operators).map(|(column, operator)| {
             let (name, sql) = match (&column.expression, table.column(column.attnum)) {
-                (Some(expression), _) => (index_expression_text(&expression.text), format!("({})", expression.text)),
-                (None, column) => column.map(|column| (column.name.clone(), quote_ident(&column.name))).unwrap_or_default(),
+                (Some(expression), _) => {
+                    (index_expression_text(&expression.text), format!("({})", expression.text))
+                }
+                (None, column) => column
+                    .map(|column| (column.name.clone(), quote_ident(&column.name)))
+                    .unwrap_or_default(),
             };
             Element { name, sql, ty: column.ty(table), operator }
         });
         let predicate = index.predicate.as_ref().map_or("true", |predicate| &predicate.text);
-        let source = format!("FROM ONLY {}.{} WHERE ({predicate})", quote_ident(&target.schema_name), quote_ident(&table.name));
-        Ok(Self { target, definition, indexed: IndexedValues::new(table, &index)?, elements: elements.collect(), source, index })
+        let source = format!(
+            "FROM ONLY {}.{} WHERE ({predicate})",
+            quote_ident(&target.schema_name),
+            quote_ident(&table.name)
+        );
+        Ok(Self {
+            target,
+            definition,
+            indexed: IndexedValues::new(table, &index)?,
+            elements: elements.collect(),
+            source,
+            index,
+        })
     }
 
     /// What is compared of a stored row; `None` for one that conflicts with nothing.
     fn values(&self, row: &[Datum]) -> Result<Option<Vec<Datum>>, Report> {
-        let values = if self.indexed.covers(row)? { self.indexed.of(row)? } else { return Ok(None) };
+        let values =
+            if self.indexed.covers(row)? { self.indexed.of(row)? } else { return Ok(None) };
         Ok((!values.iter().any(Datum::is_null)).then_some(values))
     }
 
     /// The keys are those of no row, and are spread over the table's partitions.
     async fn lock(&self, session: &mut SessionState, written: &[Vec<Datum>]) -> Result<(), Report> {
-        let is_keyed = |element: &Element<'_>| element.operator == "=" && KeyColumn::ascending(element.ty).is_ordered();
-        let columns = self.elements.iter().filter(|element| is_keyed(element)).map(|element| KeyColumn::ascending(element.ty)).collect();
+        let is_keyed = |element: &Element<'_>| {
+            element.operator == "=" && KeyColumn::ascending(element.ty).is_ordered()
+        };
+        let columns = self
+            .elements
+            .iter()
+            .filter(|element| is_keyed(element))
+            .map(|element| KeyColumn::ascending(element.ty))
+            .collect();
         let schema = KeySchema { columns, hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
         let mut keys = BTreeSet::new();
         for values in written {
-            let equal: Vec<Datum> =
-                values.iter().zip(&self.elements).filter(|(_, e)| is_keyed(e)).map(|(value, _)| value.clone()).collect();
+            let equal: Vec<Datum> = values
+                .iter()
+                .zip(&self.elements)
+                .filter(|(_, e)| is_keyed(e))
+                .map(|(value, _)| value.clone())
+                .collect();
             let hash = hash_of(&schema.key(&equal).map_err(|e| e.report())?);
-            keys.insert(Bytes::from([&hash.to_be_bytes()[..], b"\xffexclude", &self.definition.oid.0.to_be_bytes()].concat()));
+            keys.insert(Bytes::from(
+                [&hash.to_be_bytes()[..], b"\xffexclude", &self.definition.oid.0.to_be_bytes()]
+                    .concat(),
+            ));
         }
         let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
         let block = session.transaction.transaction(&coordinator).await?;
-        let transaction = block.ok_or_else(|| Report::internal("an exclusion constraint is checked outside of a transaction"))?;
+        let transaction = block.ok_or_else(|| {
+            Report::internal("an exclusion constraint is checked outside of a transaction")
+        })?;
         let (target, keys) = (self.target, keys.into_iter().collect());
-        lock_keys(transaction, target.version, target.destination(), keys, LockMode::ForUpdate, wait).await.map(drop)
+        lock_keys(
+            transaction,
+            target.version,
+            target.destination(),
+            keys,
+            LockMode::ForUpdate,
+            wait,
+        )
+        .await
+        .map(drop)
     }
 
     /// A condition for each element and the parameter that has its value.
     fn each(&self, condition: impl Fn(&Element<'a>, &str) -> String) -> String {
-        self.elements.iter().zip(1..).map(|(element, number)| condition(element, &format!("${number}"))).collect::<Vec<_>>().join(" AND ")
+        self.elements
+            .iter()
+            .zip(1..)
+            .map(|(element, number)| condition(element, &format!("${number}")))
+            .collect::<Vec<_>>()
+            .join(" AND ")
     }
 
     /// Values do not go into a query as text, which the session's settings may round.
     fn parameters(&self, values: Vec<Datum>) -> Vec<(SqlType, Datum)> {
-        self.elements.iter().map(|element| element.ty.without_alias().without_typmod()).zip(values).collect()
+        self.elements
+            .iter()
+            .map(|element| element.ty.without_alias().without_typmod())
+            .zip(values)
+            .collect()
     }
 
-    /// A conflict of a row with these values, if such a row is still there. That the row conflicts with itself does not count.
-    async fn conflict_of(&self, session: &mut SessionState, values: Vec<Datum>) -> Result<Option<Conflict>, Report> {
-        let equal = self.each(|element, value| if element.operator == "=" { element.compared(value) } else { "true".into() });
+    /// A conflict of a row with these values, if such a row is still there. That the row conflicts
+    /// with itself does not count.
+    async fn conflict_of(
+        &self,
+        session: &mut SessionState,
+        values: Vec<Datum>,
+    ) -> Result<Option<Conflict>, Report> {
+        let equal = self.each(|element, value| {
+            if element.operator == "=" { element.compared(value) } else { "true".into() }
+        });
         let conflicts = self.each(Element::compared);
         let same = self.each(|element, value| format!("concat({}) = concat({value})", element.sql));
-        let key = self.elements.iter().map(|element| element.sql.as_str()).collect::<Vec<_>>().join(", ");
+        let key =
+            self.elements.iter().map(|element| element.sql.as_str()).collect::<Vec<_>>().join(", ");
         let query = format!(
             "SELECT min(k) FILTER (WHERE s), coalesce(min(k) FILTER (WHERE c AND NOT s), min(k)) \
-             FROM (SELECT concat_ws(', ', {key}) AS k, {same} AS s, {conflicts} AS c {} AND {equal}) r WHERE c OR s \
-             HAVING bool_or(s) AND count(*) FILTER (WHERE c) > coalesce(bool_or(s AND c), false)::int",
+             FROM (SELECT concat_ws(', ', {key}) AS k, {same} AS s, {conflicts} AS c {} AND \
+             {equal}) r WHERE c OR s HAVING bool_or(s) AND count(*) FILTER (WHERE c) > \
+             coalesce(bool_or(s AND c), false)::int",
             self.source
         );
         newest(session, &query, self.parameters(values)).await
@@ -205,33 +300,76 @@ impl<'a> Constraint<'a> {
     /// Any conflict in the table.
     async fn any_conflict(&self, session: &mut SessionState) -> Result<Option<Conflict>, Report> {
         let listed = |each: &dyn Fn(usize, &Element<'_>) -> Option<String>, between: &str| {
-            self.elements.iter().enumerate().filter_map(|(at, element)| each(at, element)).collect::<Vec<_>>().join(between)
+            self.elements
+                .iter()
+                .enumerate()
+                .filter_map(|(at, element)| each(at, element))
+                .collect::<Vec<_>>()
+                .join(between)
         };
-        let (columns, key) = (listed(&|at, e| Some(format!("{} AS c{at}", e.sql)), ", "), listed(&|_, e| Some(e.sql.clone()), ", "));
+        let (columns, key) = (
+            listed(&|at, e| Some(format!("{} AS c{at}", e.sql)), ", "),
+            listed(&|_, e| Some(e.sql.clone()), ", "),
+        );
         let whole = listed(&|_, element| Some(format!("{} IS NOT NULL", element.sql)), " AND ");
-        let rows = format!("SELECT row_number() OVER () AS n, concat_ws(', ', {key}) AS k, {columns} {} AND {whole}", self.source);
-        let others: Vec<_> = self.elements.iter().enumerate().filter(|(_, element)| element.operator != "=").collect();
+        let rows = format!(
+            "SELECT row_number() OVER () AS n, concat_ws(', ', {key}) AS k, {columns} {} AND \
+             {whole}",
+            self.source
+        );
+        let others: Vec<_> = self
+            .elements
+            .iter()
+            .enumerate()
+            .filter(|(_, element)| element.operator != "=")
+            .collect();
         let query = match others.as_slice() {
             // Among ranges in order, some overlap only if two neighbours do.
-            [(at, only)] if only.operator == "&&" && !only.ty.is_array && matches!(only.ty.scalar, Scalar::Range(_)) => {
-                let equal = listed(&|at, element| (element.operator == "=").then(|| format!("c{at}")), ", ");
-                let window = if equal.is_empty() { format!("ORDER BY c{at}") } else { format!("PARTITION BY {equal} ORDER BY c{at}") };
+            [(at, only)]
+                if only.operator == "&&"
+                    && !only.ty.is_array
+                    && matches!(only.ty.scalar, Scalar::Range(_)) =>
+            {
+                let equal = listed(
+                    &|at, element| (element.operator == "=").then(|| format!("c{at}")),
+                    ", ",
+                );
+                let window = if equal.is_empty() {
+                    format!("ORDER BY c{at}")
+                } else {
+                    format!("PARTITION BY {equal} ORDER BY c{at}")
+                };
                 format!(
-                    "SELECT k, other FROM (SELECT k, lag(k) OVER w AS other, c{at} && lag(c{at}) OVER w AS c FROM ({rows}) r \
-                     WHERE NOT isempty(c{at}) WINDOW w AS ({window})) p WHERE c LIMIT 1"
+                    "SELECT k, other FROM (SELECT k, lag(k) OVER w AS other, c{at} && lag(c{at}) \
+                     OVER w AS c FROM ({rows}) r WHERE NOT isempty(c{at}) WINDOW w AS ({window})) \
+                     p WHERE c LIMIT 1"
                 )
             }
             _ => {
-                let conflicts = listed(&|at, element| Some(format!("a.c{at} {} b.c{at}", element.operator)), " AND ");
-                format!("WITH r AS MATERIALIZED ({rows}) SELECT a.k, b.k FROM r a JOIN r b ON a.n > b.n AND {conflicts} LIMIT 1")
+                let conflicts = listed(
+                    &|at, element| Some(format!("a.c{at} {} b.c{at}", element.operator)),
+                    " AND ",
+                );
+                format!(
+                    "WITH r AS MATERIALIZED ({rows}) SELECT a.k, b.k FROM r a JOIN r b ON a.n > \
+                     b.n AND {conflicts} LIMIT 1"
+                )
             }
         };
         newest(session, &query, Vec::new()).await
     }
 
     fn violation(&self, message: String, (one, other): Conflict, called: &str) -> Report {
-        let names = self.elements.iter().map(|element| element.name.as_str()).collect::<Vec<_>>().join(", ");
+        let names = self
+            .elements
+            .iter()
+            .map(|element| element.name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
         let detail = format!("Key ({names})=({one}) conflicts with {called} ({names})=({other}).");
-        self.target.named(Report::new(SqlState::EXCLUSION_VIOLATION, message).with_detail(detail), Some(&self.definition.name))
+        self.target.named(
+            Report::new(SqlState::EXCLUSION_VIOLATION, message).with_detail(detail),
+            Some(&self.definition.name),
+        )
     }
 }

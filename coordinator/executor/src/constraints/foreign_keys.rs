@@ -2,28 +2,34 @@
 //!
 //! # How it goes
 //!
-//! Whoever adds a row's change to a [`WriteSet`](schema::write_set::WriteSet) of a table that references others, or is referenced, leaves a
-//! `RowEvent` with it (`TableKeys::concern`); when the write is sent, the session keeps the event. At the end of the statement
-//! [`check::finish_statement`] makes `Task`s of the events, one for each constraint that is concerned, and carries them out in batches:
+//! Whoever adds a row's change to a [`WriteSet`](schema::write_set::WriteSet) of a table that
+//! references others, or is referenced, leaves a `RowEvent` with it (`TableKeys::concern`); when
+//! the write is sent, the session keeps the event. At the end of the statement
+//! [`check::finish_statement`] makes `Task`s of the events, one for each constraint that is
+//! concerned, and carries them out in batches:
 //!
-//! - a row references something new: the rows that it references are locked KEY SHARE at their owners, so that they stay until the commit
-//!   (`parents`). One that is not there is a violation;
-//! - a referenced row is gone, or its key has changed: the rows that reference it are looked for in the newest state, through an index where
-//!   there is one (`children`). There may be none (NO ACTION, RESTRICT), or they are deleted or changed (`actions`), which leaves
-//!   new events, until no more are left.
+//! - a row references something new: the rows that it references are locked KEY SHARE at their
+//!   owners, so that they stay until the commit (`parents`). One that is not there is a violation;
+//! - a referenced row is gone, or its key has changed: the rows that reference it are looked for in
+//!   the newest state, through an index where there is one (`children`). There may be none (NO
+//!   ACTION, RESTRICT), or they are deleted or changed (`actions`), which leaves new events, until
+//!   no more are left.
 //!
-//! What is deferred waits in the transaction block ([`txn::deferred`]) until the commit or SET CONSTRAINTS.
+//! What is deferred waits in the transaction block ([`txn::deferred`]) until the commit or SET
+//! CONSTRAINTS.
 //!
 //! # Why no orphan is missed
 //!
-//! Who inserts a child writes it first and then locks the parent; who deletes a parent locks it first (FOR UPDATE conflicts with KEY SHARE) and then
-//! looks for children at a timestamp that is taken under that lock. Whichever has the lock first, the other sees what it did: the deleter finds
-//! the child, which was committed before its lock was free, or the inserter finds the parent gone.
+//! Who inserts a child writes it first and then locks the parent; who deletes a parent locks it
+//! first (FOR UPDATE conflicts with KEY SHARE) and then looks for children at a timestamp that is
+//! taken under that lock. Whichever has the lock first, the other sees what it did: the deleter
+//! finds the child, which was committed before its lock was free, or the inserter finds the parent
+//! gone.
 //!
 //! # What it costs
 //!
-//! A statement that writes such a table runs in a transaction block of its own when there is none ([`execute`]). A table without foreign keys has no
-//! `TableKeys`, and nothing is done for it.
+//! A statement that writes such a table runs in a transaction block of its own when there is none
+//! ([`execute`]). A table without foreign keys has no `TableKeys`, and nothing is done for it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -67,14 +73,21 @@ pub fn violation_of_existing(
 }
 
 /// Whether a statement writes tables that have foreign keys, or are referenced.
-pub fn concerns(statement: &BoundStatement, view: &SchemaView, settings: &SessionSettings) -> Result<bool, Report> {
+pub fn concerns(
+    statement: &BoundStatement,
+    view: &SchemaView,
+    settings: &SessionSettings,
+) -> Result<bool, Report> {
     let has_own = |table: Oid| -> Result<bool, Report> {
         Ok(view.target_table(table, settings)?.is_some_and(|target| target.foreign_keys.is_some()))
     };
     let has_keys = |table: Oid| -> Result<bool, Report> {
         let has_heirs = view.state().children(table).next().is_some();
         let heirs = if has_heirs { view.state().descendants(table) } else { Vec::new() };
-        std::iter::once(table).chain(heirs.iter().map(|heir| heir.oid)).map(has_own).try_fold(false, |any, has| Ok(any | has?))
+        std::iter::once(table)
+            .chain(heirs.iter().map(|heir| heir.oid))
+            .map(has_own)
+            .try_fold(false, |any, has| Ok(any | has?))
     };
     match statement {
         BoundStatement::Insert(insert) => has_keys(insert.target),
@@ -89,7 +102,9 @@ pub fn concerns(statement: &BoundStatement, view: &SchemaView, settings: &Sessio
             }
             concerns(&parts.main, view, settings)
         }
-        BoundStatement::Explain { statement, analyze, .. } => Ok(*analyze && concerns(statement, view, settings)?),
+        BoundStatement::Explain { statement, analyze, .. } => {
+            Ok(*analyze && concerns(statement, view, settings)?)
+        }
         BoundStatement::Query { .. }
         | BoundStatement::Cursor(_)
         | BoundStatement::Maintenance(_)

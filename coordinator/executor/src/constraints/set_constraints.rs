@@ -13,7 +13,11 @@ use crate::result::StatementResult;
 use crate::session::SessionState;
 
 /// Runs SET CONSTRAINTS.
-pub async fn set_constraints(session: &mut SessionState, names: &ConstraintNames, deferred: bool) -> Result<StatementResult, Report> {
+pub async fn set_constraints(
+    session: &mut SessionState,
+    names: &ConstraintNames,
+    deferred: bool,
+) -> Result<StatementResult, Report> {
     let done = || Ok(StatementResult::Command("SET CONSTRAINTS".to_owned()));
     if !session.transaction.is_begun() {
         let message = "SET CONSTRAINTS can only be used in transaction blocks";
@@ -36,23 +40,44 @@ pub async fn set_constraints(session: &mut SessionState, names: &ConstraintNames
     done()
 }
 
-/// The deferrable constraints of a name, in the first schema that has one; another kind is refused when it is to be deferred.
-fn named(session: &SessionState, name: &sqlparser::ast::ObjectName, deferred: bool) -> Result<Vec<Oid>, Report> {
+/// The deferrable constraints of a name, in the first schema that has one; another kind is refused
+/// when it is to be deferred.
+fn named(
+    session: &SessionState,
+    name: &sqlparser::ast::ObjectName,
+    deferred: bool,
+) -> Result<Vec<Oid>, Report> {
     let (schema, bare) = names::split_name(name)?;
     let (state, settings) = (session.state(), session.expression_settings());
     if let Some(schema) = schema.as_ref().filter(|schema| state.schema_named(schema).is_none()) {
-        return Err(Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")));
+        return Err(Report::new(
+            SqlState::INVALID_SCHEMA_NAME,
+            format!("schema \"{schema}\" does not exist"),
+        ));
     }
     let path = schema.map_or_else(|| settings.search_path.to_vec(), |schema| vec![schema]);
     for schema in path.iter().filter_map(|name| state.schema_named(name)) {
         let tables: Vec<_> = state.tables_in(schema.oid).collect();
-        let uniques: Vec<_> =
-            tables.iter().flat_map(|table| table.uniques.iter().filter(|u| u.name == bare).map(|u| (u.oid, table.timing_of(u)))).collect();
+        let uniques: Vec<_> = tables
+            .iter()
+            .flat_map(|table| {
+                table.uniques.iter().filter(|u| u.name == bare).map(|u| (u.oid, table.timing_of(u)))
+            })
+            .collect();
         let is_other = uniques.iter().any(|(_, timing)| timing.is_none())
             || tables.iter().any(|table| table.checks.iter().any(|check| check.name == bare));
-        let keys: Vec<&ForeignKey> = tables.iter().flat_map(|table| &table.foreign_keys).filter(|key| key.name == bare).collect();
-        let deferrable: Vec<Oid> = keys.iter().filter(|key| key.is_deferrable).map(|key| key.oid).collect();
-        let fired: Vec<_> = tables.iter().flat_map(|table| &table.triggers).filter(|trigger| trigger.name == bare).collect();
+        let keys: Vec<&ForeignKey> = tables
+            .iter()
+            .flat_map(|table| &table.foreign_keys)
+            .filter(|key| key.name == bare)
+            .collect();
+        let deferrable: Vec<Oid> =
+            keys.iter().filter(|key| key.is_deferrable).map(|key| key.oid).collect();
+        let fired: Vec<_> = tables
+            .iter()
+            .flat_map(|table| &table.triggers)
+            .filter(|trigger| trigger.name == bare)
+            .collect();
         let fired: Vec<(Oid, ConstraintTiming)> = fired
             .into_iter()
             .map(|trigger| (trigger.oid, trigger.constraint))
@@ -63,7 +88,10 @@ fn named(session: &SessionState, name: &sqlparser::ast::ObjectName, deferred: bo
         let deferrable: Vec<Oid> = deferrable.into_iter().chain(waiting).collect();
         let is_other = is_other || deferrable.len() < keys.len() + fired.len();
         if is_other && deferred {
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("constraint \"{bare}\" is not deferrable")));
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("constraint \"{bare}\" is not deferrable"),
+            ));
         }
         if is_other || !deferrable.is_empty() {
             return Ok(deferrable);

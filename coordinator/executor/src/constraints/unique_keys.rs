@@ -1,5 +1,6 @@
-//! The unique keys of a table as places that its rows take: the row's own key, and entries of unique indexes. Whoever locks a place learns which row has it,
-//! and that nobody takes or leaves it before the commit.
+//! The unique keys of a table as places that its rows take: the row's own key, and entries of
+//! unique indexes. Whoever locks a place learns which row has it, and that nobody takes or leaves
+//! it before the commit.
 
 use crate::constraints::exclusion;
 use std::sync::Arc;
@@ -40,23 +41,36 @@ enum By<'a> {
 }
 
 impl<'a> UniqueKey<'a> {
-    /// Those of a table, or the one among them that is named by the oid of its index, or of the constraint that the table's key enforces.
-    pub fn all(state: &CatalogState, target: &'a TargetTable, named: Option<Oid>) -> Result<Vec<Self>, Report> {
+    /// Those of a table, or the one among them that is named by the oid of its index, or of the
+    /// constraint that the table's key enforces.
+    pub fn all(
+        state: &CatalogState,
+        target: &'a TargetTable,
+        named: Option<Oid>,
+    ) -> Result<Vec<Self>, Report> {
         let is_wanted = |oid: Option<Oid>| named.is_none() || named == oid;
         let mut all = Vec::new();
         if target.row_id.is_none() && is_wanted(target.key_constraint) {
             all.push(Self { target, by: By::TableKey });
         }
-        for index in target.table.indexes.iter().filter_map(|oid| state.index(*oid)).filter(|i| i.unique && is_wanted(Some(i.oid))) {
+        for index in target
+            .table
+            .indexes
+            .iter()
+            .filter_map(|oid| state.index(*oid))
+            .filter(|i| i.unique && is_wanted(Some(i.oid)))
+        {
             let by = match index.scope {
                 IndexScope::Local => {
                     let indexed = IndexedValues::new(&target.table, &index)?;
                     By::Local(index, indexed)
                 }
-                IndexScope::Global { .. } => match target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid) {
-                    Some(sync) => By::Global(sync),
-                    None => continue,
-                },
+                IndexScope::Global { .. } => {
+                    match target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid) {
+                        Some(sync) => By::Global(sync),
+                        None => continue,
+                    }
+                }
             };
             all.push(Self { target, by });
         }
@@ -78,9 +92,12 @@ impl<'a> UniqueKey<'a> {
     pub fn place(&self, key: &Bytes, stored: &[Datum]) -> Result<Option<Place>, Report> {
         let entry = match &self.by {
             By::TableKey => Some(key.clone()),
-            By::Global(index) => index.entry(stored, key)?.filter(|entry| entry.is_unique).map(|entry| entry.key),
+            By::Global(index) => {
+                index.entry(stored, key)?.filter(|entry| entry.is_unique).map(|entry| entry.key)
+            }
             By::Local(index, indexed) => {
-                let values = if indexed.covers(stored)? { indexed.of(stored)? } else { return Ok(None) };
+                let values =
+                    if indexed.covers(stored)? { indexed.of(stored)? } else { return Ok(None) };
                 let mut entry = self.target.destination().route(key).1.id.0.to_be_bytes().to_vec();
                 index.key.encode(&values, &mut entry).map_err(|e| e.report())?;
                 indexed.are_unique(&values).then(|| entry.into())
@@ -90,14 +107,33 @@ impl<'a> UniqueKey<'a> {
     }
 
     /// Locks a place; answers the key of the row that has it already.
-    pub async fn lock_place(&self, transaction: &mut Transaction, place: Place, wait: LockWait) -> Result<Option<Bytes>, Report> {
+    pub async fn lock_place(
+        &self,
+        transaction: &mut Transaction,
+        place: Place,
+        wait: LockWait,
+    ) -> Result<Option<Bytes>, Report> {
         let (target, mode, keys) = (self.target, LockMode::ForUpdate, vec![place.entry]);
         let found = match &self.by {
-            By::TableKey => return Ok(lock_rows(transaction, target, keys, mode, wait).await?.pop().flatten().map(|_| place.row)),
-            By::Global(index) => lock_keys(transaction, target.version, index.destination(), keys, mode, wait).await?.pop().flatten(),
+            By::TableKey => {
+                return Ok(lock_rows(transaction, target, keys, mode, wait)
+                    .await?
+                    .pop()
+                    .flatten()
+                    .map(|_| place.row));
+            }
+            By::Global(index) => {
+                lock_keys(transaction, target.version, index.destination(), keys, mode, wait)
+                    .await?
+                    .pop()
+                    .flatten()
+            }
             By::Local(index, _) => {
                 let at = target.destination().route(&place.row);
-                lock_at(transaction, target.version, index.storage, at, keys, (mode, wait)).await?.pop().and_then(|row| row.found())
+                lock_at(transaction, target.version, index.storage, at, keys, (mode, wait))
+                    .await?
+                    .pop()
+                    .and_then(|row| row.found())
             }
         };
         found.map(|entry| table_key(&entry.row)).transpose()
@@ -115,18 +151,33 @@ const NAMED_MAX: usize = 50;
 
 /// Looks whether rows that were written have a deferrable key that others have too: 23505.
 ///
-/// Its index lets rows in that are alike. Whoever checks a key locks the place that its entries would have if they were unique, and then looks at the newest
-/// state: of two transactions that write the same key, the one that checks later sees what the other has committed, or waits for it.
-pub async fn check(session: &mut SessionState, table: Oid, constraint: Oid, rows: &[RowEvent]) -> Result<(), Report> {
-    let Some(target) = session.view().target_table(table, &session.expression_settings())? else { return Ok(()) };
-    let Some(unique) = target.table.uniques.iter().find(|unique| unique.oid == constraint) else { return Ok(()) };
+/// Its index lets rows in that are alike. Whoever checks a key locks the place that its entries
+/// would have if they were unique, and then looks at the newest state: of two transactions that
+/// write the same key, the one that checks later sees what the other has committed, or waits for
+/// it.
+pub async fn check(
+    session: &mut SessionState,
+    table: Oid,
+    constraint: Oid,
+    rows: &[RowEvent],
+) -> Result<(), Report> {
+    let Some(target) = session.view().target_table(table, &session.expression_settings())? else {
+        return Ok(());
+    };
+    let Some(unique) = target.table.uniques.iter().find(|unique| unique.oid == constraint) else {
+        return Ok(());
+    };
     let Enforcement::Index(index) = unique.enforced_by else { return Ok(()) };
     let state = session.state();
-    let index = state.index(index).ok_or_else(|| Report::internal("the index of a deferrable key has gone"))?;
+    let index = state
+        .index(index)
+        .ok_or_else(|| Report::internal("the index of a deferrable key has gone"))?;
     if unique.is_exclusion() {
         return Box::pin(exclusion::check(session, &target, unique, rows)).await;
     }
-    let key_of = |row: &Vec<Datum>| -> Vec<Datum> { unique.columns.iter().map(|attnum| row[place(*attnum)].clone()).collect() };
+    let key_of = |row: &Vec<Datum>| -> Vec<Datum> {
+        unique.columns.iter().map(|attnum| row[place(*attnum)].clone()).collect()
+    };
     let mut written = Vec::new();
     for row in rows {
         let Some(new) = row.new.as_ref().map(key_of) else { continue };
@@ -137,16 +188,35 @@ pub async fn check(session: &mut SessionState, table: Oid, constraint: Oid, rows
     let wait = session.lock_wait();
     let coordinator = Arc::clone(&session.coordinator);
     let block = session.transaction.transaction(&coordinator).await?;
-    let transaction = block.ok_or_else(|| Report::internal("a deferrable key is checked outside of a transaction"))?;
+    let transaction = block
+        .ok_or_else(|| Report::internal("a deferrable key is checked outside of a transaction"))?;
     lock_places(transaction, &target, &index, &written, wait).await?;
-    let names: Vec<String> =
-        unique.columns.iter().filter_map(|attnum| target.table.column(*attnum)).map(|column| quote_ident(&column.name)).collect();
-    let types: Vec<SqlType> = unique.columns.iter().filter_map(|attnum| target.table.column(*attnum)).map(|column| column.ty).collect();
+    let names: Vec<String> = unique
+        .columns
+        .iter()
+        .filter_map(|attnum| target.table.column(*attnum))
+        .map(|column| quote_ident(&column.name))
+        .collect();
+    let types: Vec<SqlType> = unique
+        .columns
+        .iter()
+        .filter_map(|attnum| target.table.column(*attnum))
+        .map(|column| column.ty)
+        .collect();
     let is_it = |(_, values): &(Bytes, Vec<Datum>)| {
         // It is read as a value of what it is compared with.
-        let literal =
-            |value: &Datum, ty: SqlType| quote_literal(&types::value::text_output::to_text(value, ty, &FormatSettings::default()));
-        let equal = names.iter().zip(values).zip(&types).map(|((name, value), ty)| format!("{name} = {}", literal(value, *ty)));
+        let literal = |value: &Datum, ty: SqlType| {
+            quote_literal(&types::value::text_output::to_text(
+                value,
+                ty,
+                &FormatSettings::default(),
+            ))
+        };
+        let equal = names
+            .iter()
+            .zip(values)
+            .zip(&types)
+            .map(|((name, value), ty)| format!("{name} = {}", literal(value, *ty)));
         format!("({})", equal.collect::<Vec<_>>().join(" AND "))
     };
     let among = match written.len() {
@@ -160,7 +230,8 @@ pub async fn check(session: &mut SessionState, table: Oid, constraint: Oid, rows
     session.transaction.exchange_snapshot(snapshot);
     let Some(key) = found? else { return Ok(()) };
     let message = format!("duplicate key value violates unique constraint \"{}\"", unique.name);
-    let report = Report::new(SqlState::UNIQUE_VIOLATION, message).with_detail(format!("{key} already exists."));
+    let report = Report::new(SqlState::UNIQUE_VIOLATION, message)
+        .with_detail(format!("{key} already exists."));
     Err(target.named(report, Some(&unique.name)))
 }
 
@@ -175,20 +246,28 @@ async fn lock_places(
     let mode = LockMode::ForUpdate;
     if let IndexScope::Global { partitioning, .. } = &index.scope {
         let sync = target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
-        let sync = sync.ok_or_else(|| Report::internal("the index of a deferrable key is not synchronous"))?;
-        let keys = written.iter().map(|(_, values)| partitioning.key.key(values).map(Bytes::from).map_err(|e| e.report()));
+        let sync = sync
+            .ok_or_else(|| Report::internal("the index of a deferrable key is not synchronous"))?;
+        let keys = written.iter().map(|(_, values)| {
+            partitioning.key.key(values).map(Bytes::from).map_err(|e| e.report())
+        });
         let keys = keys.collect::<Result<Vec<_>, Report>>()?;
-        return lock_keys(transaction, target.version, sync.destination(), keys, mode, wait).await.map(|_| ());
+        return lock_keys(transaction, target.version, sync.destination(), keys, mode, wait)
+            .await
+            .map(|_| ());
     }
     for (row, values) in written {
         let at = target.destination().route(row);
-        let place = [&at.1.id.0.to_be_bytes()[..], &index.key.key(values).map_err(|e| e.report())?].concat();
-        lock_at(transaction, target.version, index.storage, at, vec![place.into()], (mode, wait)).await?;
+        let place = [&at.1.id.0.to_be_bytes()[..], &index.key.key(values).map_err(|e| e.report())?]
+            .concat();
+        lock_at(transaction, target.version, index.storage, at, vec![place.into()], (mode, wait))
+            .await?;
     }
     Ok(())
 }
 
-/// A key of an index that more than one row has, among those that a condition holds for: `Key (a, b)=(1, 2)`.
+/// A key of an index that more than one row has, among those that a condition holds for:
+/// `Key (a, b)=(1, 2)`.
 pub async fn duplicated(
     session: &mut SessionState,
     state: &CatalogState,
@@ -198,30 +277,47 @@ pub async fn duplicated(
 ) -> Result<Option<String>, Report> {
     // What is told of each column, and how it is asked for.
     let parts = index.columns.iter().filter_map(|column| match &column.expression {
-        Some(expression) => Some((names::index_expression_text(&expression.text), format!("({})", expression.text))),
+        Some(expression) => {
+            Some((names::index_expression_text(&expression.text), format!("({})", expression.text)))
+        }
         None => table.column(column.attnum).map(|c| (c.name.clone(), quote_ident(&c.name))),
     });
     let (names, quoted): (Vec<String>, Vec<String>) = parts.unzip();
     let schema = state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
     let (list, schema, name) = (quoted.join(", "), quote_ident(&schema), quote_ident(&table.name));
-    let not_null = quoted.iter().filter(|_| !index.nulls_not_distinct).map(|n| format!("{n} IS NOT NULL"));
+    let not_null =
+        quoted.iter().filter(|_| !index.nulls_not_distinct).map(|n| format!("{n} IS NOT NULL"));
     let predicate = index.predicate.iter().map(|predicate| format!("({})", predicate.text));
-    let conditions: Vec<String> = std::iter::once(among.to_owned()).chain(not_null).chain(predicate).collect();
+    let conditions: Vec<String> =
+        std::iter::once(among.to_owned()).chain(not_null).chain(predicate).collect();
     let condition = conditions.join(" AND ");
-    let shown: Vec<String> = quoted.iter().map(|n| format!("coalesce({n}::text, 'null')")).collect();
+    let shown: Vec<String> =
+        quoted.iter().map(|n| format!("coalesce({n}::text, 'null')")).collect();
     let query = format!(
-        "SELECT {} FROM ONLY {schema}.{name} WHERE {condition} GROUP BY {list} HAVING count(*) > 1 ORDER BY {list} LIMIT 1",
+        "SELECT {} FROM ONLY {schema}.{name} WHERE {condition} GROUP BY {list} HAVING count(*) > \
+         1 ORDER BY {list} LIMIT 1",
         shown.join(" || ', ' || ")
     );
-    Ok(first_text(session, &query).await?.map(|values| format!("Key ({})=({values})", names.join(", "))))
+    Ok(first_text(session, &query)
+        .await?
+        .map(|values| format!("Key ({})=({values})", names.join(", "))))
 }
 
 /// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.
 pub fn refuse_deferrable(target: &TargetTable, arbiter: Option<Oid>) -> Result<(), Report> {
-    let is_asked = |unique: &&UniqueConstraint| arbiter.is_none_or(|arbiter| unique.enforced_by == Enforcement::Index(arbiter));
-    match target.table.uniques.iter().filter(is_asked).any(|unique| target.table.timing_of(unique).is_some()) {
+    let is_asked = |unique: &&UniqueConstraint| {
+        arbiter.is_none_or(|arbiter| unique.enforced_by == Enforcement::Index(arbiter))
+    };
+    match target
+        .table
+        .uniques
+        .iter()
+        .filter(is_asked)
+        .any(|unique| target.table.timing_of(unique).is_some())
+    {
         true => {
-            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
+            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
+                           constraints as arbiters";
             Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
         }
         false => Ok(()),

@@ -65,7 +65,8 @@ impl Writer {
         match self {
             Self::Table(writer) => writer.add(session, visible).await.map(|_| ()),
             Self::View(view, count) => {
-                let taken = Box::pin(instead_of(session, view, Event::Insert, None, Some(visible))).await?;
+                let taken =
+                    Box::pin(instead_of(session, view, Event::Insert, None, Some(visible))).await?;
                 *count += u64::from(taken.is_some());
                 Ok(())
             }
@@ -101,7 +102,11 @@ struct RowDecoder {
 }
 
 /// Checks the statement and makes ready for the data.
-pub fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> Result<CopyIn, Report> {
+pub fn begin(
+    session: &mut SessionState,
+    outer: &Prepared,
+    tree: &Statement,
+) -> Result<CopyIn, Report> {
     let Statement::Copy { source, target, values, .. } = tree else {
         return Err(Report::internal("COPY FROM without its statement"));
     };
@@ -123,20 +128,41 @@ pub fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> 
             (Some(field), _) => Source::Field(field),
             (None, None) => Source::Default(None),
             (None, Some(text)) => {
-                let bound = binder::bind_expression(text, &[], column.ty, &reader).map_err(|e| e.report())?;
-                Source::Default(Some(RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, Arc::clone(&lookup))?))
+                let bound = binder::bind_expression(text, &[], column.ty, &reader)
+                    .map_err(|e| e.report())?;
+                Source::Default(Some(RowExpression::compile_here(
+                    &bound.expr,
+                    &[],
+                    &[],
+                    column.ty,
+                    &settings,
+                    Arc::clone(&lookup),
+                )?))
             }
         });
     }
-    let fields: Vec<(String, SqlType)> =
-        table.columns.iter().map(|at| (table.relation.columns[*at].name.clone(), table.relation.columns[*at].ty)).collect();
+    let fields: Vec<(String, SqlType)> = table
+        .columns
+        .iter()
+        .map(|at| (table.relation.columns[*at].name.clone(), table.relation.columns[*at].ty))
+        .collect();
     let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
-    let all_columns: Vec<&str> = table.relation.columns.iter().map(|column| column.name.as_str()).collect();
+    let all_columns: Vec<&str> =
+        table.relation.columns.iter().map(|column| column.name.as_str()).collect();
     let client_encoding = session.settings.client_encoding();
-    let shape = CopyShape { relation: &table.relation.name, columns: &names, all_columns: &all_columns, is_from: true, client_encoding };
+    let shape = CopyShape {
+        relation: &table.relation.name,
+        columns: &names,
+        all_columns: &all_columns,
+        is_from: true,
+        client_encoding,
+    };
     let clauses = outer.statement.copy.as_deref().cloned().unwrap_or_default();
     let mut options = copy_options(&clauses.options, &shape)?;
-    let condition = clauses.condition.map(|wanted| condition(&wanted, &table, &settings, lookup)).transpose()?;
+    let condition = clauses
+        .condition
+        .map(|wanted| condition(&wanted, &table, &settings, lookup))
+        .transpose()?;
     let format = options.format;
     // A header that is looked at comes as a row.
     let (header_is_due, null) = (options.header_must_match, options.null.clone());
@@ -145,18 +171,35 @@ pub fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> 
     session.statement.row_events.clear();
     session.statement.found_keys.clear();
     let (target, writer, written, has_consequences) = match view.state().view(table.relation.oid) {
-        Some(view) => (None, Writer::View(Arc::clone(&view), 0), of_view(session, &view, Event::Insert), true),
+        Some(view) => {
+            (None, Writer::View(Arc::clone(&view), 0), of_view(session, &view, Event::Insert), true)
+        }
         None => {
             let targets = view.target_tree(table.relation.oid, &[], &settings)?;
             let target = Arc::clone(targets.root());
             let written = of_table(&target, Event::Insert);
-            let has_consequences = has_more(&targets.members()[0]) || (targets.is_divided() && targets.members().iter().any(has_more));
-            (Some(target), Writer::Table(Box::new(RowWriter::new(targets))), written, has_consequences)
+            let has_consequences = has_more(&targets.members()[0])
+                || (targets.is_divided() && targets.members().iter().any(has_more));
+            (
+                Some(target),
+                Writer::Table(Box::new(RowWriter::new(targets))),
+                written,
+                has_consequences,
+            )
         }
     };
     let transcoder = Transcoder::of(session);
-    let rows =
-        RowDecoder { name: table.relation.name.clone(), target, format, sources, fields, condition, header_is_due, null, transcoder };
+    let rows = RowDecoder {
+        name: table.relation.name.clone(),
+        target,
+        format,
+        sources,
+        fields,
+        condition,
+        header_is_due,
+        null,
+        transcoder,
+    };
     let ends_block = has_consequences && session.open_block(true);
     Ok(CopyIn { file, reader, rows, writer, ends_block, written, has_begun: false })
 }
@@ -176,13 +219,25 @@ fn condition(
     settings: &SessionSettings,
     lookup: Arc<dyn CatalogLookup>,
 ) -> Result<RowExpression, Report> {
-    let columns: Vec<_> = table.relation.columns.iter().map(|column| (column.name.clone(), column.ty, column.collation)).collect();
+    let columns: Vec<_> = table
+        .relation
+        .columns
+        .iter()
+        .map(|column| (column.name.clone(), column.ty, column.collation))
+        .collect();
     let types: Vec<SqlType> = columns.iter().map(|(_, ty, _)| *ty).collect();
     let bound = binder::bind_copy_condition(&wanted.text, &columns, settings).map_err(|error| {
         let report = error.report();
         Report { position: report.position.map(|at| at + wanted.position - 1), ..report }
     })?;
-    RowExpression::compile_here(&bound.expr, &[("t", &types)], &[], Scalar::Bool.into(), settings, lookup)
+    RowExpression::compile_here(
+        &bound.expr,
+        &[("t", &types)],
+        &[],
+        Scalar::Bool.into(),
+        settings,
+        lookup,
+    )
 }
 
 impl CopyIn {
@@ -218,7 +273,8 @@ impl CopyIn {
         if !std::mem::replace(&mut self.has_begun, true) {
             fire_for_statement(session, &self.written, true).await?;
         }
-        let names = session.object_names(&self.rows.fields.iter().map(|(_, ty)| *ty).collect::<Vec<_>>());
+        let names =
+            session.object_names(&self.rows.fields.iter().map(|(_, ty)| *ty).collect::<Vec<_>>());
         loop {
             let line = self.reader.line() + 1;
             let row = if at_end { self.reader.finish() } else { self.reader.next_row() };
@@ -227,18 +283,25 @@ impl CopyIn {
                 Ok(None) => return Ok(()),
                 Err(error) => {
                     let failed = self.reader.failed_line();
-                    let shown = (!failed.is_empty()).then(|| context_of_line(failed, self.rows.format));
+                    let shown =
+                        (!failed.is_empty()).then(|| context_of_line(failed, self.rows.format));
                     return Err(self.rows.with_line(error.report(), line, shown));
                 }
             };
-            let visible = match types::system::object_names::with(names.clone(), || self.rows.take(&row, &session.input_format())) {
+            let visible = match types::system::object_names::with(names.clone(), || {
+                self.rows.take(&row, &session.input_format())
+            }) {
                 Ok(None) => continue,
                 Ok(Some(visible)) => visible,
                 Err(fault) => {
                     let (report, field) = *fault;
                     let format = self.rows.format;
                     let context = match field {
-                        Some(field) => context_of_field(self.rows.fields[field].0.as_str(), row.bytes(field), format),
+                        Some(field) => context_of_field(
+                            self.rows.fields[field].0.as_str(),
+                            row.bytes(field),
+                            format,
+                        ),
                         None => context_of_line(row.line(), format),
                     };
                     return Err(self.rows.with_line(report, self.reader.line(), Some(context)));
@@ -254,7 +317,9 @@ impl CopyIn {
 
 fn context_of_field(column: &str, bytes: Option<&[u8]>, format: CopyFormat) -> String {
     match (bytes, format) {
-        (Some(bytes), CopyFormat::Text | CopyFormat::Csv) => format!(", column {column}: \"{}\"", shown(bytes)),
+        (Some(bytes), CopyFormat::Text | CopyFormat::Csv) => {
+            format!(", column {column}: \"{}\"", shown(bytes))
+        }
         (None, CopyFormat::Text | CopyFormat::Csv) => format!(", column {column}: null input"),
         (_, CopyFormat::Binary) => format!(", column {column}"),
     }
@@ -278,19 +343,30 @@ type Fault = Box<(Report, Option<usize>)>;
 impl RowDecoder {
     fn with_line(&self, mut report: Report, line: u64, rest: Option<String>) -> Report {
         if report.context.is_none() {
-            report.context = Some(format!("COPY {}, line {line}{}", self.name, rest.unwrap_or_default()));
+            report.context =
+                Some(format!("COPY {}, line {line}{}", self.name, rest.unwrap_or_default()));
         }
         report
     }
 
     /// The visible row of a row of the data, unless it is a header or one that is not wanted.
-    fn take(&mut self, row: &CopyRow<'_>, settings: &FormatSettings) -> Result<Option<Vec<Datum>>, Fault> {
+    fn take(
+        &mut self,
+        row: &CopyRow<'_>,
+        settings: &FormatSettings,
+    ) -> Result<Option<Vec<Datum>>, Fault> {
         if std::mem::take(&mut self.header_is_due) {
-            return self.check_header(row).map(|()| None).map_err(|report| Fault::new((report, None)));
+            return self
+                .check_header(row)
+                .map(|()| None)
+                .map_err(|report| Fault::new((report, None)));
         }
         let visible = self.visible(row, settings)?;
         let is_wanted = match &self.condition {
-            Some(condition) => condition.evaluate(&[&visible], &[]).map_err(|report| Fault::new((report, None)))? == Datum::Bool(true),
+            Some(condition) => {
+                condition.evaluate(&[&visible], &[]).map_err(|report| Fault::new((report, None)))?
+                    == Datum::Bool(true)
+            }
             None => true,
         };
         Ok(is_wanted.then_some(visible))
@@ -300,7 +376,11 @@ impl RowDecoder {
     fn check_header(&self, row: &CopyRow<'_>) -> Result<(), Report> {
         let bad = |message: String| Err(Report::new(SqlState::BAD_COPY_FILE_FORMAT, message));
         if row.len() != self.fields.len() {
-            return bad(format!("wrong number of fields in header line: got {}, expected {}", row.len(), self.fields.len()));
+            return bad(format!(
+                "wrong number of fields in header line: got {}, expected {}",
+                row.len(),
+                self.fields.len()
+            ));
         }
         for (at, (name, _)) in self.fields.iter().enumerate() {
             let got = match row.bytes(at) {
@@ -308,16 +388,25 @@ impl RowDecoder {
                 Some(bytes) => format!("\"{}\"", shown(bytes)),
                 None => format!("null value (\"{}\")", self.null),
             };
-            return bad(format!("column name mismatch in header line field {}: got {got}, expected \"{name}\"", at + 1));
+            return bad(format!(
+                "column name mismatch in header line field {}: got {got}, expected \"{name}\"",
+                at + 1
+            ));
         }
         Ok(())
     }
 
     /// The visible row of a row of the data; with an error the field that is at fault.
     fn visible(&self, row: &CopyRow<'_>, settings: &FormatSettings) -> Result<Vec<Datum>, Fault> {
-        let bad = |message: String| Fault::new((Report::new(SqlState::BAD_COPY_FILE_FORMAT, message), None));
+        let bad = |message: String| {
+            Fault::new((Report::new(SqlState::BAD_COPY_FILE_FORMAT, message), None))
+        };
         if self.format == CopyFormat::Binary && row.len() != self.fields.len() {
-            return Err(bad(format!("row field count is {}, expected {}", row.len(), self.fields.len())));
+            return Err(bad(format!(
+                "row field count is {}, expected {}",
+                row.len(),
+                self.fields.len()
+            )));
         }
         if row.len() > self.fields.len() {
             return Err(bad("extra data after last expected column".to_owned()));
@@ -337,14 +426,21 @@ impl RowDecoder {
                     checked.map_err(|report| Fault::new((report, Some(*field))))?
                 }
                 Source::Default(None) => Datum::Null,
-                Source::Default(Some(default)) => default.evaluate(&[], &[]).map_err(|report| Fault::new((report, None)))?,
+                Source::Default(Some(default)) => {
+                    default.evaluate(&[], &[]).map_err(|report| Fault::new((report, None)))?
+                }
             });
         }
         Ok(visible)
     }
 
     #[inline]
-    fn value(&self, row: &CopyRow<'_>, field: usize, settings: &FormatSettings) -> Result<Datum, ValueError> {
+    fn value(
+        &self,
+        row: &CopyRow<'_>,
+        field: usize,
+        settings: &FormatSettings,
+    ) -> Result<Datum, ValueError> {
         let ty = self.fields[field].1;
         if self.format == CopyFormat::Binary {
             return row.bytes(field).map_or(Ok(Datum::Null), |bytes| match &self.transcoder {

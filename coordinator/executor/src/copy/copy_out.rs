@@ -33,13 +33,18 @@ pub struct CopyOut {
 }
 
 /// Checks the statement and starts the query.
-pub async fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> Result<CopyOut, Report> {
+pub async fn begin(
+    session: &mut SessionState,
+    outer: &Prepared,
+    tree: &Statement,
+) -> Result<CopyOut, Report> {
     let Statement::Copy { source, target, .. } = tree else {
         return Err(Report::internal("COPY TO without its statement"));
     };
     let clauses = outer.statement.copy.as_deref().cloned().unwrap_or_default();
     if let Some(condition) = &clauses.condition {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, "WHERE clause not allowed with COPY TO").at(condition.clause_position));
+        return Err(Report::new(SqlState::SYNTAX_ERROR, "WHERE clause not allowed with COPY TO")
+            .at(condition.clause_position));
     }
     let file = files::named(session, target, false)?;
     let mut relation = None;
@@ -49,13 +54,24 @@ pub async fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statemen
             let table = CopyTable::find(session, table_name, columns, false)?;
             // Where rows may be left out it is a query of this table alone, which has none.
             let role = session.role();
-            let is_secured =
-                privileges::row_security(&session.state(), role, table.relation.oid, None, session.settings.has_row_security())?;
+            let is_secured = privileges::row_security(
+                &session.state(),
+                role,
+                table.relation.oid,
+                None,
+                session.settings.has_row_security(),
+            )?;
             if table.relation.is_divided && is_secured.is_none() {
-                let message = format!("cannot copy from partitioned table \"{}\"", table.relation.name);
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("Try the COPY (SELECT ...) TO variant."));
+                let message =
+                    format!("cannot copy from partitioned table \"{}\"", table.relation.name);
+                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)
+                    .with_hint("Try the COPY (SELECT ...) TO variant."));
             }
-            let names: Vec<String> = table.columns.iter().map(|at| quote_ident(&table.relation.columns[*at].name)).collect();
+            let names: Vec<String> = table
+                .columns
+                .iter()
+                .map(|at| quote_ident(&table.relation.columns[*at].name))
+                .collect();
             let text = format!(
                 "SELECT {} FROM ONLY {}.{}",
                 names.join(", "),
@@ -72,10 +88,17 @@ pub async fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statemen
         return Err(Report::clone(denied));
     }
     if !prepared.returns_rows() {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause"));
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "COPY query must have a RETURNING clause",
+        ));
     }
     let names: Vec<&str> = prepared.columns().iter().map(|c| c.name.as_str()).collect();
-    let all_columns: Vec<&str> = relation.iter().flat_map(|relation| &relation.columns).map(|column| column.name.as_str()).collect();
+    let all_columns: Vec<&str> = relation
+        .iter()
+        .flat_map(|relation| &relation.columns)
+        .map(|column| column.name.as_str())
+        .collect();
     let relation = relation.as_deref().map_or("", |relation| &relation.name);
     let shape = CopyShape {
         relation,
@@ -86,11 +109,15 @@ pub async fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statemen
     };
     let options = copy_options(&clauses.options, &shape)?;
     let result = match &prepared.bound.statement {
-        BoundStatement::Query { query: bound, .. } => select::execute(session, &prepared, bound, &[], Wanted::Batches).await?,
+        BoundStatement::Query { query: bound, .. } => {
+            select::execute(session, &prepared, bound, &[], Wanted::Batches).await?
+        }
         _ => execute_inside(session, &prepared).await?,
     };
     match result {
-        StatementResult::Rows { columns, rows: Rows::Batches(rows), .. } => Ok(CopyOut { file, options, columns, rows }),
+        StatementResult::Rows { columns, rows: Rows::Batches(rows), .. } => {
+            Ok(CopyOut { file, options, columns, rows })
+        }
         StatementResult::Rows { columns, rows: Rows::Values(rows), .. } => {
             let rows = Box::pin(futures::stream::iter([batch_of(&columns, &rows)]));
             Ok(CopyOut { file, options, columns, rows })

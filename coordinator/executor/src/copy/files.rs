@@ -15,26 +15,44 @@ use tokio::fs::File;
 use crate::session::SessionState;
 
 /// The file that a COPY names; `None` for the client's own data.
-pub fn named(session: &SessionState, target: &CopyTarget, is_from: bool) -> Result<Option<PathBuf>, Report> {
+pub fn named(
+    session: &SessionState,
+    target: &CopyTarget,
+    is_from: bool,
+) -> Result<Option<PathBuf>, Report> {
     let filename = match target {
         // PostgreSQL does not mind which of the two is written.
         CopyTarget::Stdin | CopyTarget::Stdout => return Ok(None),
-        CopyTarget::Program { .. } => return Err(Report::unsupported("COPY from or to a program on the server")),
+        CopyTarget::Program { .. } => {
+            return Err(Report::unsupported("COPY from or to a program on the server"));
+        }
         CopyTarget::File { filename } => filename,
     };
-    let (role, direction) = if is_from { (READ_SERVER_FILES, "from") } else { (WRITE_SERVER_FILES, "to") };
+    let (role, direction) =
+        if is_from { (READ_SERVER_FILES, "from") } else { (WRITE_SERVER_FILES, "to") };
     if !session.has_rights_of(role) {
         let name = if is_from { "pg_read_server_files" } else { "pg_write_server_files" };
-        let message = format!("must be superuser or have privileges of the {name} role to COPY {direction} a file");
-        let hint = "Anyone can COPY to stdout or from stdin. psql's \\copy command also works for anyone.";
+        let message = format!(
+            "must be superuser or have privileges of the {name} role to COPY {direction} a file"
+        );
+        let hint =
+            "Anyone can COPY to stdout or from stdin. psql's \\copy command also works for anyone.";
         return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(hint));
     }
     let address = &session.connected.client_address;
-    let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host).trim_matches(['[', ']']);
-    let is_local = host.is_empty() || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
+    let host = address
+        .rsplit_once(':')
+        .map_or(address.as_str(), |(host, _)| host)
+        .trim_matches(['[', ']']);
+    let is_local = host.is_empty()
+        || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
     if !is_local {
-        let report = Report::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to COPY to or from a file");
-        let hint = "Only clients on the server's machine may name its files. Anyone can COPY to stdout or from stdin.";
+        let report = Report::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            "permission denied to COPY to or from a file",
+        );
+        let hint = "Only clients on the server's machine may name its files. Anyone can COPY to \
+                    stdout or from stdin.";
         return Err(report.with_hint(hint));
     }
     Ok(Some(PathBuf::from(filename)))
@@ -43,13 +61,17 @@ pub fn named(session: &SessionState, target: &CopyTarget, is_from: bool) -> Resu
 /// Opens the file that the data come from.
 pub async fn open(path: &Path) -> Result<File, Report> {
     let refused = |error: &std::io::Error| {
-        let hint =
-            "COPY FROM instructs the PostgreSQL server process to read a file. You may want a client-side facility such as psql's \\copy.";
-        failed(error, &format!("could not open file \"{}\" for reading", path.display())).with_hint(hint)
+        let hint = "COPY FROM instructs the PostgreSQL server process to read a file. You may \
+                    want a client-side facility such as psql's \\copy.";
+        failed(error, &format!("could not open file \"{}\" for reading", path.display()))
+            .with_hint(hint)
     };
     let file = File::open(path).await.map_err(|error| refused(&error))?;
     if file.metadata().await.map_err(|error| refused(&error))?.is_dir() {
-        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is a directory", path.display())));
+        return Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{}\" is a directory", path.display()),
+        ));
     }
     Ok(file)
 }
@@ -57,19 +79,24 @@ pub async fn open(path: &Path) -> Result<File, Report> {
 /// Makes or empties the file that the data go to.
 pub async fn create(path: &Path) -> Result<File, Report> {
     if !path.is_absolute() {
-        return Err(Report::new(SqlState::INVALID_NAME, "relative path not allowed for COPY to file"));
+        return Err(Report::new(
+            SqlState::INVALID_NAME,
+            "relative path not allowed for COPY to file",
+        ));
     }
     let creating = async {
         match File::create_new(path).await {
-            // The server's umask is for its data directory; others may read this file, as in PostgreSQL.
+            // The server's umask is for its data directory; others may read this file, as in
+            // PostgreSQL.
             Ok(file) => file.set_permissions(Permissions::from_mode(0o644)).await.map(|()| file),
             Err(_) => File::create(path).await,
         }
     };
     creating.await.map_err(|error| {
-        let hint =
-            "COPY TO instructs the PostgreSQL server process to write a file. You may want a client-side facility such as psql's \\copy.";
-        failed(&error, &format!("could not open file \"{}\" for writing", path.display())).with_hint(hint)
+        let hint = "COPY TO instructs the PostgreSQL server process to write a file. You may want \
+                    a client-side facility such as psql's \\copy.";
+        failed(&error, &format!("could not open file \"{}\" for writing", path.display()))
+            .with_hint(hint)
     })
 }
 

@@ -27,13 +27,21 @@ pub(super) struct CopyShape<'a> {
 }
 
 /// Reads the options of a statement.
-pub(crate) fn copy_options(options: &[CopyOption], shape: &CopyShape<'_>) -> Result<CopyOptions, Report> {
+pub(crate) fn copy_options(
+    options: &[CopyOption],
+    shape: &CopyShape<'_>,
+) -> Result<CopyOptions, Report> {
     for (at, option) in options.iter().enumerate() {
         if options[..at].iter().any(|before| before.name == option.name) {
-            return Err(refused(option, SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+            return Err(refused(
+                option,
+                SqlState::SYNTAX_ERROR,
+                "conflicting or redundant options",
+            ));
         }
     }
-    let mut read = CopyOptions { encoding: shape.client_encoding, ..CopyOptions::new(format(options)?) };
+    let mut read =
+        CopyOptions { encoding: shape.client_encoding, ..CopyOptions::new(format(options)?) };
     let mut escape = None;
     for option in options {
         match option.name.as_str() {
@@ -51,7 +59,13 @@ pub(crate) fn copy_options(options: &[CopyOption], shape: &CopyShape<'_>) -> Res
             "force_not_null" => read.force_not_null = chosen(option, read.format, shape)?,
             "force_null" => read.force_null = chosen(option, read.format, shape)?,
             "encoding" => read.encoding = encoding(option)?,
-            other => return Err(refused(option, SqlState::SYNTAX_ERROR, format!("option \"{other}\" not recognized"))),
+            other => {
+                return Err(refused(
+                    option,
+                    SqlState::SYNTAX_ERROR,
+                    format!("option \"{other}\" not recognized"),
+                ));
+            }
         }
     }
     // A quote that is changed is its own escape, unless that is given.
@@ -61,19 +75,28 @@ pub(crate) fn copy_options(options: &[CopyOption], shape: &CopyShape<'_>) -> Res
 }
 
 fn format(options: &[CopyOption]) -> Result<CopyFormat, Report> {
-    let Some(option) = options.iter().find(|option| option.name == "format") else { return Ok(CopyFormat::Text) };
+    let Some(option) = options.iter().find(|option| option.name == "format") else {
+        return Ok(CopyFormat::Text);
+    };
     match text(option)?.to_ascii_lowercase().as_str() {
         "text" => Ok(CopyFormat::Text),
         "csv" => Ok(CopyFormat::Csv),
         "binary" => Ok(CopyFormat::Binary),
-        other => Err(refused(option, SqlState::INVALID_PARAMETER_VALUE, format!("COPY format \"{other}\" not recognized"))),
+        other => Err(refused(
+            option,
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("COPY format \"{other}\" not recognized"),
+        )),
     }
 }
 
 fn text(option: &CopyOption) -> Result<&str, Report> {
     match &option.value {
         CopyValue::Text(text) => Ok(text),
-        _ => Err(Report::new(SqlState::SYNTAX_ERROR, format!("{} requires a parameter", option.name))),
+        _ => Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("{} requires a parameter", option.name),
+        )),
     }
 }
 
@@ -86,7 +109,10 @@ fn boolean(option: &CopyOption) -> Result<bool, Report> {
     match text.as_str() {
         "true" | "on" | "1" => Ok(true),
         "false" | "off" | "0" => Ok(false),
-        _ => Err(Report::new(SqlState::SYNTAX_ERROR, format!("{} requires a Boolean value", option.name))),
+        _ => Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("{} requires a Boolean value", option.name),
+        )),
     }
 }
 
@@ -98,7 +124,10 @@ fn header(option: &CopyOption, read: &mut CopyOptions, is_from: bool) -> Result<
         (read.header, read.header_must_match) = (true, true);
         return Ok(());
     }
-    read.header = boolean(option).map_err(|report| Report { message: format!("{} or \"match\"", report.message), ..report })?;
+    read.header = boolean(option).map_err(|report| Report {
+        message: format!("{} or \"match\"", report.message),
+        ..report
+    })?;
     Ok(())
 }
 
@@ -131,24 +160,38 @@ fn csv_byte(option: &CopyOption, format: CopyFormat) -> Result<u8, Report> {
 }
 
 fn encoding(option: &CopyOption) -> Result<Charset, Report> {
-    let unknown = || refused(option, SqlState::INVALID_PARAMETER_VALUE, "argument to option \"encoding\" must be a valid encoding name");
+    let unknown = || {
+        refused(
+            option,
+            SqlState::INVALID_PARAMETER_VALUE,
+            "argument to option \"encoding\" must be a valid encoding name",
+        )
+    };
     Ok(Charset::named(text(option)?).ok_or_else(unknown)??)
 }
 
 /// For each copied column whether an option names it.
-fn chosen(option: &CopyOption, format: CopyFormat, shape: &CopyShape<'_>) -> Result<Vec<bool>, Report> {
+fn chosen(
+    option: &CopyOption,
+    format: CopyFormat,
+    shape: &CopyShape<'_>,
+) -> Result<Vec<bool>, Report> {
     let names = match &option.value {
         CopyValue::Columns(names) => Some(names),
         CopyValue::AllColumns if option.name == "force_quote" => None,
         _ => {
-            let message = format!("argument to option \"{}\" must be a list of column names", option.name);
+            let message =
+                format!("argument to option \"{}\" must be a list of column names", option.name);
             return Err(refused(option, SqlState::INVALID_PARAMETER_VALUE, message));
         }
     };
     csv_only(option, format)?;
     if shape.is_from == (option.name == "force_quote") {
         let direction = if shape.is_from { "TO" } else { "FROM" };
-        return Err(wrong(format!("COPY {} only available using COPY {direction}", option.name.replace('_', " "))));
+        return Err(wrong(format!(
+            "COPY {} only available using COPY {direction}",
+            option.name.replace('_', " ")
+        )));
     }
     let Some(names) = names else { return Ok(vec![true; shape.columns.len()]) };
     let mut chosen = vec![false; shape.columns.len()];
@@ -157,10 +200,18 @@ fn chosen(option: &CopyOption, format: CopyFormat, shape: &CopyShape<'_>) -> Res
             let (sqlstate, message) = match shape.all_columns.contains(&name.as_str()) {
                 true => {
                     let option = option.name.to_ascii_uppercase();
-                    (SqlState::INVALID_COLUMN_REFERENCE, format!("{option} column \"{name}\" not referenced by COPY"))
+                    (
+                        SqlState::INVALID_COLUMN_REFERENCE,
+                        format!("{option} column \"{name}\" not referenced by COPY"),
+                    )
                 }
-                false if shape.relation.is_empty() => (SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")),
-                false => (SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{}\" does not exist", shape.relation)),
+                false if shape.relation.is_empty() => {
+                    (SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+                }
+                false => (
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{name}\" of relation \"{}\" does not exist", shape.relation),
+                ),
             };
             return Err(Report::new(sqlstate, message));
         };
@@ -171,7 +222,11 @@ fn chosen(option: &CopyOption, format: CopyFormat, shape: &CopyShape<'_>) -> Res
 
 fn check(options: &CopyOptions) -> Result<(), Report> {
     if options.format == CopyFormat::Binary {
-        return if options.header { Err(wrong("cannot specify HEADER in BINARY mode")) } else { Ok(()) };
+        return if options.header {
+            Err(wrong("cannot specify HEADER in BINARY mode"))
+        } else {
+            Ok(())
+        };
     }
     let line_end = |c: u8| matches!(c, b'\n' | b'\r');
     if line_end(options.delimiter) {
@@ -180,10 +235,14 @@ fn check(options: &CopyOptions) -> Result<(), Report> {
     if options.null.bytes().any(line_end) {
         return Err(invalid("COPY null representation cannot use newline or carriage return"));
     }
-    let is_taken =
-        options.delimiter.is_ascii_lowercase() || options.delimiter.is_ascii_digit() || matches!(options.delimiter, b'\\' | b'.');
+    let is_taken = options.delimiter.is_ascii_lowercase()
+        || options.delimiter.is_ascii_digit()
+        || matches!(options.delimiter, b'\\' | b'.');
     if options.format == CopyFormat::Text && is_taken {
-        return Err(invalid(format!("COPY delimiter cannot be \"{}\"", char::from(options.delimiter))));
+        return Err(invalid(format!(
+            "COPY delimiter cannot be \"{}\"",
+            char::from(options.delimiter)
+        )));
     }
     if options.format == CopyFormat::Csv && options.delimiter == options.quote {
         return Err(invalid("COPY delimiter and quote must be different"));

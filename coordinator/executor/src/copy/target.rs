@@ -11,7 +11,8 @@ use sqlparser::ast::{Ident, ObjectName};
 
 use crate::session::SessionState;
 
-/// A table, or a view whose trigger takes new rows, and some of its visible columns, by their places.
+/// A table, or a view whose trigger takes new rows, and some of its visible columns, by their
+/// places.
 pub(crate) struct CopyTable {
     pub relation: Arc<RelationInfo>,
     pub columns: Vec<usize>,
@@ -19,27 +20,38 @@ pub(crate) struct CopyTable {
 
 impl CopyTable {
     /// Finds a table by name; without a list all of its columns are meant that are not generated.
-    pub(crate) fn find(session: &SessionState, name: &ObjectName, columns: &[Ident], is_from: bool) -> Result<Self, Report> {
+    pub(crate) fn find(
+        session: &SessionState,
+        name: &ObjectName,
+        columns: &[Ident],
+        is_from: bool,
+    ) -> Result<Self, Report> {
         let view = session.view();
-        let relation = binder::find_relation(name, view.as_ref(), &session.expression_settings()).map_err(|e| e.report())?;
+        let relation = binder::find_relation(name, view.as_ref(), &session.expression_settings())
+            .map_err(|e| e.report())?;
         let has_trigger = is_from && relation.view.as_ref().is_some_and(|view| view.instead.insert);
         if relation.kind != RelationKind::Table && !has_trigger {
             let (direction, hint) = match is_from {
-                true => ("to", "To enable copying to a view, provide an INSTEAD OF INSERT trigger."),
+                true => {
+                    ("to", "To enable copying to a view, provide an INSTEAD OF INSERT trigger.")
+                }
                 false => ("from", "Try the COPY (SELECT ...) TO variant."),
             };
             let message = format!("cannot copy {direction} view \"{}\"", relation.name);
             return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(hint));
         }
         if columns.is_empty() {
-            let all = (0..relation.columns.len()).filter(|at| !is_generated(&relation.columns[*at])).collect();
+            let all = (0..relation.columns.len())
+                .filter(|at| !is_generated(&relation.columns[*at]))
+                .collect();
             return Self { relation, columns: all }.allowed(session, is_from);
         }
         let mut places = Vec::with_capacity(columns.len());
         for ident in columns {
             let column = syntax::ident::ident_name(ident);
             let at = relation.columns.iter().position(|c| c.name == column).ok_or_else(|| {
-                let message = format!("column \"{column}\" of relation \"{}\" does not exist", relation.name);
+                let message =
+                    format!("column \"{column}\" of relation \"{}\" does not exist", relation.name);
                 Report::new(SqlState::UNDEFINED_COLUMN, message)
             })?;
             if is_generated(&relation.columns[at]) {
@@ -48,7 +60,10 @@ impl CopyTable {
                 return Err(report.with_detail("Generated columns cannot be used in COPY."));
             }
             if places.contains(&at) {
-                return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{column}\" specified more than once")));
+                return Err(Report::new(
+                    SqlState::DUPLICATE_COLUMN,
+                    format!("column \"{column}\" specified more than once"),
+                ));
             }
             places.push(at);
         }
@@ -59,10 +74,19 @@ impl CopyTable {
     fn allowed(self, session: &SessionState, is_from: bool) -> Result<Self, Report> {
         let kind = if is_from { AccessKind::Insert } else { AccessKind::Select };
         let mut accesses = Accesses::default();
-        accesses.of(self.relation.oid, None, kind).columns.extend(self.columns.iter().map(|at| self.relation.columns[*at].attnum));
+        accesses
+            .of(self.relation.oid, None, kind)
+            .columns
+            .extend(self.columns.iter().map(|at| self.relation.columns[*at].attnum));
         let state = session.state();
-        if is_from && privileges::row_security(&state, session.role(), self.relation.oid, None, true)?.is_some() {
-            let report = Report::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security");
+        if is_from
+            && privileges::row_security(&state, session.role(), self.relation.oid, None, true)?
+                .is_some()
+        {
+            let report = Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "COPY FROM not supported with row-level security",
+            );
             return Err(report.with_hint("Use INSERT statements instead."));
         }
         privileges::refusal(&session.state(), session.role(), &accesses).map_or(Ok(self), Err)

@@ -1,7 +1,8 @@
 //! The rows of a cursor, and where it stands among them.
 //!
-//! Rows are numbered from 1. A cursor stands before the first (0), on one, or behind the last. Rows come from a stream; those that were passed are kept as far
-//! as the cursor may go back to them ([`Scroll`]).
+//! Rows are numbered from 1. A cursor stands before the first (0), on one, or behind the last. Rows
+//! come from a stream; those that were passed are kept as far as the cursor may go back to them
+//! ([`Scroll`]).
 
 use arrow::array::{RecordBatch, UInt64Array};
 use arrow::compute::take_record_batch;
@@ -33,7 +34,8 @@ pub struct ScrollRows {
 }
 
 impl ScrollRows {
-    /// The rows of a stream, the first of which has the number after `passed`: the others have gone out already.
+    /// The rows of a stream, the first of which has the number after `passed`: the others have gone
+    /// out already.
     pub fn new(source: ResultStream, scroll: Scroll, passed: u64) -> Self {
         Self { scroll, source: Some(source), kept: KeptBatches::new(passed), at: passed }
     }
@@ -43,14 +45,19 @@ impl ScrollRows {
         self.scroll
     }
 
-    /// The number of the row where the cursor stands, or would stand: 0 before the first, one more than there are behind the last.
+    /// The number of the row where the cursor stands, or would stand: 0 before the first, one more
+    /// than there are behind the last.
     pub fn at(&self) -> u64 {
         self.at
     }
 
     /// The row where the cursor stands; `None` before the first and behind the last.
     pub async fn current(&mut self) -> Result<Option<(RecordBatch, usize)>, Report> {
-        if self.at == 0 || self.at > self.kept.arrived() { Ok(None) } else { self.find(self.at).await }
+        if self.at == 0 || self.at > self.kept.arrived() {
+            Ok(None)
+        } else {
+            self.find(self.at).await
+        }
     }
 
     /// The next rows, at most `limit`; `None` behind the last, where the cursor then stands.
@@ -64,7 +71,8 @@ impl ScrollRows {
         Ok(Some(batch.slice(offset, count)))
     }
 
-    /// The rows before, backwards, at most `limit`; `None` before the first, where the cursor then stands.
+    /// The rows before, backwards, at most `limit`; `None` before the first, where the cursor then
+    /// stands.
     pub(crate) async fn backward(&mut self, limit: u64) -> Result<Option<RecordBatch>, Report> {
         self.check_backward()?;
         if self.at <= 1 {
@@ -168,14 +176,21 @@ mod tests {
     fn rows(scroll: Scroll, batches: &[std::ops::Range<i64>]) -> ScrollRows {
         let schema = Arc::new(Schema::new(vec![Field::new("n", DataType::Int64, false)]));
         let batch = |range: std::ops::Range<i64>| {
-            Ok(RecordBatch::try_new(Arc::clone(&schema), vec![Arc::new(Int64Array::from_iter_values(range))]).unwrap())
+            Ok(RecordBatch::try_new(
+                Arc::clone(&schema),
+                vec![Arc::new(Int64Array::from_iter_values(range))],
+            )
+            .unwrap())
         };
-        let batches: Vec<Result<RecordBatch, Report>> = batches.iter().cloned().map(batch).collect();
+        let batches: Vec<Result<RecordBatch, Report>> =
+            batches.iter().cloned().map(batch).collect();
         ScrollRows::new(Box::pin(futures::stream::iter(batches)), scroll, 0)
     }
 
     fn values(batch: Option<RecordBatch>) -> Vec<i64> {
-        batch.map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec()).unwrap_or_default()
+        batch
+            .map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec())
+            .unwrap_or_default()
     }
 
     #[tokio::test]
@@ -199,7 +214,10 @@ mod tests {
     async fn what_is_passed_is_gone_without_scroll() {
         let mut rows = rows(Scroll::Never, &[1..4, 4..6]);
         rows.go_to(2).await.unwrap();
-        assert_eq!(rows.backward(1).await.unwrap_err().sqlstate, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+        assert_eq!(
+            rows.backward(1).await.unwrap_err().sqlstate,
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+        );
         rows.read_all().await.unwrap();
         assert_eq!(values(rows.forward(9).await.unwrap()), [3]);
         assert_eq!(values(rows.forward(9).await.unwrap()), [4, 5]);

@@ -1,4 +1,5 @@
-//! The batches of a cursor that it may show again: the newest in memory, older ones in a spill file.
+//! The batches of a cursor that it may show again: the newest in memory, older ones in a spill
+//! file.
 
 use std::collections::VecDeque;
 
@@ -75,10 +76,20 @@ impl KeptBatches {
     }
 
     /// Adds a batch; the cursor stands on row `at`.
-    pub(super) fn push(&mut self, batch: RecordBatch, scroll: Scroll, at: u64) -> Result<(), Report> {
+    pub(super) fn push(
+        &mut self,
+        batch: RecordBatch,
+        scroll: Scroll,
+        at: u64,
+    ) -> Result<(), Report> {
         let batch = compacted(batch).map_err(|e| query::errors::report(&e))?;
         let (rows, bytes) = (batch.num_rows() as u64, total_bytes(&batch));
-        self.batches.push_back(Kept { first: self.arrived + 1, rows, bytes, place: Place::Memory(batch) });
+        self.batches.push_back(Kept {
+            first: self.arrived + 1,
+            rows,
+            bytes,
+            place: Place::Memory(batch),
+        });
         self.arrived += rows;
         self.bytes += bytes;
         self.memory_bytes += bytes;
@@ -86,7 +97,9 @@ impl KeptBatches {
             return self.spill();
         }
         // Rows behind the cursor go; what lies ahead of it stays.
-        while self.batches.len() > 1 && self.batches.front().is_some_and(|kept| kept.first + kept.rows <= at.max(1)) {
+        while self.batches.len() > 1
+            && self.batches.front().is_some_and(|kept| kept.first + kept.rows <= at.max(1))
+        {
             if scroll == Scroll::WhileKept && self.bytes <= MEMORY_BYTES {
                 break;
             }
@@ -108,7 +121,9 @@ impl KeptBatches {
     /// A row's batch, and the row's place there. The row is kept.
     pub(super) fn find(&mut self, row: u64) -> Result<(RecordBatch, usize), Report> {
         let at = self.batches.partition_point(|kept| kept.first + kept.rows <= row);
-        let Some(kept) = self.batches.get(at) else { return Err(Report::internal("a row of a cursor is not kept")) };
+        let Some(kept) = self.batches.get(at) else {
+            return Err(Report::internal("a row of a cursor is not kept"));
+        };
         let (first, offset) = (kept.first, usize::try_from(row - kept.first).unwrap_or(usize::MAX));
         let batch = match &kept.place {
             Place::Memory(batch) => batch.clone(),
@@ -124,15 +139,21 @@ impl KeptBatches {
         Ok((batch, offset))
     }
 
-    /// Puts the oldest batches into the file until the rest is within the cursor's limit and the budget; the newest stays.
+    /// Puts the oldest batches into the file until the rest is within the cursor's limit and the
+    /// budget; the newest stays.
     fn spill(&mut self) -> Result<(), Report> {
         let mut older = self.batches.len().saturating_sub(self.spilled + 1);
-        while (self.memory_bytes > MEMORY_BYTES || self.memory.resize(self.memory_bytes).is_err()) && older > 0 {
+        while (self.memory_bytes > MEMORY_BYTES || self.memory.resize(self.memory_bytes).is_err())
+            && older > 0
+        {
             let kept = &mut self.batches[self.spilled];
             if self.file.size() + kept.bytes as u64 > FILE_BYTES_MAX {
-                return Err(Report::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "the rows of a cursor take too much space")
-                    .with_detail(format!("The limit is {FILE_BYTES_MAX} bytes."))
-                    .with_hint("Declare it with NO SCROLL and without HOLD."));
+                return Err(Report::new(
+                    SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                    "the rows of a cursor take too much space",
+                )
+                .with_detail(format!("The limit is {FILE_BYTES_MAX} bytes."))
+                .with_hint("Declare it with NO SCROLL and without HOLD."));
             }
             if let Place::Memory(batch) = &kept.place {
                 kept.place = Place::File(self.file.append_batch(batch)?);

@@ -43,9 +43,10 @@ pub fn fetched(session: &SessionState, prepared: &Prepared) -> Option<Arc<Cursor
 /// Before anything is done for a DECLARE: 25P01 outside of a block, unless the cursor outlives it.
 pub fn check(session: &SessionState, prepared: &Prepared) -> Result<(), Report> {
     match declared(prepared) {
-        Some(declare) if !declare.hold && !session.transaction.is_begun() => {
-            Err(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "DECLARE CURSOR can only be used in transaction blocks"))
-        }
+        Some(declare) if !declare.hold && !session.transaction.is_begun() => Err(Report::new(
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
+            "DECLARE CURSOR can only be used in transaction blocks",
+        )),
         _ => Ok(()),
     }
 }
@@ -58,8 +59,12 @@ pub async fn execute(
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     match statement {
-        BoundCursor::Declare(declare) => self::declare(session, prepared, declare, parameters).await,
-        BoundCursor::Fetch { name, movement, is_move } => fetch(session, name, *movement, *is_move).await,
+        BoundCursor::Declare(declare) => {
+            self::declare(session, prepared, declare, parameters).await
+        }
+        BoundCursor::Fetch { name, movement, is_move } => {
+            fetch(session, name, *movement, *is_move).await
+        }
         BoundCursor::Close(None) => {
             session.cursors.close_all();
             Ok(StatementResult::Command("CLOSE CURSOR ALL".into()))
@@ -133,7 +138,12 @@ pub async fn rows_of(
     }
 }
 
-async fn fetch(session: &SessionState, name: &str, movement: Movement, is_move: bool) -> Result<StatementResult, Report> {
+async fn fetch(
+    session: &SessionState,
+    name: &str,
+    movement: Movement,
+    is_move: bool,
+) -> Result<StatementResult, Report> {
     let cursor = session.cursors.get(name).ok_or_else(|| missing(name))?;
     let columns = Arc::clone(&cursor.columns);
     cursor.check()?;
@@ -246,7 +256,11 @@ async fn step(cursor: &Cursor, walk: &mut Walk) -> Result<Option<RecordBatch>, R
         return Ok(None);
     }
     let mut rows = cursor.rows.lock().await;
-    let batch = if walk.is_forward { rows.forward(walk.rows).await } else { rows.backward(walk.rows).await };
+    let batch = if walk.is_forward {
+        rows.forward(walk.rows).await
+    } else {
+        rows.backward(walk.rows).await
+    };
     let batch = batch.inspect_err(|_| cursor.fail())?;
     cursor.set_current(batch.clone().map(|batch| {
         let last = batch.num_rows() - 1;

@@ -1,4 +1,5 @@
-//! The plan as a document: EXPLAIN (FORMAT JSON, YAML or XML). It has what the text has, line by line: an operator is a node, with those below it as its plans.
+//! The plan as a document: EXPLAIN (FORMAT JSON, YAML or XML). It has what the text has, line by
+//! line: an operator is a node, with those below it as its plans.
 
 use std::iter::Peekable;
 use std::vec::IntoIter;
@@ -11,7 +12,16 @@ use types::json::quote;
 const STEP: usize = 2;
 const ARROW: &str = "->  ";
 /// What the lines below an operator of a row plan begin with.
-const PROPERTIES: [&str; 8] = ["Index Cond", "Filter", "Partitions", "Sort Key", "Group Key", "Hash Cond", "Function Call", "Subplan Name"];
+const PROPERTIES: [&str; 8] = [
+    "Index Cond",
+    "Filter",
+    "Partitions",
+    "Sort Key",
+    "Group Key",
+    "Hash Cond",
+    "Function Call",
+    "Subplan Name",
+];
 /// What EXPLAIN ANALYZE says of the calls to groups.
 const TOTALS: [&str; 3] = ["Traffic", "Slowest Worker", "Index Freshness"];
 
@@ -48,7 +58,8 @@ pub(super) fn document(lines: &[String], format: ExplainFormat) -> String {
             out.trim_end().to_owned()
         }
         ExplainFormat::Xml => {
-            let mut out = "<explain xmlns=\"http://www.postgresql.org/2009/explain\">\n  <Query>\n".to_owned();
+            let mut out = "<explain xmlns=\"http://www.postgresql.org/2009/explain\">\n  <Query>\n"
+                .to_owned();
             xml(&query, 4, &mut out);
             out.push_str("  </Query>\n</explain>");
             out
@@ -58,7 +69,8 @@ pub(super) fn document(lines: &[String], format: ExplainFormat) -> String {
 
 /// What is said of the whole, then the plan.
 fn query(lines: &[String]) -> Entries {
-    let (mut before, mut behind, mut nodes) = (Entries::new(), Entries::new(), Vec::<(usize, Entries)>::new());
+    let (mut before, mut behind, mut nodes) =
+        (Entries::new(), Entries::new(), Vec::<(usize, Entries)>::new());
     for line in lines {
         let text = line.trim_start();
         let depth = (line.len() - text.len()) / STEP;
@@ -68,9 +80,14 @@ fn query(lines: &[String]) -> Entries {
             behind.push(("Execution Time", Value::Number(time.trim_end_matches(" ms").to_owned())));
         } else if let Some(rows) = text.strip_prefix("Rows: ") {
             behind.push(("Rows", Value::Number(rows.to_owned())));
-        } else if let Some((name, total)) = TOTALS.iter().find_map(|name| Some((*name, line.strip_prefix(name)?.strip_prefix(": ")?))) {
+        } else if let Some((name, total)) = TOTALS
+            .iter()
+            .find_map(|name| Some((*name, line.strip_prefix(name)?.strip_prefix(": ")?)))
+        {
             match behind.last_mut() {
-                Some((last, Value::Text(earlier))) if *last == name => *earlier = format!("{earlier}; {total}"),
+                Some((last, Value::Text(earlier))) if *last == name => {
+                    *earlier = format!("{earlier}; {total}")
+                }
                 _ => behind.push((name, Value::Text(total.to_owned()))),
             }
         } else if let Some((property, (above, node))) = property(text).zip(nodes.last_mut())
@@ -89,7 +106,9 @@ fn query(lines: &[String]) -> Entries {
     if !others.is_empty() {
         first.push(("Plans", Value::List(others)));
     }
-    if let Some((_, Value::Number(time))) = behind.iter().find(|(name, _)| *name == "Execution Time") {
+    if let Some((_, Value::Number(time))) =
+        behind.iter().find(|(name, _)| *name == "Execution Time")
+    {
         first.insert(1.min(first.len()), ("Actual Total Time", Value::Number(time.clone())));
     }
     let mut out: Entries = vec![("Plan", Value::Group(first))];
@@ -106,7 +125,11 @@ fn plans(nodes: &mut Peekable<IntoIter<(usize, Entries)>>, depth: usize) -> Vec<
         if let [scan] = below.as_mut_slice()
             && let Some(key) = key_in_scan(&node, scan)
         {
-            let own: Entries = node.into_iter().skip(1).map(|(name, value)| (if name == "Details" { key } else { name }, value)).collect();
+            let own: Entries = node
+                .into_iter()
+                .skip(1)
+                .map(|(name, value)| (if name == "Details" { key } else { name }, value))
+                .collect();
             scan.retain(|(name, _)| own.iter().all(|(other, _)| other != name));
             scan.extend(own);
             node = std::mem::take(scan);
@@ -118,25 +141,35 @@ fn plans(nodes: &mut Peekable<IntoIter<(usize, Entries)>>, depth: usize) -> Vec<
     out
 }
 
-/// The key under which a projection or a filter becomes part of the sequential scan below it, as in PostgreSQL.
+/// The key under which a projection or a filter becomes part of the sequential scan below it, as in
+/// PostgreSQL.
 fn key_in_scan(node: &Entries, below: &Entries) -> Option<&'static str> {
     let is = |node: &Entries, kind: &str| matches!(node.first(), Some((_, Value::Text(own))) if own == kind);
-    let (_, key) = [("Project", "Output"), ("Filter", "Filter")].into_iter().find(|(kind, _)| is(node, kind))?;
+    let (_, key) = [("Project", "Output"), ("Filter", "Filter")]
+        .into_iter()
+        .find(|(kind, _)| is(node, kind))?;
     (is(below, "Seq Scan") && below.iter().all(|(name, _)| *name != key)).then_some(key)
 }
 
 /// A line that tells more of the operator above it.
 fn property(text: &str) -> Option<(&'static str, Value)> {
     let (name, value) = text.split_once(": ")?;
-    PROPERTIES.into_iter().find(|known| *known == name).map(|name| (name, Value::Text(value.to_owned())))
+    PROPERTIES
+        .into_iter()
+        .find(|known| *known == name)
+        .map(|name| (name, Value::Text(value.to_owned())))
 }
 
 /// An operator of a row plan, under PostgreSQL's keys.
 fn row_operator(title: &str) -> Entries {
     let text = |text: &str| Value::Text(text.to_owned());
-    let (title, relation) = title.rsplit_once(" on ").map_or((title, None), |(title, relation)| (title, Some(relation)));
-    let (title, index) = title.split_once(" using ").map_or((title, None), |(title, index)| (title, Some(index)));
-    let (kind, is_backward) = title.strip_suffix(" Backward").map_or((title, false), |kind| (kind, true));
+    let (title, relation) = title
+        .rsplit_once(" on ")
+        .map_or((title, None), |(title, relation)| (title, Some(relation)));
+    let (title, index) =
+        title.split_once(" using ").map_or((title, None), |(title, index)| (title, Some(index)));
+    let (kind, is_backward) =
+        title.strip_suffix(" Backward").map_or((title, false), |kind| (kind, true));
     let (kind, join) = match kind {
         "Nested Loop" | "Hash Join" => (kind, Some("Inner")),
         "Nested Loop Left Join" => ("Nested Loop", Some("Left")),
@@ -144,16 +177,26 @@ fn row_operator(title: &str) -> Entries {
     };
     let mut out: Entries = vec![("Node Type", text(kind))];
     out.extend(join.map(|join| ("Join Type", text(join))));
-    out.extend(index.map(|_| ("Scan Direction", text(if is_backward { "Backward" } else { "Forward" }))));
+    out.extend(
+        index.map(|_| ("Scan Direction", text(if is_backward { "Backward" } else { "Forward" }))),
+    );
     out.extend(index.map(|index| ("Index Name", text(index))));
     out.extend(relation.map(|relation| ("Relation Name", text(relation))));
     out
 }
 
 fn operator(text: &str) -> Entries {
-    let counts = [(" (rows=", "Plan Rows"), (" (actual rows=", "Actual Rows"), (" (never executed", "Plan Rows")];
-    let counted = counts.into_iter().find_map(|(start, key)| Some((text.strip_suffix(')')?.rsplit_once(start)?, key)));
-    if let Some(((title, rows), key)) = counted.filter(|((title, rows), _)| !title.contains(':') && !rows.contains(' ')) {
+    let counts = [
+        (" (rows=", "Plan Rows"),
+        (" (actual rows=", "Actual Rows"),
+        (" (never executed", "Plan Rows"),
+    ];
+    let counted = counts
+        .into_iter()
+        .find_map(|(start, key)| Some((text.strip_suffix(')')?.rsplit_once(start)?, key)));
+    if let Some(((title, rows), key)) =
+        counted.filter(|((title, rows), _)| !title.contains(':') && !rows.contains(' '))
+    {
         let mut out = row_operator(title);
         out.push((key, Value::Number(rows.parse().unwrap_or(0_usize).to_string())));
         return out;
@@ -162,16 +205,29 @@ fn operator(text: &str) -> Entries {
         Some((text, actual)) => (text, actual.trim_end_matches(')')),
         None => (text, ""),
     };
-    let estimated = text.strip_suffix(')').and_then(|text| text.rsplit_once(" (rows=")).filter(|(_, rows)| rows.parse::<u128>().is_ok());
+    let estimated = text
+        .strip_suffix(')')
+        .and_then(|text| text.rsplit_once(" (rows="))
+        .filter(|(_, rows)| rows.parse::<u128>().is_ok());
     let text = estimated.map_or(text, |(text, _)| text);
     let (name, details) = text.split_once(": ").unwrap_or((text, ""));
-    let mut out = if text.starts_with("Seq Scan on ") { row_operator(text) } else { vec![("Node Type", Value::Text(name.to_owned()))] };
-    out.extend(["Insert", "Update", "Delete", "Merge"].contains(&name).then(|| ("Operation", Value::Text(name.to_owned()))));
+    let mut out = if text.starts_with("Seq Scan on ") {
+        row_operator(text)
+    } else {
+        vec![("Node Type", Value::Text(name.to_owned()))]
+    };
+    out.extend(
+        ["Insert", "Update", "Delete", "Merge"]
+            .contains(&name)
+            .then(|| ("Operation", Value::Text(name.to_owned()))),
+    );
     out.extend(estimated.map(|(_, rows)| ("Plan Rows", Value::Number(rows.to_owned()))));
     if !details.is_empty() {
         out.push(("Details", Value::Text(details.to_owned())));
     }
-    let measured = |word: &str| Some(actual.split_once(word)?.1.split(' ').next().unwrap_or_default().to_owned());
+    let measured = |word: &str| {
+        Some(actual.split_once(word)?.1.split(' ').next().unwrap_or_default().to_owned())
+    };
     out.extend(measured("rows=").map(|rows| ("Actual Rows", Value::Number(rows))));
     out.extend(measured("compute=").map(|time| ("Compute Time", Value::Number(time))));
     out
@@ -257,7 +313,8 @@ fn xml(entries: &Entries, depth: usize, out: &mut String) {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "Route: point (1 of 2 partitions)\nInsert\nFilter: a < 1 (actual rows=3 compute=0.5 ms)\n  ->  Scan: table \"t\"\nExecution Time: 1.250 ms";
+    const TEXT: &str = "Route: point (1 of 2 partitions)\nInsert\nFilter: a < 1 (actual rows=3 \
+                        compute=0.5 ms)\n  ->  Scan: table \"t\"\nExecution Time: 1.250 ms";
 
     fn shown(format: ExplainFormat) -> String {
         document(&TEXT.lines().map(str::to_owned).collect::<Vec<_>>(), format)
@@ -266,15 +323,37 @@ mod tests {
     #[test]
     fn operators_are_nested_as_they_stand() {
         let json = shown(ExplainFormat::Json);
-        let inner = json.split_once("\"Actual Total Time\": 1.250,\n      \"Operation\": \"Insert\",\n      \"Plans\": [").unwrap().1;
-        assert!(inner.contains("\"Details\": \"a < 1\",\n          \"Actual Rows\": 3,\n          \"Compute Time\": 0.5,\n"), "{json}");
-        assert!(inner.contains("\"Details\": \"table \\\"t\\\"\"") && json.ends_with("\"Execution Time\": 1.250\n  }\n]"), "{json}");
+        let inner = json
+            .split_once(
+                "\"Actual Total Time\": 1.250,\n      \"Operation\": \"Insert\",\n      \
+                 \"Plans\": [",
+            )
+            .unwrap()
+            .1;
+        assert!(
+            inner.contains(
+                "\"Details\": \"a < 1\",\n          \"Actual Rows\": 3,\n          \"Compute \
+                 Time\": 0.5,\n"
+            ),
+            "{json}"
+        );
+        assert!(
+            inner.contains("\"Details\": \"table \\\"t\\\"\"")
+                && json.ends_with("\"Execution Time\": 1.250\n  }\n]"),
+            "{json}"
+        );
     }
 
     #[test]
     fn the_others_have_the_same_form() {
         let yaml = shown(ExplainFormat::Yaml);
-        assert!(yaml.starts_with("- Plan:\n    Node Type: \"Insert\"\n    Actual Total Time: 1.250\n    Operation: \"Insert\"\n    Plans:\n      - Node Type: \"Filter\""), "{yaml}");
+        assert!(
+            yaml.starts_with(
+                "- Plan:\n    Node Type: \"Insert\"\n    Actual Total Time: 1.250\n    Operation: \
+                 \"Insert\"\n    Plans:\n      - Node Type: \"Filter\""
+            ),
+            "{yaml}"
+        );
         let xml = shown(ExplainFormat::Xml);
         assert!(xml.contains("          <Details>a &lt; 1</Details>\n"), "{xml}");
     }

@@ -1,4 +1,5 @@
-//! What EXPLAIN ANALYZE tells of the calls to groups. The statement reads through a directory that measures them.
+//! What EXPLAIN ANALYZE tells of the calls to groups. The statement reads through a directory that
+//! measures them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use txn::upkeep::owners;
 struct Totals {
     calls: u64,
     remote_calls: u64,
-    /// The longest chain of calls of which each began after the last had answered, and that among the calls which have.
+    /// The longest chain of calls of which each began after the last had answered, and that among
+    /// the calls which have.
     rounds: u64,
     answered_rounds: u64,
     bytes: usize,
@@ -48,23 +50,50 @@ impl Traffic {
     }
 
     /// The lines of EXPLAIN.
-    pub(super) async fn lines(self, coordinator: &Coordinator, context: &StatementContext) -> Vec<String> {
-        let Totals { calls, remote_calls, rounds, bytes, hedges, slowest, indexes, .. } = std::mem::take(&mut *self.totals.lock());
+    pub(super) async fn lines(
+        self,
+        coordinator: &Coordinator,
+        context: &StatementContext,
+    ) -> Vec<String> {
+        let Totals { calls, remote_calls, rounds, bytes, hedges, slowest, indexes, .. } =
+            std::mem::take(&mut *self.totals.lock());
         let Some((took, group)) = slowest else { return Vec::new() };
-        let worker = coordinator.survey().await.worker_of(group).map_or_else(|| "unknown".to_owned(), |worker| worker.to_string());
+        let worker = coordinator
+            .survey()
+            .await
+            .worker_of(group)
+            .map_or_else(|| "unknown".to_owned(), |worker| worker.to_string());
         let mut lines = vec![
-            format!("Traffic: rounds={rounds} calls={calls} remote={remote_calls} bytes={bytes} hedges={hedges}"),
+            format!(
+                "Traffic: rounds={rounds} calls={calls} remote={remote_calls} bytes={bytes} \
+                 hedges={hedges}"
+            ),
             format!("Slowest Worker: {worker} (group {group}, {:.3} ms)", took.as_secs_f64() * 1e3),
         ];
-        for (index, reached) in indexes.into_iter().filter_map(|(oid, reached)| Some((context.catalog.index(oid)?, reached))) {
+        for (index, reached) in indexes
+            .into_iter()
+            .filter_map(|(oid, reached)| Some((context.catalog.index(oid)?, reached)))
+        {
             if context.read.at == ReadAt::Snapshot(reached) {
-                lines.push(format!("Index Freshness: {} had all commits of the snapshot", index.name));
+                lines.push(format!(
+                    "Index Freshness: {} had all commits of the snapshot",
+                    index.name
+                ));
                 continue;
             }
             let mut lag_ms = 0;
-            for group in owners(&context.catalog, context.catalog.table(index.table).map(|table| table.storage)) {
-                let lags = async { self.directory.leader(group)?.index_lag().await }.await.unwrap_or_default();
-                lag_ms = lags.iter().filter(|lag| lag.index == index.oid).map(|lag| lag.lag_ms).fold(lag_ms, u64::max);
+            for group in owners(
+                &context.catalog,
+                context.catalog.table(index.table).map(|table| table.storage),
+            ) {
+                let lags = async { self.directory.leader(group)?.index_lag().await }
+                    .await
+                    .unwrap_or_default();
+                lag_ms = lags
+                    .iter()
+                    .filter(|lag| lag.index == index.oid)
+                    .map(|lag| lag.lag_ms)
+                    .fold(lag_ms, u64::max);
             }
             lines.push(format!("Index Freshness: {} was {lag_ms} ms behind", index.name));
         }
@@ -76,7 +105,12 @@ impl Traffic {
         totals.calls += 1;
         totals.remote_calls += u64::from(!self.directory.is_local(group));
         totals.rounds = totals.rounds.max(totals.answered_rounds + 1);
-        Call { totals: Arc::clone(&self.totals), group, round: totals.answered_rounds + 1, began: Instant::now() }
+        Call {
+            totals: Arc::clone(&self.totals),
+            group,
+            round: totals.answered_rounds + 1,
+            began: Instant::now(),
+        }
     }
 }
 
@@ -93,10 +127,18 @@ impl Call {
     fn over(self, batches: BatchStream) -> BatchStream {
         let totals = Arc::clone(&self.totals);
         let counted = batches.inspect_ok(move |batch| {
-            let sizes = batch.columns().iter().map(|column| column.to_data().get_slice_memory_size().unwrap_or(0));
+            let sizes = batch
+                .columns()
+                .iter()
+                .map(|column| column.to_data().get_slice_memory_size().unwrap_or(0));
             totals.lock().bytes += sizes.sum::<usize>();
         });
-        counted.chain(futures::stream::once(async move { drop(self) }).filter_map(|()| std::future::ready(None))).boxed()
+        counted
+            .chain(
+                futures::stream::once(async move { drop(self) })
+                    .filter_map(|()| std::future::ready(None)),
+            )
+            .boxed()
     }
 }
 
@@ -110,7 +152,11 @@ impl Drop for Call {
 
 impl WorkerDirectory for Traffic {
     fn leader(&self, group: GroupId) -> Answer<Arc<dyn WorkerApi>> {
-        Ok(Arc::new(ByValue(Measured { traffic: self.clone(), group, replica: self.directory.leader(group)? })))
+        Ok(Arc::new(ByValue(Measured {
+            traffic: self.clone(),
+            group,
+            replica: self.directory.leader(group)?,
+        })))
     }
 
     fn is_local(&self, group: GroupId) -> bool {
@@ -138,14 +184,21 @@ struct Measured {
 impl Caller<WorkerCall, WorkerReply> for Measured {
     async fn call(&self, call: WorkerCall) -> Answer<WorkerReply> {
         // The sizes of tables are kept for many statements.
-        let _call = (!matches!(call, WorkerCall::Sizes { .. })).then(|| self.traffic.begin(self.group));
-        let fresh = if let WorkerCall::IndexFresh { index, at, .. } = call { Some((index, at)) } else { None };
+        let _call =
+            (!matches!(call, WorkerCall::Sizes { .. })).then(|| self.traffic.begin(self.group));
+        let fresh = if let WorkerCall::IndexFresh { index, at, .. } = call {
+            Some((index, at))
+        } else {
+            None
+        };
         let reply = call.run(self.replica.as_ref()).await?;
         let mut totals = self.traffic.totals.lock();
         totals.indexes.extend(fresh.filter(|_| matches!(reply, WorkerReply::IndexFresh(true))));
         totals.bytes += match &reply {
             WorkerReply::Get(rows) => rows.iter().flatten().map(|found| found.row.len()).sum(),
-            WorkerReply::Read(ReadResponse::Found(hits)) => hits.iter().flatten().map(|hit| hit.key.len() + hit.value.len()).sum(),
+            WorkerReply::Read(ReadResponse::Found(hits)) => {
+                hits.iter().flatten().map(|hit| hit.key.len() + hit.value.len()).sum()
+            }
             _ => 0,
         };
         drop(totals);

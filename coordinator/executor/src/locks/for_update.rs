@@ -1,13 +1,17 @@
 //! Queries that lock rows: SELECT … FOR UPDATE, alone or inside of another statement.
 //!
-//! Each locking query of a statement ([`BoundLocking`]) is carried out before the statement, innermost first, and its rows take the place of the
-//! scan that stands for them. One pass over a query's rows, in their order: lock the row at its owner, and compare its newest version
-//! with the one that the plan saw. The same: the row counts. Gone: it does not. Another one: it may no longer match the condition, or stand
-//! elsewhere in the order, so the pass is made again at a new snapshot, with the locks kept: what is locked cannot change any
-//! more, so this ends. With SKIP LOCKED a changed row is left out as long as there are others, and what somebody else has is
-//! never waited for. A block that keeps its snapshot cannot look again: there a row that has changed or gone fails the statement (40001).
+//! Each locking query of a statement ([`BoundLocking`]) is carried out before the statement,
+//! innermost first, and its rows take the place of the scan that stands for them. One pass over a
+//! query's rows, in their order: lock the row at its owner, and compare its newest version with the
+//! one that the plan saw. The same: the row counts. Gone: it does not. Another one: it may no
+//! longer match the condition, or stand elsewhere in the order, so the pass is made again at a new
+//! snapshot, with the locks kept: what is locked cannot change any more, so this ends. With SKIP
+//! LOCKED a changed row is left out as long as there are others, and what somebody else has is
+//! never waited for. A block that keeps its snapshot cannot look again: there a row that has
+//! changed or gone fails the statement (40001).
 //!
-//! Outside of a block the statement runs in a transaction of its own, which holds the locks until it ends.
+//! Outside of a block the statement runs in a transaction of its own, which holds the locks until
+//! it ends.
 
 use std::sync::Arc;
 
@@ -15,7 +19,9 @@ use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Field, Schema, UInt32Type, UInt64Type};
 use binder::LockedRows;
-use binder::bound::{BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount};
+use binder::bound::{
+    BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount,
+};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -53,11 +59,16 @@ const ROWS_AT_ONCE: usize = 10_000;
 /// What the query of a LIMIT or OFFSET may give: one number.
 const COUNT_BYTES_MAX: usize = 1 << 20;
 const PURPOSE: &str = "the rows of a locking query";
-/// With SKIP LOCKED so many rows are looked at beside those that are wanted, in one pass after the other, before the rest is.
+/// With SKIP LOCKED so many rows are looked at beside those that are wanted, in one pass after the
+/// other, before the rest is.
 const SKIPPED: [usize; 2] = [8, 256];
 
 /// Runs a statement that has locking queries.
-pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
     if let BoundStatement::Explain { analyze: false, .. } = prepared.bound.statement {
         return explain(session, prepared, parameters).await;
     }
@@ -82,7 +93,11 @@ pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>
 }
 
 /// EXPLAIN locks nothing: it shows the plan that finds the rows, or the one around them.
-async fn explain(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+async fn explain(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
     let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
     let mut statement = prepared.bound.statement.clone();
     for locking in &prepared.bound.locking {
@@ -112,11 +127,21 @@ fn is_scan_of(plan: &LogicalPlan, number: usize) -> bool {
 
 /// A result all of whose rows are here.
 async fn whole(result: StatementResult) -> Result<StatementResult, Report> {
-    let StatementResult::Rows { columns, rows: Rows::Batches(stream), tag } = result else { return Ok(result) };
-    Ok(StatementResult::Rows { columns, rows: Rows::Batches(Spool::collect(stream).await?.into_stream()), tag })
+    let StatementResult::Rows { columns, rows: Rows::Batches(stream), tag } = result else {
+        return Ok(result);
+    };
+    Ok(StatementResult::Rows {
+        columns,
+        rows: Rows::Batches(Spool::collect(stream).await?.into_stream()),
+        tag,
+    })
 }
 
-async fn run(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+async fn run(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
     let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
     let memory = Reservation::new(PURPOSE);
     for locking in &prepared.bound.locking {
@@ -135,10 +160,17 @@ async fn run(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &
     let mut statement = prepared.bound.statement.clone();
     fill(&mut statement, &results)?;
     let filled = Arc::new(prepared.with_statement(statement));
-    let called = prepared.bound.locking.iter().any(|locking| locking.called_with.is_some()).then(|| {
-        let (prepared, parameters) = (Arc::clone(prepared), parameters.to_vec());
-        Box::new(CalledLocking { prepared, parameters, before: results, parts: Default::default(), known: Default::default() })
-    });
+    let called =
+        prepared.bound.locking.iter().any(|locking| locking.called_with.is_some()).then(|| {
+            let (prepared, parameters) = (Arc::clone(prepared), parameters.to_vec());
+            Box::new(CalledLocking {
+                prepared,
+                parameters,
+                before: results,
+                parts: Default::default(),
+                known: Default::default(),
+            })
+        });
     let outer = std::mem::replace(&mut session.statement.locking, called);
     let result = Box::pin(execute::execute_bound(session, &filled, parameters)).await;
     session.statement.locking = outer;
@@ -147,11 +179,16 @@ async fn run(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &
 
 /// The result of a statement that is nothing but its last locking query.
 fn as_result(prepared: &Prepared, batches: Vec<RecordBatch>) -> Result<StatementResult, Report> {
-    let (shown, mut rows): (Vec<usize>, _) = ((0..prepared.columns().len()).collect(), Spool::default());
+    let (shown, mut rows): (Vec<usize>, _) =
+        ((0..prepared.columns().len()).collect(), Spool::default());
     for batch in batches.into_iter().filter(|batch| batch.num_rows() > 0) {
         rows.push(batch.project(&shown).map_err(|error| query::errors::report(&error.into()))?)?;
     }
-    Ok(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows: Rows::Batches(rows.into_stream()), tag: RowsTag::Select })
+    Ok(StatementResult::Rows {
+        columns: Arc::clone(prepared.columns()),
+        rows: Rows::Batches(rows.into_stream()),
+        tag: RowsTag::Select,
+    })
 }
 
 /// Carries out one locking query; `before` has the rows of those that have run. Gives its plan too.
@@ -184,10 +221,13 @@ fn filled(plan: LogicalPlan, results: &[Arc<MemTable>]) -> Result<LogicalPlan, R
     let fill = |node: LogicalPlan| -> Result<Transformed<LogicalPlan>, DataFusionError> {
         let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
         let source: &dyn std::any::Any = scan.source.as_ref();
-        let Some(rows) = source.downcast_ref::<LockedRows>().and_then(|rows| results.get(rows.number)) else {
+        let Some(rows) =
+            source.downcast_ref::<LockedRows>().and_then(|rows| results.get(rows.number))
+        else {
             return Ok(Transformed::no(node));
         };
-        let table = provider_as_source(Arc::clone(rows) as Arc<dyn datafusion::catalog::TableProvider>);
+        let table =
+            provider_as_source(Arc::clone(rows) as Arc<dyn datafusion::catalog::TableProvider>);
         let scan = TableScanBuilder::new(scan.table_name.clone(), table).build()?;
         Ok(Transformed::yes(LogicalPlan::TableScan(scan)))
     };
@@ -195,15 +235,30 @@ fn filled(plan: LogicalPlan, results: &[Arc<MemTable>]) -> Result<LogicalPlan, R
 }
 
 /// The first `width` columns of a plan's rows, as a table.
-fn result_table(plan: &LogicalPlan, width: usize, batches: Vec<RecordBatch>) -> Result<MemTable, Report> {
-    let fields = plan.schema().fields().iter().take(width).map(|field| field.as_ref().clone().with_nullable(true));
+fn result_table(
+    plan: &LogicalPlan,
+    width: usize,
+    batches: Vec<RecordBatch>,
+) -> Result<MemTable, Report> {
+    let fields = plan
+        .schema()
+        .fields()
+        .iter()
+        .take(width)
+        .map(|field| field.as_ref().clone().with_nullable(true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     let narrow = |batch: RecordBatch| {
-        let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        RecordBatch::try_new_with_options(Arc::clone(&schema), batch.columns()[..width].to_vec(), &options)
+        let options =
+            arrow::array::RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+        RecordBatch::try_new_with_options(
+            Arc::clone(&schema),
+            batch.columns()[..width].to_vec(),
+            &options,
+        )
     };
     let batches: Result<Vec<_>, _> = batches.into_iter().map(narrow).collect();
-    let batches = batches.map_err(|e| Report::internal(format!("locked rows have another form: {e}")))?;
+    let batches =
+        batches.map_err(|e| Report::internal(format!("locked rows have another form: {e}")))?;
     MemTable::try_new(Arc::clone(&schema), vec![batches]).map_err(|e| query::errors::report(&e))
 }
 
@@ -238,14 +293,25 @@ impl<'a> Locking<'a> {
         parameters: &[Datum],
         before: &[Arc<MemTable>],
     ) -> Result<Self, Report> {
-        let offset = row_count(session, prepared, bound.offset.as_ref(), parameters, before).await?;
-        let offset = not_negative(&offset, "OFFSET", SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?.unwrap_or(0);
+        let offset =
+            row_count(session, prepared, bound.offset.as_ref(), parameters, before).await?;
+        let offset =
+            not_negative(&offset, "OFFSET", SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?
+                .unwrap_or(0);
         let wanted = row_count(session, prepared, bound.limit.as_ref(), parameters, before).await?;
         let wanted = not_negative(&wanted, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
         let settings = session.expression_settings();
-        let target = |lock: &'a BoundRowLock| Ok((lock, prepared.view.target_tree(lock.relation, &[], &settings)?));
+        let target = |lock: &'a BoundRowLock| {
+            Ok((lock, prepared.view.target_tree(lock.relation, &[], &settings)?))
+        };
         let locks = bound.locks.iter().map(target).collect::<Result<_, Report>>()?;
-        Ok(Self { locks, width: bound.types.len(), offset, wanted, is_limited: bound.limit.is_some() })
+        Ok(Self {
+            locks,
+            width: bound.types.len(),
+            offset,
+            wanted,
+            is_limited: bound.limit.is_some(),
+        })
     }
 
     /// Locks rows until there are enough; they are in the batches, with the identities behind them.
@@ -258,12 +324,19 @@ impl<'a> Locking<'a> {
     ) -> Result<Vec<RecordBatch>, Report> {
         let total = self.wanted.map_or(usize::MAX, |wanted| wanted.saturating_add(self.offset));
         let skips = self.locks.iter().any(|(lock, _)| lock.policy == LockPolicy::SkipLocked);
-        let mut fetches = if skips { &SKIPPED[..] } else { &[0] }.iter().map(|more| total.saturating_add(*more));
+        let mut fetches =
+            if skips { &SKIPPED[..] } else { &[0] }.iter().map(|more| total.saturating_add(*more));
         let mut fetch = self.wanted.and(fetches.next());
         // How many rows the plan gives is one more parameter, so that it is planned once.
         let limited = if self.is_limited { limited(plan, parameters.len()) } else { plan.clone() };
         for _ in 0..ATTEMPTS_MAX {
-            let values = [parameters, &[fetch.and_then(|fetch| i64::try_from(fetch).ok()).map_or(Datum::Null, Datum::Int8)]].concat();
+            let values = [
+                parameters,
+                &[fetch
+                    .and_then(|fetch| i64::try_from(fetch).ok())
+                    .map_or(Datum::Null, Datum::Int8)],
+            ]
+            .concat();
             let pass = self.pass(session, prepared, &limited, &values, total).await?;
             if pass.has_changed && (!skips || pass.count < total) {
                 continue;
@@ -301,7 +374,8 @@ impl<'a> Locking<'a> {
                 at += length;
                 let keep = self.lock(session, &chunk, &mut pass.has_changed).await?;
                 pass.count += keep.true_count();
-                let kept = filter_record_batch(&chunk, &keep).map_err(|e| Report::internal(format!("locked rows cannot be kept: {e}")))?;
+                let kept = filter_record_batch(&chunk, &keep)
+                    .map_err(|e| Report::internal(format!("locked rows cannot be kept: {e}")))?;
                 memory.grow(total_bytes(&kept))?;
                 pass.batches.push(kept);
             }
@@ -310,22 +384,37 @@ impl<'a> Locking<'a> {
     }
 
     /// Locks the rows of a chunk; tells which ones count.
-    async fn lock(&self, session: &mut SessionState, chunk: &RecordBatch, has_changed: &mut bool) -> Result<BooleanArray, Report> {
+    async fn lock(
+        &self,
+        session: &mut SessionState,
+        chunk: &RecordBatch,
+        has_changed: &mut bool,
+    ) -> Result<BooleanArray, Report> {
         let mut keep = vec![true; chunk.num_rows()];
-        let (wait, keeps_snapshot) = (session.lock_wait(), session.transaction.snapshot().is_some());
+        let (wait, keeps_snapshot) =
+            (session.lock_wait(), session.transaction.snapshot().is_some());
         let coordinator = Arc::clone(&session.coordinator);
         for (at, (lock, targets)) in self.locks.iter().enumerate() {
-            let [keys, versions, tables] = [0, 1, 2].map(|part| chunk.column(self.width + ROW_IDENTITY * at + part));
-            let keys = keys.as_binary_opt::<i32>().ok_or_else(|| Report::internal("a locking query gives no row keys"))?;
-            let versions =
-                versions.as_primitive_opt::<UInt64Type>().ok_or_else(|| Report::internal("a locking query gives no row versions"))?;
-            let tables =
-                tables.as_primitive_opt::<UInt32Type>().ok_or_else(|| Report::internal("a locking query does not tell the tables"))?;
-            let places: Vec<usize> = (0..chunk.num_rows()).filter(|row| keep[*row] && !keys.is_null(*row)).collect();
-            let wanted: Vec<(Oid, Bytes)> =
-                places.iter().map(|row| (Oid(tables.value(*row)), Bytes::copy_from_slice(keys.value(*row)))).collect();
+            let [keys, versions, tables] =
+                [0, 1, 2].map(|part| chunk.column(self.width + ROW_IDENTITY * at + part));
+            let keys = keys
+                .as_binary_opt::<i32>()
+                .ok_or_else(|| Report::internal("a locking query gives no row keys"))?;
+            let versions = versions
+                .as_primitive_opt::<UInt64Type>()
+                .ok_or_else(|| Report::internal("a locking query gives no row versions"))?;
+            let tables = tables
+                .as_primitive_opt::<UInt32Type>()
+                .ok_or_else(|| Report::internal("a locking query does not tell the tables"))?;
+            let places: Vec<usize> =
+                (0..chunk.num_rows()).filter(|row| keep[*row] && !keys.is_null(*row)).collect();
+            let wanted: Vec<(Oid, Bytes)> = places
+                .iter()
+                .map(|row| (Oid(tables.value(*row)), Bytes::copy_from_slice(keys.value(*row))))
+                .collect();
             let transaction = session.transaction.transaction(&coordinator).await?;
-            let transaction = transaction.ok_or_else(|| Report::internal("rows are locked outside of a transaction"))?;
+            let transaction = transaction
+                .ok_or_else(|| Report::internal("rows are locked outside of a transaction"))?;
             let wait = match lock.policy {
                 LockPolicy::Wait => wait,
                 LockPolicy::SkipLocked => wait.with_limit(WaitLimit::Skip),
@@ -346,7 +435,8 @@ impl<'a> Locking<'a> {
                 };
                 Ok(())
             };
-            lock_each_tree_row(transaction, targets, &wanted, (mode_of(lock.strength), wait), take).await?;
+            lock_each_tree_row(transaction, targets, &wanted, (mode_of(lock.strength), wait), take)
+                .await?;
         }
         Ok(keep.into())
     }
@@ -364,19 +454,29 @@ async fn row_count(
     match count {
         None => Ok(Datum::Null),
         Some(RowCount::Value(expr)) => {
-            RowExpression::compile(expr, &[], types, ty, &session.expression_settings())?.evaluate(&[], parameters)
+            RowExpression::compile(expr, &[], types, ty, &session.expression_settings())?
+                .evaluate(&[], parameters)
         }
         Some(RowCount::Query(plan)) => {
             let context = statement_context(session, &prepared.view).await?;
-            let stream = run_plan(session, &context, prepared, &filled(plan.clone(), before)?, parameters).await?;
-            Ok(collect_rows(stream, &[ty], COUNT_BYTES_MAX).await?.into_iter().flatten().next().unwrap_or(Datum::Null))
+            let stream =
+                run_plan(session, &context, prepared, &filled(plan.clone(), before)?, parameters)
+                    .await?;
+            Ok(collect_rows(stream, &[ty], COUNT_BYTES_MAX)
+                .await?
+                .into_iter()
+                .flatten()
+                .next()
+                .unwrap_or(Datum::Null))
         }
     }
 }
 
 fn not_negative(count: &Datum, clause: &str, state: SqlState) -> Result<Option<usize>, Report> {
     let Datum::Int8(count) = *count else { return Ok(None) };
-    usize::try_from(count).map(Some).map_err(|_| Report::new(state, format!("{clause} must not be negative")))
+    usize::try_from(count)
+        .map(Some)
+        .map_err(|_| Report::new(state, format!("{clause} must not be negative")))
 }
 
 pub(crate) fn mode_of(strength: RowLockStrength) -> LockMode {
@@ -391,11 +491,18 @@ pub(crate) fn mode_of(strength: RowLockStrength) -> LockMode {
 /// The first rows, as many as the parameter behind so many others says.
 fn limited(plan: &LogicalPlan, parameters: usize) -> LogicalPlan {
     let field = Arc::new(Field::new("", DataType::Int64, true));
-    first_rows(plan, Expr::Placeholder(Placeholder::new_with_field(format!("${}", parameters + 1), Some(field))))
+    first_rows(
+        plan,
+        Expr::Placeholder(Placeholder::new_with_field(format!("${}", parameters + 1), Some(field))),
+    )
 }
 
 fn first_rows(plan: &LogicalPlan, fetch: Expr) -> LogicalPlan {
-    LogicalPlan::Limit(datafusion::logical_expr::Limit { skip: None, fetch: Some(Box::new(fetch)), input: Arc::new(plan.clone()) })
+    LogicalPlan::Limit(datafusion::logical_expr::Limit {
+        skip: None,
+        fetch: Some(Box::new(fetch)),
+        input: Arc::new(plan.clone()),
+    })
 }
 
 /// The rows but the first `offset`.

@@ -1,7 +1,7 @@
 //! Locking rows at their owners.
 //!
-//! Rows are locked in one order, of workers, partitions and keys, by every statement: two that change the same rows wait for each other and are
-//! not in a deadlock.
+//! Rows are locked in one order, of workers, partitions and keys, by every statement: two that
+//! change the same rows wait for each other and are not in a deadlock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,9 @@ use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId};
 use query::memory::Reservation;
 use query::memory::batch_sizes::RequestSize;
-use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef, WaitLimit};
+use rpc::worker_api::{
+    FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef, WaitLimit,
+};
 use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
 use schema::write_set::Destination;
@@ -24,7 +26,11 @@ pub async fn lock_rows(
     mode: LockMode,
     wait: LockWait,
 ) -> Result<Vec<Option<FoundRow>>, Report> {
-    Ok(try_lock_rows(transaction, target, &keys, mode, wait).await?.into_iter().map(LockedRow::found).collect())
+    Ok(try_lock_rows(transaction, target, &keys, mode, wait)
+        .await?
+        .into_iter()
+        .map(LockedRow::found)
+        .collect())
 }
 
 /// As [`lock_rows`], and tells which rows SKIP LOCKED has left out.
@@ -35,8 +41,12 @@ pub(crate) async fn try_lock_rows(
     mode: LockMode,
     wait: LockWait,
 ) -> Result<Vec<LockedRow>, Report> {
-    let locked = try_lock_keys(transaction, target.version, target.destination(), keys, mode, wait).await?;
-    let copies = locked.iter().filter_map(|row| mirror_key(target, row).transpose()).collect::<Result<_, _>>()?;
+    let locked =
+        try_lock_keys(transaction, target.version, target.destination(), keys, mode, wait).await?;
+    let copies = locked
+        .iter()
+        .filter_map(|row| mirror_key(target, row).transpose())
+        .collect::<Result<_, _>>()?;
     lock_mirror(transaction, target, copies, (mode, wait)).await.map(|()| locked)
 }
 
@@ -45,7 +55,8 @@ fn mirror_key(target: &TargetTable, row: &LockedRow) -> Result<Option<Bytes>, Re
     mirror.key(&target.decode(&found.row)?).map(Some)
 }
 
-/// Locks the copies of locked rows, so that the locks still hold when the mirror has taken the table's place. Whoever else has one is about to end.
+/// Locks the copies of locked rows, so that the locks still hold when the mirror has taken the
+/// table's place. Whoever else has one is about to end.
 async fn lock_mirror(
     transaction: &mut Transaction,
     target: &TargetTable,
@@ -53,11 +64,18 @@ async fn lock_mirror(
     (mode, wait): (LockMode, LockWait),
 ) -> Result<(), Report> {
     let Some(mirror) = &target.mirror else { return Ok(()) };
-    let wait = if matches!(wait.limit, WaitLimit::No | WaitLimit::Skip) { wait.with_limit(WaitLimit::Forever) } else { wait };
-    Box::pin(lock_keys(transaction, target.version, mirror.destination(), keys, mode, wait)).await.map(drop)
+    let wait = if matches!(wait.limit, WaitLimit::No | WaitLimit::Skip) {
+        wait.with_limit(WaitLimit::Forever)
+    } else {
+        wait
+    };
+    Box::pin(lock_keys(transaction, target.version, mirror.destination(), keys, mode, wait))
+        .await
+        .map(drop)
 }
 
-/// Locks rows of several tables, in the order of their oids. `take` is given each answer as it comes, with the index of its row.
+/// Locks rows of several tables, in the order of their oids. `take` is given each answer as it
+/// comes, with the index of its row.
 pub(crate) async fn lock_each_tree_row(
     transaction: &mut Transaction,
     targets: &TargetTree,
@@ -68,13 +86,18 @@ pub(crate) async fn lock_each_tree_row(
     let tables: BTreeSet<Oid> = rows.iter().map(|(table, _)| *table).collect();
     for table in tables {
         let target = &targets.member(table)?.target;
-        let keys = by_partition(target.destination(), (0..rows.len()).filter(|at| rows[*at].0 == table), |at| &rows[at].1);
+        let keys = by_partition(
+            target.destination(),
+            (0..rows.len()).filter(|at| rows[*at].0 == table),
+            |at| &rows[at].1,
+        );
         let mut copies = Vec::new();
         let noting = |at, row: LockedRow| {
             copies.extend(mirror_key(target, &row)?);
             take(at, row)
         };
-        lock_each(transaction, (target.version, target.destination().relation), keys, how, noting).await?;
+        lock_each(transaction, (target.version, target.destination().relation), keys, how, noting)
+            .await?;
         lock_mirror(transaction, target, copies, how).await?;
     }
     Ok(())
@@ -125,13 +148,18 @@ fn by_partition<'a>(
     let mut ordered = OrderedKeys::new();
     for at in indexes {
         let (group, partition) = destination.route(key_of(at));
-        ordered.entry((group, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((key_of(at), at));
+        ordered
+            .entry((group, partition.id))
+            .or_insert_with(|| (partition, Vec::new()))
+            .1
+            .push((key_of(at), at));
     }
     ordered.values_mut().for_each(|(_, keys)| keys.sort_unstable());
     ordered
 }
 
-/// Each answer carries the rows, so the number of keys in a request follows the size of the rows before.
+/// Each answer carries the rows, so the number of keys in a request follows the size of the rows
+/// before.
 async fn lock_each(
     transaction: &mut Transaction,
     (version, relation): (CatalogVersion, RelationId),
@@ -146,7 +174,8 @@ async fn lock_each(
             let (now, later) = rest.split_at(size.keys().min(rest.len()));
             rest = later;
             let wanted = now.iter().map(|(key, _)| Bytes::clone(key)).collect();
-            let rows = lock_at(transaction, version, relation, (group, partition), wanted, how).await?;
+            let rows =
+                lock_at(transaction, version, relation, (group, partition), wanted, how).await?;
             size.answered(now.len(), rows.iter().map(bytes_of).sum());
             now.iter().zip(rows).try_for_each(|((_, at), row)| take(*at, row))?;
         }

@@ -39,13 +39,21 @@ impl Planner<'_> {
         let types = target.visible_types();
         let mut assignments = Vec::with_capacity(simple.assignments.len());
         for (at, expr) in &simple.assignments {
-            let planned = PointExpression::plan(expr, &types, self.parameters, types[*at], self.settings)?;
+            let planned =
+                PointExpression::plan(expr, &types, self.parameters, types[*at], self.settings)?;
             let Some(value) = planned else { return Ok(None) };
             assignments.push((*at, value));
         }
-        let Ok(returning) = self.returning(update.returning.as_ref(), &types)? else { return Ok(None) };
+        let Ok(returning) = self.returning(update.returning.as_ref(), &types)? else {
+            return Ok(None);
+        };
         let lock_mode = target.lock_mode(assignments.iter().map(|(at, _)| *at));
-        Ok(Some(PointPlan::Change(PointChange { key, assignments: Some(assignments), lock_mode, returning })))
+        Ok(Some(PointPlan::Change(PointChange {
+            key,
+            assignments: Some(assignments),
+            lock_mode,
+            returning,
+        })))
     }
 
     pub(super) fn delete(&self, delete: &BoundDelete) -> Result<Option<PointPlan>, Report> {
@@ -53,8 +61,15 @@ impl Planner<'_> {
         let Some(target) = self.target(delete.target)? else { return Ok(None) };
         let Some(key) = self.key(&target, simple.filter.as_ref())? else { return Ok(None) };
         let types = target.visible_types();
-        let Ok(returning) = self.returning(delete.returning.as_ref(), &types)? else { return Ok(None) };
-        Ok(Some(PointPlan::Change(PointChange { key, assignments: None, lock_mode: LockMode::ForUpdate, returning })))
+        let Ok(returning) = self.returning(delete.returning.as_ref(), &types)? else {
+            return Ok(None);
+        };
+        Ok(Some(PointPlan::Change(PointChange {
+            key,
+            assignments: None,
+            lock_mode: LockMode::ForUpdate,
+            returning,
+        })))
     }
 }
 
@@ -83,15 +98,21 @@ impl PointChange {
         key: Bytes,
         parameters: &[Datum],
     ) -> Result<Option<Option<Vec<Datum>>>, Report> {
-        if session.transaction.snapshot().is_some() && !self.may_change(session, &key, parameters).await? {
+        if session.transaction.snapshot().is_some()
+            && !self.may_change(session, &key, parameters).await?
+        {
             return Ok(None);
         }
         let coordinator = Arc::clone(&session.coordinator);
         let keeps_keys = self.keeps_keys(session, prepared, &key, parameters).await?;
         let wait = session.lock_wait();
         let bound = session.transaction.bound();
-        let lock =
-            RowLock { target: &self.key.target, key: &key, wait, admits: session.statement.may_buffer && session.transaction.is_open() };
+        let lock = RowLock {
+            target: &self.key.target,
+            key: &key,
+            wait,
+            admits: session.statement.may_buffer && session.transaction.is_open(),
+        };
         let mut own = None;
         let transaction = match session.transaction.transaction(&coordinator).await? {
             Some(transaction) => transaction,
@@ -122,13 +143,20 @@ impl PointChange {
             None => {
                 // The row is locked: it cannot have changed.
                 target.add_delete(&mut writes, key, &old, Precondition::None)?;
-                (self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?, target.has_indexes())
+                (
+                    self.returning
+                        .as_ref()
+                        .map(|r| r.row(&visible, &[], parameters))
+                        .transpose()?,
+                    target.has_indexes(),
+                )
             }
             Some(assignments) => {
                 let mut new = assigned(assignments, session, prepared, &visible, parameters)?;
                 target.generate(&mut new)?;
                 target.check(&new, session.settings.format())?;
-                let returned = self.returning.as_ref().map(|r| r.row(&new, &[], parameters)).transpose()?;
+                let returned =
+                    self.returning.as_ref().map(|r| r.row(&new, &[], parameters)).transpose()?;
                 let mut stored = old.clone();
                 for (value, &at) in new.into_iter().zip(target.visible.iter()) {
                     stored[at] = value;
@@ -144,7 +172,12 @@ impl PointChange {
     }
 
     /// Writes the locked row; `own` is the transaction of a statement by itself, which commits.
-    async fn write(&self, session: &mut SessionState, own: Option<Transaction>, mut writes: WriteSet) -> Result<(), Report> {
+    async fn write(
+        &self,
+        session: &mut SessionState,
+        own: Option<Transaction>,
+        mut writes: WriteSet,
+    ) -> Result<(), Report> {
         let (target, wait) = (&self.key.target, session.lock_wait());
         let refusal = match own {
             Some(own) => match own.commit(target.version, &mut writes, wait).await? {
@@ -157,22 +190,32 @@ impl PointChange {
             None => session.write(target.version, &mut writes, wait).await?,
         };
         if let Some(refusal) = refusal {
-            let report = target.duplicate_error(&refusal, &session.state(), session.settings.format());
+            let report =
+                target.duplicate_error(&refusal, &session.state(), session.settings.format());
             return Err(report.unwrap_or_else(|| Report::internal("a locked row has changed")));
         }
         Ok(())
     }
 
-    /// Whether the block's snapshot has the row: if not, there is nothing to change, whatever others have made of it since.
-    async fn may_change(&self, session: &SessionState, key: &Bytes, parameters: &[Datum]) -> Result<bool, Report> {
+    /// Whether the block's snapshot has the row: if not, there is nothing to change, whatever
+    /// others have made of it since.
+    async fn may_change(
+        &self,
+        session: &SessionState,
+        key: &Bytes,
+        parameters: &[Datum],
+    ) -> Result<bool, Report> {
         let target = &self.key.target;
         match self.key.read(session, key.clone()).await? {
             None => Ok(false),
-            Some(found) => self.key.accepts(&target.visible_of(&target.decode(&found.row)?), parameters),
+            Some(found) => {
+                self.key.accepts(&target.visible_of(&target.decode(&found.row)?), parameters)
+            }
         }
     }
 
-    /// An UPDATE may name unique columns and leave them as they are: the version of the row of which that is true.
+    /// An UPDATE may name unique columns and leave them as they are: the version of the row of
+    /// which that is true.
     async fn keeps_keys(
         &self,
         session: &SessionState,
@@ -180,17 +223,30 @@ impl PointChange {
         key: &Bytes,
         parameters: &[Datum],
     ) -> Result<Option<Timestamp>, Report> {
-        let Some(assignments) = self.assignments.as_ref().filter(|_| self.lock_mode == LockMode::ForUpdate) else { return Ok(None) };
+        let Some(assignments) =
+            self.assignments.as_ref().filter(|_| self.lock_mode == LockMode::ForUpdate)
+        else {
+            return Ok(None);
+        };
         let target = &self.key.target;
         let Some(found) = self.key.read(session, key.clone()).await? else { return Ok(None) };
         let visible = target.visible_of(&target.decode(&found.row)?);
         // What cannot be computed fails under the lock.
-        let Ok(new) = assigned(assignments, session, prepared, &visible, parameters) else { return Ok(None) };
-        let keeps = target.assigned_keys(assignments.iter().map(|(at, _)| *at)).all(|at| new[at] == visible[at]);
+        let Ok(new) = assigned(assignments, session, prepared, &visible, parameters) else {
+            return Ok(None);
+        };
+        let keeps = target
+            .assigned_keys(assignments.iter().map(|(at, _)| *at))
+            .all(|at| new[at] == visible[at]);
         Ok(keeps.then_some(found.version))
     }
 
-    async fn lock(&self, transaction: &mut Transaction, lock: RowLock<'_>, keeps_keys: Option<Timestamp>) -> Result<Locked, Report> {
+    async fn lock(
+        &self,
+        transaction: &mut Transaction,
+        lock: RowLock<'_>,
+        keeps_keys: Option<Timestamp>,
+    ) -> Result<Locked, Report> {
         if let Some(version) = keeps_keys {
             let locked = lock.take(transaction, LockMode::ForNoKeyUpdate).await?;
             if locked.row.as_ref().is_none_or(|found| found.version == version) {

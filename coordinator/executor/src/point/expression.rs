@@ -1,4 +1,5 @@
-//! The expressions of point statements: compiled with the statement, except for some that read the clock or the session.
+//! The expressions of point statements: compiled with the statement, except for some that read the
+//! clock or the session.
 
 use std::sync::{Arc, OnceLock};
 
@@ -42,17 +43,22 @@ impl<'a> Here<'a> {
     }
 
     fn context(&self) -> &(SessionSettings, Arc<dyn CatalogLookup>) {
-        self.context.get_or_init(|| (self.session.expression_settings(), self.session.catalog_lookup(self.view)))
+        self.context.get_or_init(|| {
+            (self.session.expression_settings(), self.session.catalog_lookup(self.view))
+        })
     }
 
     fn config(&self) -> Option<&Arc<ConfigOptions>> {
         let (settings, lookup) = self.context();
-        self.config.get_or_init(|| execution_props(settings, Some(Arc::clone(lookup))).config_options).as_ref()
+        self.config
+            .get_or_init(|| execution_props(settings, Some(Arc::clone(lookup))).config_options)
+            .as_ref()
     }
 }
 
 impl PointExpression {
-    /// An expression over a row of these types; `None` when it changes from call to call, or asks other tables.
+    /// An expression over a row of these types; `None` when it changes from call to call, or asks
+    /// other tables.
     pub(crate) fn plan(
         expr: &Expr,
         row: &[SqlType],
@@ -70,17 +76,35 @@ impl PointExpression {
         if let Some(compiled) = compiled.ok().filter(RowExpression::takes_session) {
             return Ok(Some(Self::Stable(compiled)));
         }
-        Ok(Some(Self::Here { expr: expr.clone(), ty, row: row.into(), parameters: parameters.into() }))
+        Ok(Some(Self::Here {
+            expr: expr.clone(),
+            ty,
+            row: row.into(),
+            parameters: parameters.into(),
+        }))
     }
 
     /// The value for a row and parameters.
-    pub(crate) fn evaluate(&self, here: &Here<'_>, rows: &[&[Datum]], values: &[Datum]) -> Result<Datum, Report> {
+    pub(crate) fn evaluate(
+        &self,
+        here: &Here<'_>,
+        rows: &[&[Datum]],
+        values: &[Datum],
+    ) -> Result<Datum, Report> {
         match self {
             Self::Compiled(expression) => expression.evaluate(rows, values),
             Self::Stable(expression) => expression.evaluate_in(here.config(), rows, values),
             Self::Here { expr, ty, row, parameters } => {
                 let (settings, lookup) = here.context();
-                RowExpression::compile_here(expr, &[("t", row)], parameters, *ty, settings, Arc::clone(lookup))?.evaluate(rows, values)
+                RowExpression::compile_here(
+                    expr,
+                    &[("t", row)],
+                    parameters,
+                    *ty,
+                    settings,
+                    Arc::clone(lookup),
+                )?
+                .evaluate(rows, values)
             }
         }
     }

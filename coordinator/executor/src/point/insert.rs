@@ -50,15 +50,20 @@ enum PointValue {
 
 impl Planner<'_> {
     pub(super) fn insert(&self, insert: &BoundInsert) -> Result<Option<PointPlan>, Report> {
-        let (Some([row]), None) = (insert.rows.as_deref(), &insert.on_conflict) else { return Ok(None) };
-        let Some(target) = self.view.target_table(insert.target, self.settings)? else { return Ok(None) };
+        let (Some([row]), None) = (insert.rows.as_deref(), &insert.on_conflict) else {
+            return Ok(None);
+        };
+        let Some(target) = self.view.target_table(insert.target, self.settings)? else {
+            return Ok(None);
+        };
         if target.table.is_divided() {
             return Ok(None);
         }
         let types = target.visible_types();
         let mut values = Vec::with_capacity(row.len());
         for (expr, ty) in row.iter().zip(&types) {
-            let value = match PointExpression::plan(expr, &[], self.parameters, *ty, self.settings)? {
+            let value = match PointExpression::plan(expr, &[], self.parameters, *ty, self.settings)?
+            {
                 Some(expression) => PointValue::Expression(expression),
                 None => match self.next_value(expr, *ty)? {
                     Some(next) => next,
@@ -67,7 +72,9 @@ impl Planner<'_> {
             };
             values.push(value);
         }
-        let Ok(returning) = self.returning(insert.returning.as_ref(), &types)? else { return Ok(None) };
+        let Ok(returning) = self.returning(insert.returning.as_ref(), &types)? else {
+            return Ok(None);
+        };
         Ok(Some(PointPlan::Insert(PointInsert { target, values, returning })))
     }
 
@@ -80,18 +87,33 @@ impl Planner<'_> {
                 return Ok(Transformed::no(e));
             }
             sequences.extend(call.args.first().cloned());
-            Ok(Transformed::new(Expr::Column(Column::new(Some("t"), "0")), true, TreeNodeRecursion::Jump))
+            Ok(Transformed::new(
+                Expr::Column(Column::new(Some("t"), "0")),
+                true,
+                TreeNodeRecursion::Jump,
+            ))
         });
         let replaced = replaced.map_err(|e| query::errors::report(&e))?.data;
-        let ([sequence], true) = (sequences.as_slice(), is_immutable(&replaced)) else { return Ok(None) };
+        let ([sequence], true) = (sequences.as_slice(), is_immutable(&replaced)) else {
+            return Ok(None);
+        };
         let regclass = Scalar::Regclass.into();
-        let Ok(sequence) = RowExpression::compile(sequence, &[], &[], regclass, self.settings) else { return Ok(None) };
+        let Ok(sequence) = RowExpression::compile(sequence, &[], &[], regclass, self.settings)
+        else {
+            return Ok(None);
+        };
         let Ok(Datum::Oid(sequence)) = sequence.evaluate(&[], &[]) else { return Ok(None) };
         // A missing privilege is reported by the general path.
         if !privileges::may_take_values(self.view.state(), self.settings.role, Oid(sequence)) {
             return Ok(None);
         }
-        let then = RowExpression::compile(&replaced, &[("t", &[Scalar::Int8.into()])], self.parameters, ty, self.settings)?;
+        let then = RowExpression::compile(
+            &replaced,
+            &[("t", &[Scalar::Int8.into()])],
+            self.parameters,
+            ty,
+            self.settings,
+        )?;
         Ok(Some(PointValue::Next { sequence: Oid(sequence), then }))
     }
 }
@@ -107,9 +129,12 @@ impl PointInsert {
         let mut sequences = None;
         for value in &self.values {
             visible.push(match value {
-                PointValue::Expression(expression) => expression.evaluate(&Here::new(session, &prepared.view), &[], parameters)?,
+                PointValue::Expression(expression) => {
+                    expression.evaluate(&Here::new(session, &prepared.view), &[], parameters)?
+                }
                 PointValue::Next { sequence, then } => {
-                    let reader = sequences.get_or_insert_with(|| session.sequence_reader(prepared.view.state()));
+                    let reader = sequences
+                        .get_or_insert_with(|| session.sequence_reader(prepared.view.state()));
                     let next = Datum::Int8(reader.next(*sequence).await?);
                     then.evaluate(&[&[next]], parameters)?
                 }
@@ -117,38 +142,61 @@ impl PointInsert {
         }
         self.target.generate(&mut visible)?;
         self.target.check(&visible, session.settings.format())?;
-        let returned = self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
+        let returned =
+            self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
         let (key, stored) = RowIds::default().stored(session, &self.target, visible).await?;
         let mut writes = WriteSet::default();
         self.target.add_insert(&mut writes, key.clone(), &stored)?;
         let wait = session.lock_wait();
-        let may_buffer = session.statement.may_buffer && session.transaction.is_open() && !self.target.has_indexes();
-        let buffered = if may_buffer { Box::pin(self.buffer(session, &key, &mut writes)).await? } else { Buffered::No };
+        let may_buffer = session.statement.may_buffer
+            && session.transaction.is_open()
+            && !self.target.has_indexes();
+        let buffered = if may_buffer {
+            Box::pin(self.buffer(session, &key, &mut writes)).await?
+        } else {
+            Buffered::No
+        };
         let refusal = match buffered {
             Buffered::Yes => None,
             Buffered::No => session.write(self.target.version, &mut writes, wait).await?,
             Buffered::Duplicate => {
-                let kind = RefusalKind::Duplicate { constraint: self.target.key_constraint, existing: key.clone() };
+                let kind = RefusalKind::Duplicate {
+                    constraint: self.target.key_constraint,
+                    existing: key.clone(),
+                };
                 Some(Refusal { relation: self.target.table.storage, key, row: None, kind })
             }
         };
         if let Some(refusal) = refusal {
             let state = session.state();
             let report = self.target.duplicate_error(&refusal, &state, session.settings.format());
-            return Err(report.unwrap_or_else(|| Report::internal("a new row was refused as changed")));
+            return Err(
+                report.unwrap_or_else(|| Report::internal("a new row was refused as changed"))
+            );
         }
         Ok(Some(done("INSERT 0 1".to_owned(), prepared, self.returning.is_some(), returned)))
     }
 
     /// Locks the key, and buffers the row if there is none.
-    async fn buffer(&self, session: &mut SessionState, key: &Bytes, writes: &mut WriteSet) -> Result<Buffered, Report> {
-        let (coordinator, lock) =
-            (Arc::clone(&session.coordinator), RowLock { target: &self.target, key, wait: session.lock_wait(), admits: true });
+    async fn buffer(
+        &self,
+        session: &mut SessionState,
+        key: &Bytes,
+        writes: &mut WriteSet,
+    ) -> Result<Buffered, Report> {
+        let (coordinator, lock) = (
+            Arc::clone(&session.coordinator),
+            RowLock { target: &self.target, key, wait: session.lock_wait(), admits: true },
+        );
         let keeps_snapshot = session.transaction.snapshot().is_some();
-        let Some(transaction) = session.transaction.transaction(&coordinator).await? else { return Ok(Buffered::No) };
+        let Some(transaction) = session.transaction.transaction(&coordinator).await? else {
+            return Ok(Buffered::No);
+        };
         let locked = lock.take(transaction, LockMode::ForUpdate).await?;
         Ok(match locked.row {
-            None if locked.is_admitted && transaction.buffer(self.target.version, writes) => Buffered::Yes,
+            None if locked.is_admitted && transaction.buffer(self.target.version, writes) => {
+                Buffered::Yes
+            }
             // With a snapshot, the write decides between a duplicate and a serialization failure.
             Some(_) if !keeps_snapshot => Buffered::Duplicate,
             _ => Buffered::No,

@@ -1,4 +1,5 @@
-//! The key of a point statement: recognised in WHERE, encoded for each execution, and read at its owner.
+//! The key of a point statement: recognised in WHERE, encoded for each execution, and read at its
+//! owner.
 
 use std::sync::Arc;
 
@@ -28,13 +29,21 @@ pub(super) struct PointKey {
 pub(crate) fn is_lossless(ty: SqlType) -> bool {
     !matches!(
         ty.scalar,
-        Scalar::Numeric | Scalar::Jsonb | Scalar::Bpchar | Scalar::Citext | Scalar::Interval | Scalar::Float4 | Scalar::Float8
+        Scalar::Numeric
+            | Scalar::Jsonb
+            | Scalar::Bpchar
+            | Scalar::Citext
+            | Scalar::Interval
+            | Scalar::Float4
+            | Scalar::Float8
     )
 }
 
 /// `t.<visible> = value` or the other way round, the value without columns.
 pub(crate) fn equals_column(conjunct: &Expr, visible: usize) -> Option<&Expr> {
-    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = conjunct else { return None };
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = conjunct else {
+        return None;
+    };
     let is_column = |e: &Expr| matches!(e, Expr::Column(c) if c.name.parse() == Ok(visible));
     let value = match (is_column(left), is_column(right)) {
         (true, false) => right,
@@ -45,18 +54,26 @@ pub(crate) fn equals_column(conjunct: &Expr, visible: usize) -> Option<&Expr> {
 }
 
 impl Planner<'_> {
-    pub(super) fn key(&self, target: &Arc<TargetTable>, filter: Option<&Expr>) -> Result<Option<PointKey>, Report> {
+    pub(super) fn key(
+        &self,
+        target: &Arc<TargetTable>,
+        filter: Option<&Expr>,
+    ) -> Result<Option<PointKey>, Report> {
         let Some(filter) = filter else { return Ok(None) };
         let conjuncts = split_conjunction(filter);
         let mut key = Vec::with_capacity(target.key_places.len());
         let mut used = 0;
         for &stored in &target.key_places {
-            let Some(visible) = target.visible.iter().position(|&at| at == stored) else { return Ok(None) };
+            let Some(visible) = target.visible.iter().position(|&at| at == stored) else {
+                return Ok(None);
+            };
             let ty = target.row_types[stored];
             if !is_lossless(ty) {
                 return Ok(None);
             }
-            let Some(value) = conjuncts.iter().find_map(|c| equals_column(c, visible)) else { return Ok(None) };
+            let Some(value) = conjuncts.iter().find_map(|c| equals_column(c, visible)) else {
+                return Ok(None);
+            };
             let Some(value) = self.compile(value, &[], ty)? else { return Ok(None) };
             key.push(value);
             used += 1;
@@ -90,19 +107,30 @@ impl PointKey {
     }
 
     /// The row, as the block's snapshot or the newest state has it.
-    pub(super) async fn read(&self, session: &SessionState, key: Bytes) -> Result<Option<FoundRow>, Report> {
+    pub(super) async fn read(
+        &self,
+        session: &SessionState,
+        key: Bytes,
+    ) -> Result<Option<FoundRow>, Report> {
         let target = &self.target;
         let (group, partition) = target.destination().route(&key);
         if let Some(reads) = session.transaction.reads() {
             reads.add_key(group, partition, target.table.storage, &key);
         }
-        let context = session.reading(target.version, session.transaction.read_at()).at_group(group);
+        let context =
+            session.reading(target.version, session.transaction.read_at()).at_group(group);
         let (cache, stale) = (&session.coordinator.row_cache, context.follower_snapshot());
         if let Some(found) = stale.and_then(|at| cache.get(at, target.table.storage, &key)) {
             return Ok(found);
         }
-        let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key.clone()] };
-        // The owner is asked even for a buffered row: it refuses a transaction that has lost its locks.
+        let request = GetRequest {
+            context,
+            relation: target.table.storage,
+            partition,
+            keys: vec![key.clone()],
+        };
+        // The owner is asked even for a buffered row: it refuses a transaction that has lost its
+        // locks.
         let found = session.coordinator.leader(group)?.get(request).await?.pop().flatten();
         crate::usage::count_lookup(target, partition, found.is_some());
         stale.inspect(|at| cache.put(*at, target.table.storage, &key, found.as_ref()));

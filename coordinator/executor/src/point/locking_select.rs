@@ -1,4 +1,5 @@
-//! `SELECT … WHERE key = … FOR UPDATE` in a READ COMMITTED block. The lock answers the newest row, and the key is the whole condition, so nothing is checked again.
+//! `SELECT … WHERE key = … FOR UPDATE` in a READ COMMITTED block. The lock answers the newest row,
+//! and the key is the whole condition, so nothing is checked again.
 
 use std::sync::Arc;
 
@@ -23,11 +24,21 @@ pub struct PointLockingSelect {
 }
 
 impl Planner<'_> {
-    pub(super) fn locking_select(&self, select: &SimpleSelect, locking: &[BoundLocking]) -> Result<Option<PointPlan>, Report> {
-        let ([BoundLocking { locks, types, .. }], false) = (locking, select.in_partitions) else { return Ok(None) };
-        let [BoundRowLock { strength, policy: LockPolicy::Wait, .. }] = locks.as_slice() else { return Ok(None) };
+    pub(super) fn locking_select(
+        &self,
+        select: &SimpleSelect,
+        locking: &[BoundLocking],
+    ) -> Result<Option<PointPlan>, Report> {
+        let ([BoundLocking { locks, types, .. }], false) = (locking, select.in_partitions) else {
+            return Ok(None);
+        };
+        let [BoundRowLock { strength, policy: LockPolicy::Wait, .. }] = locks.as_slice() else {
+            return Ok(None);
+        };
         let select = self.select(select, types)?.filter(|select| select.key.residual.is_none());
-        Ok(select.map(|select| PointPlan::LockingSelect(PointLockingSelect { select, mode: mode_of(*strength) })))
+        Ok(select.map(|select| {
+            PointPlan::LockingSelect(PointLockingSelect { select, mode: mode_of(*strength) })
+        }))
     }
 }
 
@@ -48,10 +59,22 @@ impl PointLockingSelect {
         {
             let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
             let transaction = session.transaction.transaction(&coordinator).await?;
-            let transaction = transaction.ok_or_else(|| Report::internal("a row is locked outside of a transaction"))?;
-            found = RowLock { target: &by_key.target, key: &key, wait, admits: false }.take(transaction, self.mode).await?.row;
+            let transaction = transaction
+                .ok_or_else(|| Report::internal("a row is locked outside of a transaction"))?;
+            found = RowLock { target: &by_key.target, key: &key, wait, admits: false }
+                .take(transaction, self.mode)
+                .await?
+                .row;
         }
-        let rows = outputs.rows(&by_key.target, found.into_iter().map(|found| found.row).collect(), parameters)?;
-        Ok(Some(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Select }))
+        let rows = outputs.rows(
+            &by_key.target,
+            found.into_iter().map(|found| found.row).collect(),
+            parameters,
+        )?;
+        Ok(Some(StatementResult::Rows {
+            columns: Arc::clone(prepared.columns()),
+            rows,
+            tag: RowsTag::Select,
+        }))
     }
 }

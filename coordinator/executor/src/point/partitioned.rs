@@ -1,7 +1,9 @@
-//! The point path of a partitioned table: a statement that binds the key by which the rows are dealt out is one on a single partition.
+//! The point path of a partitioned table: a statement that binds the key by which the rows are
+//! dealt out is one on a single partition.
 //!
-//! Which one that is shows when the values are there. The statement is then planned as one on that partition, once for each that is met; what it costs does
-//! not depend on how many partitions there are.
+//! Which one that is shows when the values are there. The statement is then planned as one on that
+//! partition, once for each that is met; what it costs does not depend on how many partitions there
+//! are.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,13 +38,19 @@ pub struct PointInPartition {
 /// The partitioned table that a simple statement names, and the condition.
 fn named(statement: &BoundStatement) -> Option<(Oid, Option<&Expr>)> {
     match statement {
-        BoundStatement::Query { simple: Some(select), .. } if select.in_partitions => Some((select.relation, select.filter.as_ref())),
-        BoundStatement::Update(update) => {
-            update.simple.as_ref().filter(|simple| simple.in_partitions).map(|simple| (update.target, simple.filter.as_ref()))
+        BoundStatement::Query { simple: Some(select), .. } if select.in_partitions => {
+            Some((select.relation, select.filter.as_ref()))
         }
-        BoundStatement::Delete(delete) => {
-            delete.simple.as_ref().filter(|simple| simple.in_partitions).map(|simple| (delete.target, simple.filter.as_ref()))
-        }
+        BoundStatement::Update(update) => update
+            .simple
+            .as_ref()
+            .filter(|simple| simple.in_partitions)
+            .map(|simple| (update.target, simple.filter.as_ref())),
+        BoundStatement::Delete(delete) => delete
+            .simple
+            .as_ref()
+            .filter(|simple| simple.in_partitions)
+            .map(|simple| (delete.target, simple.filter.as_ref())),
         _ => None,
     }
 }
@@ -57,7 +65,11 @@ impl PointInPartition {
     pub fn plan(planner: &Planner<'_>, bound: &Bound) -> Result<Option<Self>, Report> {
         let Some((table, Some(filter))) = named(&bound.statement) else { return Ok(None) };
         let Some(table) = planner.view.state().table(table) else { return Ok(None) };
-        let Some(division) = planner.view.division(&table).filter(|_| table.primary_key().is_some()) else { return Ok(None) };
+        let Some(division) =
+            planner.view.division(&table).filter(|_| table.primary_key().is_some())
+        else {
+            return Ok(None);
+        };
         let places = division.places();
         // A row that gets another key may go to another partition.
         let moves = matches!(&bound.statement, BoundStatement::Update(update) if update.assigned.iter().any(|at| places.contains(at)));
@@ -69,11 +81,21 @@ impl PointInPartition {
         let mut known = Vec::with_capacity(places.len());
         for place in places {
             let value = conjuncts.iter().find_map(|conjunct| equals_column(conjunct, place));
-            let Some((value, ty)) = value.zip(types.get(place).copied()).filter(|(_, ty)| is_lossless(*ty)) else { continue };
+            let Some((value, ty)) =
+                value.zip(types.get(place).copied()).filter(|(_, ty)| is_lossless(*ty))
+            else {
+                continue;
+            };
             known.extend(planner.compile(value, &[], ty)?.map(|value| (place, value)));
         }
-        let is_routed = division.own_places().iter().all(|place| known.iter().any(|(at, _)| at == place));
-        Ok(is_routed.then(|| Self { bound: bound.clone(), division, known, plans: Mutex::default() }))
+        let is_routed =
+            division.own_places().iter().all(|place| known.iter().any(|(at, _)| at == place));
+        Ok(is_routed.then(|| Self {
+            bound: bound.clone(),
+            division,
+            known,
+            plans: Mutex::default(),
+        }))
     }
 
     /// Runs it; `None` when the general path must take this execution.
@@ -95,19 +117,33 @@ impl PointInPartition {
         Box::pin(plan.execute(session, prepared, parameters)).await
     }
 
-    fn of_partition(&self, session: &SessionState, prepared: &Prepared, partition: Oid) -> Result<Option<Arc<PointPlan>>, Report> {
+    fn of_partition(
+        &self,
+        session: &SessionState,
+        prepared: &Prepared,
+        partition: Oid,
+    ) -> Result<Option<Arc<PointPlan>>, Report> {
         if let Some(known) = self.plans.lock().get(&partition) {
             return Ok(known.clone());
         }
         let state = prepared.view.state();
         let named = named(&self.bound.statement).and_then(|(table, _)| state.table(table));
-        let names =
-            |table: &catalog::objects::Table| -> Vec<String> { table.visible_columns().map(|column| column.name.clone()).collect() };
+        let names = |table: &catalog::objects::Table| -> Vec<String> {
+            table.visible_columns().map(|column| column.name.clone()).collect()
+        };
         // The statement's columns are places.
-        let is_alike = named.zip(state.table(partition)).is_some_and(|(named, partition)| names(&named) == names(&partition));
+        let is_alike = named
+            .zip(state.table(partition))
+            .is_some_and(|(named, partition)| names(&named) == names(&partition));
         let settings = session.expression_settings();
-        let planner = Planner { view: &prepared.view, settings: &settings, parameters: &self.bound.parameters, partition: Some(partition) };
-        let plan = if is_alike { planner.statement(&self.bound.statement)?.map(Arc::new) } else { None };
+        let planner = Planner {
+            view: &prepared.view,
+            settings: &settings,
+            parameters: &self.bound.parameters,
+            partition: Some(partition),
+        };
+        let plan =
+            if is_alike { planner.statement(&self.bound.statement)?.map(Arc::new) } else { None };
         self.plans.lock().insert(partition, plan.clone());
         Ok(plan)
     }
@@ -123,6 +159,10 @@ fn returning(statement: &BoundStatement) -> Option<&BoundReturning> {
 
 /// Whether RETURNING looks at more than the row's columns.
 fn tells_table(returning: &BoundReturning) -> bool {
-    let beside = |expr: &Expr| expr.column_refs().iter().any(|column| column.relation.as_ref().is_none_or(|table| table.table() != "t"));
+    let beside = |expr: &Expr| {
+        expr.column_refs()
+            .iter()
+            .any(|column| column.relation.as_ref().is_none_or(|table| table.table() != "t"))
+    };
     returning.plan.is_some() || returning.expressions.iter().any(beside)
 }

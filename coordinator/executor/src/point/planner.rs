@@ -1,4 +1,5 @@
-//! What all templates need while they are built: the target table, and expressions compiled over its rows.
+//! What all templates need while they are built: the target table, and expressions compiled over
+//! its rows.
 //!
 //! The files beside this one add a method for each kind of statement.
 
@@ -32,8 +33,14 @@ impl Planner<'_> {
         self.view.target_table(self.partition.unwrap_or(named), self.settings)
     }
 
-    /// An expression over a row of these types; `None` when it depends on more than that and the parameters.
-    pub(crate) fn compile(&self, expr: &Expr, types: &[SqlType], ty: SqlType) -> Result<Option<RowExpression>, Report> {
+    /// An expression over a row of these types; `None` when it depends on more than that and the
+    /// parameters.
+    pub(crate) fn compile(
+        &self,
+        expr: &Expr,
+        types: &[SqlType],
+        ty: SqlType,
+    ) -> Result<Option<RowExpression>, Report> {
         if !is_immutable(expr) {
             return Ok(None);
         }
@@ -41,13 +48,22 @@ impl Planner<'_> {
     }
 
     /// The same for WHERE over a table's rows.
-    pub(crate) fn filter(&self, condition: &Expr, target: &TargetTable) -> Result<Option<RowExpression>, Report> {
-        let guarded = query::optimizer::short_circuit::condition(condition.clone()).map_err(|e| query::errors::report(&e))?;
+    pub(crate) fn filter(
+        &self,
+        condition: &Expr,
+        target: &TargetTable,
+    ) -> Result<Option<RowExpression>, Report> {
+        let guarded = query::optimizer::short_circuit::condition(condition.clone())
+            .map_err(|e| query::errors::report(&e))?;
         self.compile(&guarded, &target.visible_types(), Scalar::Bool.into())
     }
 
     /// `Err(())` inside: the statement's RETURNING is not for the point path.
-    pub(super) fn returning(&self, bound: Option<&BoundReturning>, types: &[SqlType]) -> Result<Result<Option<Returning>, ()>, Report> {
+    pub(super) fn returning(
+        &self,
+        bound: Option<&BoundReturning>,
+        types: &[SqlType],
+    ) -> Result<Result<Option<Returning>, ()>, Report> {
         let Some(bound) = bound else { return Ok(Ok(None)) };
         if !bound.expressions.iter().all(is_immutable) {
             return Ok(Err(()));

@@ -1,4 +1,5 @@
-//! Locks the row of a point statement. In a block the same call admits the write, which can then be buffered.
+//! Locks the row of a point statement. In a block the same call admits the write, which can then be
+//! buffered.
 
 use bytes::Bytes;
 use common::error::Report;
@@ -26,7 +27,11 @@ pub(super) struct Locked {
 }
 
 impl RowLock<'_> {
-    pub(super) async fn take(self, transaction: &mut Transaction, mode: LockMode) -> Result<Locked, Report> {
+    pub(super) async fn take(
+        self,
+        transaction: &mut Transaction,
+        mode: LockMode,
+    ) -> Result<Locked, Report> {
         let Self { target, key, wait, admits } = self;
         let (group, partition) = target.destination().route(key);
         let (known, leader) = (transaction.touch(group), transaction.coordinator().leader(group)?);
@@ -51,7 +56,9 @@ impl RowLock<'_> {
             None => leader.lock(request()).await?,
         };
         known.set();
-        let row = transaction.buffered(target.table.storage, key).unwrap_or_else(|| rows.pop().and_then(LockedRow::found));
+        let row = transaction
+            .buffered(target.table.storage, key)
+            .unwrap_or_else(|| rows.pop().and_then(LockedRow::found));
         crate::usage::count_lookup(target, partition, row.is_some());
         Ok(Locked { row, is_admitted })
     }

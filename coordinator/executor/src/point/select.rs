@@ -30,7 +30,11 @@ pub(crate) enum Outputs {
 }
 
 impl Planner<'_> {
-    pub(super) fn select(&self, select: &SimpleSelect, types: &[SqlType]) -> Result<Option<PointSelect>, Report> {
+    pub(super) fn select(
+        &self,
+        select: &SimpleSelect,
+        types: &[SqlType],
+    ) -> Result<Option<PointSelect>, Report> {
         if select.limit.is_some() || select.offset.is_some() {
             return Ok(None);
         }
@@ -40,8 +44,14 @@ impl Planner<'_> {
         Ok(outputs.map(|outputs| PointSelect { key, outputs }))
     }
 
-    /// What a query of these types shows; `None` when that depends on more than the row and the parameters.
-    pub(crate) fn outputs(&self, target: &TargetTable, select: &SimpleSelect, types: &[SqlType]) -> Result<Option<Outputs>, Report> {
+    /// What a query of these types shows; `None` when that depends on more than the row and the
+    /// parameters.
+    pub(crate) fn outputs(
+        &self,
+        target: &TargetTable,
+        select: &SimpleSelect,
+        types: &[SqlType],
+    ) -> Result<Option<Outputs>, Report> {
         let visible = target.visible_types();
         let mut computed = Vec::with_capacity(select.outputs.len());
         for (expr, ty) in select.outputs.iter().zip(types) {
@@ -66,7 +76,11 @@ impl PointSelect {
         prepared: &Prepared,
         parameters: &[Datum],
     ) -> Result<Option<StatementResult>, Report> {
-        if session.transaction.snapshot().is_some_and(|snapshot| self.key.target.map.origin_at(snapshot.at()).is_some()) {
+        if session
+            .transaction
+            .snapshot()
+            .is_some_and(|snapshot| self.key.target.map.origin_at(snapshot.at()).is_some())
+        {
             return Ok(None);
         }
         let mut found = None;
@@ -79,14 +93,27 @@ impl PointSelect {
         {
             found = None;
         }
-        let rows = self.outputs.rows(target, found.into_iter().map(|found| found.row).collect(), parameters)?;
-        Ok(Some(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Select }))
+        let rows = self.outputs.rows(
+            target,
+            found.into_iter().map(|found| found.row).collect(),
+            parameters,
+        )?;
+        Ok(Some(StatementResult::Rows {
+            columns: Arc::clone(prepared.columns()),
+            rows,
+            tag: RowsTag::Select,
+        }))
     }
 }
 
 impl Outputs {
     /// The result's rows, of stored ones.
-    pub(crate) fn rows(&self, target: &TargetTable, found: Vec<Bytes>, parameters: &[Datum]) -> Result<Rows, Report> {
+    pub(crate) fn rows(
+        &self,
+        target: &TargetTable,
+        found: Vec<Bytes>,
+        parameters: &[Datum],
+    ) -> Result<Rows, Report> {
         let outputs = match self {
             Self::Stored(outputs) => {
                 return Ok(Rows::Stored(StoredRows {
@@ -101,7 +128,12 @@ impl Outputs {
         let mut rows = Vec::with_capacity(found.len());
         for row in found {
             let visible = target.visible_of(&target.decode(&row)?);
-            rows.push(outputs.iter().map(|output| output.evaluate(&[&visible], parameters)).collect::<Result<_, _>>()?);
+            rows.push(
+                outputs
+                    .iter()
+                    .map(|output| output.evaluate(&[&visible], parameters))
+                    .collect::<Result<_, _>>()?,
+            );
         }
         Ok(Rows::Values(rows))
     }

@@ -32,7 +32,8 @@ type Entry = (DFSchemaRef, Option<Arc<RowPlans>>);
 
 /// The row plans of a statement's bound plans, made at first use.
 ///
-/// A plan is known by the address of its schema: that stays the same when rows are filled in, and each plan of a statement ends with a projection of its own.
+/// A plan is known by the address of its schema: that stays the same when rows are filled in, and
+/// each plan of a statement ends with a projection of its own.
 #[derive(Default)]
 pub(crate) struct RowPlanCache {
     first: OnceLock<Entry>,
@@ -84,17 +85,29 @@ impl<'a> ByRows<'a> {
         let make = || {
             let is_result = matches!(&prepared.bound.statement, BoundStatement::Query { query, .. } if Arc::ptr_eq(query.plan.schema(), bound.schema()));
             let options = Options {
-                shown: is_result.then(|| prepared.columns().iter().map(|column| column.ty).collect()),
+                shown: is_result
+                    .then(|| prepared.columns().iter().map(|column| column.ty).collect()),
                 uses_indexes: planning.index_scans,
                 uses_entries: planning.index_only_scans,
                 uses_hash_joins: planning.hash_joins,
             };
-            (Arc::clone(bound.schema()), RowPlans::new(bound, prepared.view.state(), &session.expression_settings(), options).map(Arc::new))
+            (
+                Arc::clone(bound.schema()),
+                RowPlans::new(
+                    bound,
+                    prepared.view.state(),
+                    &session.expression_settings(),
+                    options,
+                )
+                .map(Arc::new),
+            )
         };
-        let (cache, is_it) = (&prepared.row_plans, |(schema, _): &&Entry| Arc::ptr_eq(schema, bound.schema()));
+        let (cache, is_it) =
+            (&prepared.row_plans, |(schema, _): &&Entry| Arc::ptr_eq(schema, bound.schema()));
         // Planning may be interrupted, so nobody waits for it.
         let known = cache.first.get().filter(is_it).map(|(_, plans)| plans.clone());
-        let known = known.or_else(|| cache.others.lock().iter().find(is_it).map(|(_, plans)| plans.clone()));
+        let known = known
+            .or_else(|| cache.others.lock().iter().find(is_it).map(|(_, plans)| plans.clone()));
         let plans = known.unwrap_or_else(|| {
             let entry = make();
             if let Err(entry) = cache.first.set(entry.clone()) {
@@ -117,14 +130,26 @@ impl<'a> ByRows<'a> {
     }
 
     /// Runs it in a statement's context.
-    pub(crate) async fn run(&self, session: &SessionState, context: &StatementContext) -> Result<Answer, Report> {
-        Ok(self.attempt(session, context.reader(), Some(context)).await?.unwrap_or(Answer::Declined(Vec::new())))
+    pub(crate) async fn run(
+        &self,
+        session: &SessionState,
+        context: &StatementContext,
+    ) -> Result<Answer, Report> {
+        Ok(self
+            .attempt(session, context.reader(), Some(context))
+            .await?
+            .unwrap_or(Answer::Declined(Vec::new())))
     }
 
-    /// Runs a plan that does not read the session, as a statement by itself. One call to one group needs no snapshot.
+    /// Runs a plan that does not read the session, as a statement by itself. One call to one group
+    /// needs no snapshot.
     pub(crate) async fn run_alone(&self, session: &SessionState) -> Result<Answer, Report> {
         let (catalog, coordinator) = (self.prepared.view.state(), &session.coordinator);
-        let committed = session.schema_changes.as_ref().and(session.transaction.snapshot()).map(|_| coordinator.state());
+        let committed = session
+            .schema_changes
+            .as_ref()
+            .and(session.transaction.snapshot())
+            .map(|_| coordinator.state());
         let read = &session.reading(catalog.version(), session.transaction.read_at());
         let reader = Reader {
             catalog,
@@ -140,7 +165,10 @@ impl<'a> ByRows<'a> {
             return Ok(answer);
         }
         let (_kept, read) = read_context(session, catalog.version()).await?;
-        Ok(self.attempt(session, Reader { read: &read, ..reader }, None).await?.unwrap_or(Answer::Declined(Vec::new())))
+        Ok(self
+            .attempt(session, Reader { read: &read, ..reader }, None)
+            .await?
+            .unwrap_or(Answer::Declined(Vec::new())))
     }
 
     /// `None`: it needs a snapshot.
@@ -156,7 +184,9 @@ impl<'a> ByRows<'a> {
             bound: self.bound,
             types: self.types,
             parameters: self.parameters,
-            session: context.and_then(|context| execution_props(&context.settings, context.lookup.clone()).config_options),
+            session: context.and_then(|context| {
+                execution_props(&context.settings, context.lookup.clone()).config_options
+            }),
             statement: context,
             zone: session.settings.format().time_zone,
             may_store: self.wanted == Wanted::Rows,
@@ -166,7 +196,8 @@ impl<'a> ByRows<'a> {
                 || tally::wants_plan(self.prepared.tally_id()),
             is_trial: self.wanted == Wanted::Trial,
         };
-        let outcome = self.plans.run(&execution, &session.coordinator.planner.statistics.sizes).await?;
+        let outcome =
+            self.plans.run(&execution, &session.coordinator.planner.statistics.sizes).await?;
         if let Outcome::Done(_, Some(lines)) = &outcome {
             tally::offer_plan(self.prepared.tally_id(), || lines.clone());
         }
@@ -175,9 +206,9 @@ impl<'a> ByRows<'a> {
                 let batches = futures::stream::iter((batch.num_rows() > 0).then_some(Ok(batch)));
                 Some(Answer::Rows(Rows::Batches(batches.boxed()), lines))
             }
-            Outcome::Done(Output::Stored { types, missing, outputs, rows }, lines) => {
-                Some(Answer::Rows(Rows::Stored(StoredRows { types, missing, outputs, rows }), lines))
-            }
+            Outcome::Done(Output::Stored { types, missing, outputs, rows }, lines) => Some(
+                Answer::Rows(Rows::Stored(StoredRows { types, missing, outputs, rows }), lines),
+            ),
             Outcome::NeedsSnapshot => None,
             Outcome::GivenUp(avoided) => Some(Answer::Declined(avoided)),
         })
@@ -188,6 +219,8 @@ impl<'a> ByRows<'a> {
 pub(crate) fn batches(rows: Rows) -> Result<ResultStream, Report> {
     match rows {
         Rows::Batches(batches) => Ok(batches),
-        Rows::Stored(_) | Rows::Values(_) => Err(Report::internal("a row plan gives other rows than batches")),
+        Rows::Stored(_) | Rows::Values(_) => {
+            Err(Report::internal("a row plan gives other rows than batches"))
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Rows that a statement's plans read and the coordinator has: what its WITH parts returned, and what it is about to write.
+//! Rows that a statement's plans read and the coordinator has: what its WITH parts returned, and
+//! what it is about to write.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ use crate::session::SessionState;
 
 const PURPOSE: &str = "the rows of a statement";
 
-/// What the plans of one statement read besides tables: its snapshot, the rows of its parts, its parameters.
+/// What the plans of one statement read besides tables: its snapshot, the rows of its parts, its
+/// parameters.
 pub struct Given<'a> {
     pub context: Arc<StatementContext>,
     pub prepared: &'a Prepared,
@@ -38,22 +40,44 @@ pub struct Given<'a> {
 
 impl<'a> Given<'a> {
     /// Nothing but the snapshot and the parameters.
-    pub fn new(context: Arc<StatementContext>, prepared: &'a Prepared, parameters: &'a [Datum]) -> Self {
-        Self { context, prepared, parameters, parts: HashMap::new(), memory: Reservation::new(PURPOSE) }
+    pub fn new(
+        context: Arc<StatementContext>,
+        prepared: &'a Prepared,
+        parameters: &'a [Datum],
+    ) -> Self {
+        Self {
+            context,
+            prepared,
+            parameters,
+            parts: HashMap::new(),
+            memory: Reservation::new(PURPOSE),
+        }
     }
 
     /// Adds the rows of a part.
-    pub fn add(&mut self, name: &str, types: &[SqlType], rows: &[Vec<Datum>]) -> Result<(), Report> {
+    pub fn add(
+        &mut self,
+        name: &str,
+        types: &[SqlType],
+        rows: &[Vec<Datum>],
+    ) -> Result<(), Report> {
         self.parts.insert(name.to_owned(), source_of(types, rows)?);
         Ok(())
     }
 
     /// Adds the rows of a part, as [`crate::result::buffer::RowBuffer`] gives them.
-    pub(crate) async fn add_rows(&mut self, name: &str, types: &[SqlType], rows: Rows) -> Result<(), Report> {
+    pub(crate) async fn add_rows(
+        &mut self,
+        name: &str,
+        types: &[SqlType],
+        rows: Rows,
+    ) -> Result<(), Report> {
         let mut stream = match rows {
             Rows::Values(rows) => return self.add(name, types, &rows),
             Rows::Batches(stream) => stream,
-            Rows::Stored(_) => return Err(Report::internal("a part of a statement gives stored rows")),
+            Rows::Stored(_) => {
+                return Err(Report::internal("a part of a statement gives stored rows"));
+            }
         };
         let mut batches = Vec::new();
         while let Some(batch) = stream.next().await.transpose()? {
@@ -78,12 +102,21 @@ impl<'a> Given<'a> {
     }
 
     /// Starts a plan.
-    pub async fn batches(&self, session: &mut SessionState, plan: &LogicalPlan) -> Result<ResultStream, Report> {
+    pub async fn batches(
+        &self,
+        session: &mut SessionState,
+        plan: &LogicalPlan,
+    ) -> Result<ResultStream, Report> {
         run_plan(session, &self.context, self.prepared, &self.fill(plan)?, self.parameters).await
     }
 
     /// All rows of a plan, as values of these types.
-    pub async fn rows(&self, session: &mut SessionState, plan: &LogicalPlan, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
+    pub async fn rows(
+        &self,
+        session: &mut SessionState,
+        plan: &LogicalPlan,
+        types: &[SqlType],
+    ) -> Result<Vec<Vec<Datum>>, Report> {
         reserved_rows(self.batches(session, plan).await?, types, &self.memory).await
     }
 
@@ -101,7 +134,11 @@ impl<'a> Given<'a> {
     }
 }
 
-async fn reserved_rows(mut batches: ResultStream, types: &[SqlType], memory: &Reservation) -> Result<Vec<Vec<Datum>>, Report> {
+async fn reserved_rows(
+    mut batches: ResultStream,
+    types: &[SqlType],
+    memory: &Reservation,
+) -> Result<Vec<Vec<Datum>>, Report> {
     let mut rows = Vec::new();
     while let Some(batch) = batches.next().await {
         let before = rows.len();
@@ -126,6 +163,7 @@ pub fn source_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<Arc<dyn Table
 }
 
 fn table_of(types: &[SqlType], batches: Vec<RecordBatch>) -> Result<Arc<dyn TableSource>, Report> {
-    let table = MemTable::try_new(schema_of(types), vec![batches]).map_err(|e| query::errors::report(&e))?;
+    let table = MemTable::try_new(schema_of(types), vec![batches])
+        .map_err(|e| query::errors::report(&e))?;
     Ok(provider_as_source(Arc::new(table)))
 }

@@ -1,4 +1,5 @@
-//! SELECT through a plan: its row plan if that answers; else DataFusion's, with one snapshot, fragments at the owners, and the rest here.
+//! SELECT through a plan: its row plan if that answers; else DataFusion's, with one snapshot,
+//! fragments at the owners, and the rest here.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -36,9 +37,14 @@ pub(crate) async fn execute(
     parameters: &[Datum],
     wanted: Wanted,
 ) -> Result<StatementResult, Report> {
-    let result = |rows| StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Select };
+    let result = |rows| StatementResult::Rows {
+        columns: Arc::clone(prepared.columns()),
+        rows,
+        tag: RowsTag::Select,
+    };
     if prepared.bound.calls_routines
-        && let Some(row) = Box::pin(routine_calls::expression::row(session, prepared, bound, parameters)).await?
+        && let Some(row) =
+            Box::pin(routine_calls::expression::row(session, prepared, bound, parameters)).await?
     {
         return Ok(result(Rows::Values(vec![row])));
     }
@@ -46,7 +52,8 @@ pub(crate) async fn execute(
         return Ok(result(Rows::Values(vec![vec![value]])));
     }
     let plan = with_transition_tables(session, &bound.plan)?;
-    let mut by_rows = ByRows::of(session, prepared, &plan, (&prepared.bound.parameters, parameters), wanted);
+    let mut by_rows =
+        ByRows::of(session, prepared, &plan, (&prepared.bound.parameters, parameters), wanted);
     let mut avoided = Vec::new();
     if let Some(alone) = by_rows.take_if(|by_rows| !by_rows.reads_session()) {
         match alone.run_alone(session).await? {
@@ -54,20 +61,40 @@ pub(crate) async fn execute(
             Answer::Declined(indexes) => avoided = indexes,
         }
     }
-    Ok(result(Box::pin(in_context(session, prepared, (bound, parameters), by_rows, avoided)).await?))
+    Ok(result(
+        Box::pin(in_context(session, prepared, (bound, parameters), by_rows, avoided)).await?,
+    ))
 }
 
-/// The value of a query that only calls a function that waits, with parameters as its arguments. A plan would cost more than most such calls, and
-/// would print the values into its columns' names.
-async fn asked(session: &SessionState, prepared: &Prepared, plan: &LogicalPlan, parameters: &[Datum]) -> Result<Option<Datum>, Report> {
+/// The value of a query that only calls a function that waits, with parameters as its arguments. A
+/// plan would cost more than most such calls, and would print the values into its columns' names.
+async fn asked(
+    session: &SessionState,
+    prepared: &Prepared,
+    plan: &LogicalPlan,
+    parameters: &[Datum],
+) -> Result<Option<Datum>, Report> {
     let Some([only]) = routine_calls::expression::only_row(plan) else { return Ok(None) };
-    let Expr::ScalarFunction(call) = (if let Expr::Alias(alias) = only { alias.expr.as_ref() } else { only }) else { return Ok(None) };
-    let Some((name, result)) = functions::resolve::registry::asking_function(&call.func) else { return Ok(None) };
+    let Expr::ScalarFunction(call) =
+        (if let Expr::Alias(alias) = only { alias.expr.as_ref() } else { only })
+    else {
+        return Ok(None);
+    };
+    let Some((name, result)) = functions::resolve::registry::asking_function(&call.func) else {
+        return Ok(None);
+    };
     let value = |arg: &Expr| {
         let Expr::Placeholder(placeholder) = arg else { return None };
-        parameters.get(placeholder.id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?).filter(|value| !value.is_null()).cloned()
+        parameters
+            .get(placeholder.id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?)
+            .filter(|value| !value.is_null())
+            .cloned()
     };
-    let Some(args) = call.args.iter().map(value).collect::<Option<Vec<_>>>().filter(|args| !args.is_empty()) else { return Ok(None) };
+    let Some(args) =
+        call.args.iter().map(value).collect::<Option<Vec<_>>>().filter(|args| !args.is_empty())
+    else {
+        return Ok(None);
+    };
     let answer = session.catalog_lookup(&prepared.view).ask(name, &args).await?;
     Ok(Some(if answer.is_null() && result.scalar == Scalar::Void { Datum::VOID } else { answer }))
 }
@@ -81,7 +108,12 @@ async fn in_context(
     mut avoided: Vec<Oid>,
 ) -> Result<Rows, Report> {
     let context = match prepared.footprint() {
-        Footprint::NoRows => context_at(session, &prepared.view, None, session.reading(prepared.view.state().version(), ReadAt::Newest)),
+        Footprint::NoRows => context_at(
+            session,
+            &prepared.view,
+            None,
+            session.reading(prepared.view.state().version(), ReadAt::Newest),
+        ),
         Footprint::Reads | Footprint::Other => statement_context(session, &prepared.view).await?,
     };
     let is_kept = prepared.optimised.get().is_some() || is_cacheable(&bound.plan);
@@ -105,10 +137,15 @@ async fn in_context(
             if is_kept { prepared.optimised.get_or_init(|| plan).clone() } else { plan }
         }
     };
-    run_optimised(session, &context, prepared, optimised, (&prepared.bound.parameters, parameters)).await.map(Rows::Batches)
+    run_optimised(session, &context, prepared, optimised, (&prepared.bound.parameters, parameters))
+        .await
+        .map(Rows::Batches)
 }
 
-fn with_transition_tables<'p>(session: &SessionState, plan: &'p LogicalPlan) -> Result<Cow<'p, LogicalPlan>, Report> {
+fn with_transition_tables<'p>(
+    session: &SessionState,
+    plan: &'p LogicalPlan,
+) -> Result<Cow<'p, LogicalPlan>, Report> {
     let tables = &session.transition_tables.sources;
     if tables.is_empty() {
         Ok(Cow::Borrowed(plan))
@@ -118,7 +155,10 @@ fn with_transition_tables<'p>(session: &SessionState, plan: &'p LogicalPlan) -> 
 }
 
 /// The context for a plan that shall not read some indexes.
-pub(crate) fn avoiding(context: &Arc<StatementContext>, avoided_indexes: Vec<Oid>) -> Arc<StatementContext> {
+pub(crate) fn avoiding(
+    context: &Arc<StatementContext>,
+    avoided_indexes: Vec<Oid>,
+) -> Arc<StatementContext> {
     if avoided_indexes.is_empty() {
         Arc::clone(context)
     } else {
@@ -126,17 +166,30 @@ pub(crate) fn avoiding(context: &Arc<StatementContext>, avoided_indexes: Vec<Oid
     }
 }
 
-/// What the plans of one statement share: a snapshot (the block's, or a new one), the catalog state, the settings.
-pub(crate) async fn statement_context(session: &SessionState, view: &Arc<SchemaView>) -> Result<Arc<StatementContext>, Report> {
+/// What the plans of one statement share: a snapshot (the block's, or a new one), the catalog
+/// state, the settings.
+pub(crate) async fn statement_context(
+    session: &SessionState,
+    view: &Arc<SchemaView>,
+) -> Result<Arc<StatementContext>, Report> {
     let (snapshot, read) = read_context(session, view.state().version()).await?;
     Ok(context_at(session, view, Some(snapshot), read))
 }
 
-fn context_at(session: &SessionState, view: &Arc<SchemaView>, snapshot: Option<Arc<Snapshot>>, read: Reading) -> Arc<StatementContext> {
+fn context_at(
+    session: &SessionState,
+    view: &Arc<SchemaView>,
+    snapshot: Option<Arc<Snapshot>>,
+    read: Reading,
+) -> Arc<StatementContext> {
     let coordinator = &session.coordinator;
     Arc::new(StatementContext {
         catalog: Arc::clone(view.state()),
-        committed: session.schema_changes.as_ref().and(session.transaction.snapshot()).map(|_| coordinator.state()),
+        committed: session
+            .schema_changes
+            .as_ref()
+            .and(session.transaction.snapshot())
+            .map(|_| coordinator.state()),
         directory: Arc::clone(&coordinator.directory),
         read,
         settings: session.expression_settings(),
@@ -150,7 +203,10 @@ fn context_at(session: &SessionState, view: &Arc<SchemaView>, snapshot: Option<A
 }
 
 /// The snapshot that a statement reads at (the block's, or a new one), and how requests name it.
-pub(crate) async fn read_context(session: &SessionState, catalog_version: CatalogVersion) -> Result<(Arc<Snapshot>, Reading), Report> {
+pub(crate) async fn read_context(
+    session: &SessionState,
+    catalog_version: CatalogVersion,
+) -> Result<(Arc<Snapshot>, Reading), Report> {
     let coordinator = &session.coordinator;
     let snapshot = match session.transaction.snapshot() {
         Some(kept) => Arc::clone(kept),
@@ -180,7 +236,8 @@ pub(crate) async fn run_typed(
     (types, parameters): (&[SqlType], &[Datum]),
 ) -> Result<ResultStream, Report> {
     let filled = with_transition_tables(session, plan)?;
-    let answer = match ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches) {
+    let answer = match ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches)
+    {
         Some(by_rows) => Box::pin(by_rows.run(session, context)).await?,
         None => Answer::Declined(Vec::new()),
     };
@@ -207,7 +264,11 @@ async fn run_optimised(
     let coordinator = Arc::clone(&session.coordinator);
     let planner = &coordinator.planner;
     let optimised = with_transition_tables(session, &optimised)?.into_owned();
-    let plan = if types.is_empty() { optimised } else { planner.bind_parameters(optimised, types, parameters, context)? };
+    let plan = if types.is_empty() {
+        optimised
+    } else {
+        planner.bind_parameters(optimised, types, parameters, context)?
+    };
     let physical = planner.physical(&plan, context).await?;
     telemetry::tally::offer_plan(prepared.tally_id(), || query::explain::lines(&physical, false));
     if let Some(slot) = &session.observed_plan {
@@ -217,7 +278,8 @@ async fn run_optimised(
     let kept = Arc::clone(context);
     let may_call = prepared.bound.calls_routines || session.state().routines().next().is_some();
     let calls = if may_call { routine_calls::expected(session, &plan, context) } else { None };
-    let batches: ResultStream = Box::pin(planner.execute(physical, context)?.inspect(move |_| _ = &kept));
+    let batches: ResultStream =
+        Box::pin(planner.execute(physical, context)?.inspect(move |_| _ = &kept));
     match calls {
         Some(calls) => routine_calls::serve(session, batches, calls).await,
         None if !context.joins.merges && has_keyed_join(&plan) => {
@@ -227,19 +289,34 @@ async fn run_optimised(
     }
 }
 
-/// The rows of a plan with hash joins. If it runs out of memory before its first row, and has had no effect, it runs again with merge joins.
-fn or_merging(mut batches: ResultStream, coordinator: Arc<Coordinator>, plan: LogicalPlan, context: Arc<StatementContext>) -> ResultStream {
+/// The rows of a plan with hash joins. If it runs out of memory before its first row, and has had
+/// no effect, it runs again with merge joins.
+fn or_merging(
+    mut batches: ResultStream,
+    coordinator: Arc<Coordinator>,
+    plan: LogicalPlan,
+    context: Arc<StatementContext>,
+) -> ResultStream {
     let is_volatile = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Volatile);
     let chosen = async move {
         match batches.next().await {
-            Some(Err(error)) if error.sqlstate == SqlState::OUT_OF_MEMORY && !plan_has_part(&plan, is_volatile) => {
+            Some(Err(error))
+                if error.sqlstate == SqlState::OUT_OF_MEMORY
+                    && !plan_has_part(&plan, is_volatile) =>
+            {
                 drop(batches);
                 let context = Arc::new(StatementContext {
                     joins: JoinSettings { merges: true, ..context.joins },
                     ..StatementContext::clone(&context)
                 });
                 let physical = coordinator.planner.physical(&plan, &context).await?;
-                Ok::<_, Report>(coordinator.planner.execute(physical, &context)?.inspect(move |_| _ = &context).boxed())
+                Ok::<_, Report>(
+                    coordinator
+                        .planner
+                        .execute(physical, &context)?
+                        .inspect(move |_| _ = &context)
+                        .boxed(),
+                )
             }
             None => Ok(stream::empty().boxed()),
             first => Ok(stream::iter(first).chain(batches).boxed()),

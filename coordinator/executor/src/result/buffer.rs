@@ -1,4 +1,5 @@
-//! Rows of a result that are all computed before the first is sent: values while they are few, batches that may spill when they are many.
+//! Rows of a result that are all computed before the first is sent: values while they are few,
+//! batches that may spill when they are many.
 
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use binder::given_rows::schema_of;
@@ -50,7 +51,9 @@ impl RowBuffer {
 
 /// Rows as one batch, whose columns are named by their positions.
 pub(crate) fn batch_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<RecordBatch, Report> {
-    let column = |(at, ty): (usize, &SqlType)| array_from(*ty, rows.iter().map(|row| &row[at])).map_err(|e| e.report());
+    let column = |(at, ty): (usize, &SqlType)| {
+        array_from(*ty, rows.iter().map(|row| &row[at])).map_err(|e| e.report())
+    };
     let columns = types.iter().enumerate().map(column).collect::<Result<_, _>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
     RecordBatch::try_new_with_options(schema_of(types), columns, &options)

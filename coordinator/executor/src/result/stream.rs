@@ -17,7 +17,11 @@ use futures::{Stream, StreamExt};
 pub type ResultStream = Pin<Box<dyn Stream<Item = Result<RecordBatch, Report>> + Send>>;
 
 /// All rows of a stream, as values of these types; an error when they take more than `bytes_max`.
-pub(crate) async fn collect_rows(mut stream: ResultStream, types: &[SqlType], bytes_max: usize) -> Result<Vec<Vec<Datum>>, Report> {
+pub(crate) async fn collect_rows(
+    mut stream: ResultStream,
+    types: &[SqlType],
+    bytes_max: usize,
+) -> Result<Vec<Vec<Datum>>, Report> {
     let mut rows = Vec::new();
     let mut bytes = 0;
     while let Some(batch) = stream.next().await {
@@ -25,7 +29,9 @@ pub(crate) async fn collect_rows(mut stream: ResultStream, types: &[SqlType], by
         bytes += batch.get_array_memory_size();
         if bytes > bytes_max {
             return Err(Report::new(common::sqlstate::SqlState::OUT_OF_MEMORY, "out of memory")
-                .with_detail(format!("The rows of the statement take more than {bytes_max} bytes.")));
+                .with_detail(format!(
+                    "The rows of the statement take more than {bytes_max} bytes."
+                )));
         }
         batch_rows(&batch, types, &mut rows)?;
     }
@@ -33,22 +39,34 @@ pub(crate) async fn collect_rows(mut stream: ResultStream, types: &[SqlType], by
 }
 
 /// Appends a batch's rows as values.
-pub(crate) fn batch_rows(batch: &RecordBatch, types: &[SqlType], rows: &mut Vec<Vec<Datum>>) -> Result<(), Report> {
+pub(crate) fn batch_rows(
+    batch: &RecordBatch,
+    types: &[SqlType],
+    rows: &mut Vec<Vec<Datum>>,
+) -> Result<(), Report> {
     rows.reserve(batch.num_rows());
     for row in 0..batch.num_rows() {
         common::interrupt::tick();
-        let values = batch.columns().iter().zip(types).map(|(array, ty)| columns::cell(array, row, *ty).map_err(|e| e.report()));
+        let values = batch
+            .columns()
+            .iter()
+            .zip(types)
+            .map(|(array, ty)| columns::cell(array, row, *ty).map_err(|e| e.report()));
         rows.push(values.collect::<Result<_, _>>()?);
     }
     Ok(())
 }
 
 /// Rows that were computed as values, as one batch.
-pub(crate) fn batch_of(columns: &[OutputColumn], rows: &[Vec<Datum>]) -> Result<RecordBatch, Report> {
+pub(crate) fn batch_of(
+    columns: &[OutputColumn],
+    rows: &[Vec<Datum>],
+) -> Result<RecordBatch, Report> {
     let mut fields = Vec::with_capacity(columns.len());
     let mut arrays = Vec::with_capacity(columns.len());
     for (at, column) in columns.iter().enumerate() {
-        let array = array_from(column.ty, rows.iter().map(|row| &row[at])).map_err(|error| error.report())?;
+        let array = array_from(column.ty, rows.iter().map(|row| &row[at]))
+            .map_err(|error| error.report())?;
         fields.push(Field::new(&column.name, array.data_type().clone(), true));
         arrays.push(array);
     }

@@ -1,4 +1,5 @@
-//! Expressions with calls of users' functions in them, computed a piece at a time: a kernel could only wait for a function, and keep its thread.
+//! Expressions with calls of users' functions in them, computed a piece at a time: a kernel could
+//! only wait for a function, and keep its thread.
 
 use std::sync::Arc;
 
@@ -55,10 +56,18 @@ pub struct Plain {
 }
 
 impl Plain {
-    fn new(expr: Expr, ty: SqlType, inputs: Vec<SqlType>, parameters: &[SqlType], settings: &SessionSettings) -> Result<Self, Report> {
+    fn new(
+        expr: Expr,
+        ty: SqlType,
+        inputs: Vec<SqlType>,
+        parameters: &[SqlType],
+        settings: &SessionSettings,
+    ) -> Result<Self, Report> {
         let ready = match is_volatile(&expr)? {
             true => None,
-            false => Some(RowExpression::compile(&expr, &[(INPUTS, &inputs)], parameters, ty, settings)?),
+            false => {
+                Some(RowExpression::compile(&expr, &[(INPUTS, &inputs)], parameters, ty, settings)?)
+            }
         };
         Ok(Self { expr, ty, inputs, ready })
     }
@@ -77,34 +86,56 @@ impl Plain {
         let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(view);
         let settings = session.expression_settings();
         let rows: [(&str, &[SqlType]); 1] = [(INPUTS, &self.inputs)];
-        RowExpression::compile_here(&self.expr, &rows, types, self.ty, &settings, lookup)?.evaluate(&[inputs], parameters)
+        RowExpression::compile_here(&self.expr, &rows, types, self.ty, &settings, lookup)?
+            .evaluate(&[inputs], parameters)
     }
 }
 
 impl Expression {
     /// Takes an expression apart; `None` when it has calls where only a plan can make them.
-    pub fn new(expr: &Expr, ty: SqlType, parameters: &[SqlType], settings: &SessionSettings) -> Result<Option<Self>, Report> {
+    pub fn new(
+        expr: &Expr,
+        ty: SqlType,
+        parameters: &[SqlType],
+        settings: &SessionSettings,
+    ) -> Result<Option<Self>, Report> {
         let part = |expr: &Expr, ty: SqlType| Self::new(expr, ty, parameters, settings);
-        if functions::effects::has_subquery(expr) || functions::effects::waits(expr) || checks_by_routines(expr) {
+        if functions::effects::has_subquery(expr)
+            || functions::effects::waits(expr)
+            || checks_by_routines(expr)
+        {
             return Ok(None);
         }
         if !has_call(expr) {
-            return Plain::new(expr.clone(), ty, Vec::new(), parameters, settings).map(|plain| Some(Self::Plain(plain)));
+            return Plain::new(expr.clone(), ty, Vec::new(), parameters, settings)
+                .map(|plain| Some(Self::Plain(plain)));
         }
         if let Some(call) = as_call(expr) {
             if call.returns_set {
                 return Ok(None);
             }
-            let args =
-                call.args.iter().zip(&call.invocation.types).map(|(arg, ty)| part(arg, *ty)).collect::<Result<Option<Vec<_>>, Report>>()?;
-            return Ok(args.map(|args| Self::Call { invocation: call.invocation, is_strict: call.is_strict, args }));
+            let args = call
+                .args
+                .iter()
+                .zip(&call.invocation.types)
+                .map(|(arg, ty)| part(arg, *ty))
+                .collect::<Result<Option<Vec<_>>, Report>>()?;
+            return Ok(args.map(|args| Self::Call {
+                invocation: call.invocation,
+                is_strict: call.is_strict,
+                args,
+            }));
         }
         match expr {
             Expr::Alias(alias) => part(&alias.expr, ty),
             Expr::Case(case) if case.expr.is_none() => {
                 let mut branches = Vec::with_capacity(case.when_then_expr.len());
                 for (when, then) in &case.when_then_expr {
-                    let (Some(when), Some(then)) = (part(when, Scalar::Bool.into())?, part(then, ty)?) else { return Ok(None) };
+                    let (Some(when), Some(then)) =
+                        (part(when, Scalar::Bool.into())?, part(then, ty)?)
+                    else {
+                        return Ok(None);
+                    };
                     branches.push((when, then));
                 }
                 let otherwise = match &case.else_expr {
@@ -116,16 +147,28 @@ impl Expression {
                 };
                 Ok(Some(Self::Case { branches, otherwise }))
             }
-            Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) => {
+            Expr::BinaryExpr(BinaryExpr {
+                left,
+                op: op @ (Operator::And | Operator::Or),
+                right,
+            }) => {
                 let sides = part(left, ty)?.zip(part(right, ty)?);
-                Ok(sides.map(|sides| Self::Logic { is_and: *op == Operator::And, sides: Box::new(sides) }))
+                Ok(sides.map(|sides| Self::Logic {
+                    is_and: *op == Operator::And,
+                    sides: Box::new(sides),
+                }))
             }
             _ => Self::over_calls(expr, ty, parameters, settings),
         }
     }
 
     /// An expression that needs all of its calls.
-    fn over_calls(expr: &Expr, ty: SqlType, parameters: &[SqlType], settings: &SessionSettings) -> Result<Option<Self>, Report> {
+    fn over_calls(
+        expr: &Expr,
+        ty: SqlType,
+        parameters: &[SqlType],
+        settings: &SessionSettings,
+    ) -> Result<Option<Self>, Report> {
         let (mut calls, mut types, mut is_conditional) = (Vec::new(), Vec::new(), false);
         let replaced = expr.clone().transform_down(|part| {
             if let Some(call) = as_call(&part) {
@@ -144,9 +187,15 @@ impl Expression {
         if is_conditional {
             return Ok(None);
         }
-        let inputs = calls.iter().zip(&types).map(|(call, ty)| Self::new(call, *ty, parameters, settings));
-        let Some(inputs) = inputs.collect::<Result<Option<Vec<_>>, Report>>()? else { return Ok(None) };
-        Ok(Some(Self::Over { inputs, plain: Plain::new(replaced, ty, types, parameters, settings)? }))
+        let inputs =
+            calls.iter().zip(&types).map(|(call, ty)| Self::new(call, *ty, parameters, settings));
+        let Some(inputs) = inputs.collect::<Result<Option<Vec<_>>, Report>>()? else {
+            return Ok(None);
+        };
+        Ok(Some(Self::Over {
+            inputs,
+            plain: Plain::new(replaced, ty, types, parameters, settings)?,
+        }))
     }
 
     /// The value for these parameters.
@@ -172,12 +221,16 @@ impl Expression {
                 }
                 Self::Case { branches, otherwise } => {
                     for (when, then) in branches {
-                        if when.compute(session, view, types, parameters).await? == Datum::Bool(true) {
+                        if when.compute(session, view, types, parameters).await?
+                            == Datum::Bool(true)
+                        {
                             return then.compute(session, view, types, parameters).await;
                         }
                     }
                     match otherwise {
-                        Some(otherwise) => otherwise.compute(session, view, types, parameters).await,
+                        Some(otherwise) => {
+                            otherwise.compute(session, view, types, parameters).await
+                        }
                         None => Ok(Datum::Null),
                     }
                 }
@@ -187,7 +240,11 @@ impl Expression {
                         return Ok(left);
                     }
                     let right = sides.1.compute(session, view, types, parameters).await?;
-                    Ok(if right == Datum::Bool(!is_and) || left == Datum::Bool(*is_and) { right } else { left })
+                    Ok(if right == Datum::Bool(!is_and) || left == Datum::Bool(*is_and) {
+                        right
+                    } else {
+                        left
+                    })
                 }
                 Self::Over { inputs, plain } => {
                     let mut values = Vec::with_capacity(inputs.len());
@@ -217,7 +274,10 @@ pub async fn row(
 ) -> Result<Option<Vec<Datum>>, Report> {
     let Some(expressions) = only_row(&query.plan) else { return Ok(None) };
     let (types, settings) = (&prepared.bound.parameters, session.expression_settings());
-    let parts = expressions.iter().zip(&query.columns).map(|(expr, column)| Expression::new(expr, column.ty, types, &settings));
+    let parts = expressions
+        .iter()
+        .zip(&query.columns)
+        .map(|(expr, column)| Expression::new(expr, column.ty, types, &settings));
     let Some(parts) = parts.collect::<Result<Option<Vec<_>>, Report>>()? else { return Ok(None) };
     let mut row = Vec::with_capacity(parts.len());
     for part in &parts {

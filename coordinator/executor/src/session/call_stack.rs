@@ -13,7 +13,8 @@ const DEPTH_MAX: usize = 500;
 /// The calls that a session is in.
 #[derive(Default)]
 pub struct CallStack {
-    /// The functions that the running aggregate is made of: its owner must be allowed to run them, not its caller.
+    /// The functions that the running aggregate is made of: its owner must be allowed to run them,
+    /// not its caller.
     pub steps: Vec<Oid>,
     /// How many of the running functions are triggers'.
     pub trigger_depth: i32,

@@ -1,8 +1,9 @@
-//! Whose rights code runs with: functions that run with the rights of their owner (SECURITY DEFINER), or with settings of their own (SET), and statements
-//! that the server runs for somebody.
+//! Whose rights code runs with: functions that run with the rights of their owner (SECURITY
+//! DEFINER), or with settings of their own (SET), and statements that the server runs for somebody.
 //!
-//! What was there before is put back when the function has ended. One that is cut off does not get so far: the session puts back what is left before it
-//! runs its next statement. Who acts holds a [`Depth`] meanwhile, by which the session knows that nothing is left yet.
+//! What was there before is put back when the function has ended. One that is cut off does not get
+//! so far: the session puts back what is left before it runs its next statement. Who acts holds a
+//! [`Depth`] meanwhile, by which the session knows that nothing is left yet.
 
 use std::sync::Arc;
 
@@ -29,8 +30,8 @@ pub struct Entered {
     all: Option<Box<(Settings, SettingsScope)>>,
 }
 
-/// Binds a statement that is nobody's business but the server's: it reads and writes whatever it names. The functions that it calls run with the rights of
-/// whoever executes it.
+/// Binds a statement that is nobody's business but the server's: it reads and writes whatever it
+/// names. The functions that it calls run with the rights of whoever executes it.
 pub fn prepare_as_server(
     session: &mut SessionState,
     statement: &ParsedStatement,
@@ -50,7 +51,10 @@ pub fn prepare_as_server(
 }
 
 /// Binds a statement again, with the rights that it was bound with.
-pub(crate) fn prepare_again(session: &mut SessionState, prepared: &Prepared) -> Result<Arc<Prepared>, Report> {
+pub(crate) fn prepare_again(
+    session: &mut SessionState,
+    prepared: &Prepared,
+) -> Result<Arc<Prepared>, Report> {
     let declared = prepared.bound.parameters.iter().copied().map(Some).collect();
     match prepared.role == session.role() {
         true => session.prepare(&prepared.statement, declared),
@@ -63,7 +67,8 @@ pub fn act_as_owner(session: &mut SessionState, object: Oid) -> Result<Depth, Re
     act(session, object, false)
 }
 
-/// The same for code that somebody else makes run: it leaves nothing behind that would run with the rights of that one.
+/// The same for code that somebody else makes run: it leaves nothing behind that would run with the
+/// rights of that one.
 pub fn act_restricted(session: &mut SessionState, object: Oid) -> Result<Depth, Report> {
     act(session, object, true)
 }
@@ -72,11 +77,13 @@ fn act(session: &mut SessionState, object: Oid, is_restricted: bool) -> Result<D
     let depth = session.calls.deeper()?;
     let state = session.state();
     let owner = state.owner(object);
-    let missing = || Report::new(SqlState::UNDEFINED_OBJECT, format!("role with OID {owner} does not exist"));
+    let missing =
+        || Report::new(SqlState::UNDEFINED_OBJECT, format!("role with OID {owner} does not exist"));
     let owner = Identity::of(state.role(owner).ok_or_else(missing)?);
     let roles = session.settings.roles().clone();
     session.settings_scope.keep(&session.settings);
-    let all = is_restricted.then(|| Box::new((session.settings.clone(), session.settings_scope.clone())));
+    let all =
+        is_restricted.then(|| Box::new((session.settings.clone(), session.settings_scope.clone())));
     let definer = roles.with_definer(owner);
     session.settings.set_roles(if is_restricted { definer.restricted() } else { definer });
     session.entered.push(Entered { roles, settings: Vec::new(), all });
@@ -89,7 +96,8 @@ pub fn enter(session: &mut SessionState, routine: &Routine) -> Result<bool, Repo
         return Ok(false);
     }
     let roles = session.settings.roles().clone();
-    let (of_role, wanted): (Vec<_>, Vec<_>) = settings(routine).into_iter().partition(|(name, _)| SessionRoles::is_setting(name));
+    let (of_role, wanted): (Vec<_>, Vec<_>) =
+        settings(routine).into_iter().partition(|(name, _)| SessionRoles::is_setting(name));
     let before = wanted.iter().map(|(name, _)| Ok((name.clone(), session.settings.show(name)?)));
     let before = before.collect::<Result<Vec<_>, Report>>()?;
     session.settings_scope.keep(&session.settings);

@@ -1,4 +1,5 @@
-//! The statements that a session has prepared, by name, and the arguments of EXECUTE. The unnamed statement of the protocol has an empty name.
+//! The statements that a session has prepared, by name, and the arguments of EXECUTE. The unnamed
+//! statement of the protocol has an empty name.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -66,7 +67,11 @@ impl PreparedStatements {
     /// Those with names, in their order.
     pub fn named(&self) -> Vec<(String, PreparedStatement)> {
         let all = self.0.lock();
-        let mut named: Vec<_> = all.iter().filter(|(name, _)| !name.is_empty()).map(|(name, s)| (name.clone(), s.clone())).collect();
+        let mut named: Vec<_> = all
+            .iter()
+            .filter(|(name, _)| !name.is_empty())
+            .map(|(name, s)| (name.clone(), s.clone()))
+            .collect();
         named.sort_by(|a, b| a.0.cmp(&b.0));
         named
     }
@@ -78,22 +83,41 @@ pub fn prepared_name(name: &ObjectName) -> String {
 }
 
 /// What EXECUTE names, and the values of its parameters.
-pub fn prepared_with_values(session: &SessionState, name: &ObjectName, arguments: &[Expr]) -> Result<(Arc<Prepared>, Vec<Datum>), Report> {
+pub fn prepared_with_values(
+    session: &SessionState,
+    name: &ObjectName,
+    arguments: &[Expr],
+) -> Result<(Arc<Prepared>, Vec<Datum>), Report> {
     let name = prepared_name(name);
-    let missing = || Report::new(SqlState::INVALID_SQL_STATEMENT_NAME, format!("prepared statement \"{name}\" does not exist"));
+    let missing = || {
+        Report::new(
+            SqlState::INVALID_SQL_STATEMENT_NAME,
+            format!("prepared statement \"{name}\" does not exist"),
+        )
+    };
     let prepared = session.prepared.get(&name).ok_or_else(missing)?;
     let types = session.current_types(&prepared.bound.parameters);
     if types.len() != arguments.len() && !types.is_empty() {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, format!("wrong number of parameters for prepared statement \"{name}\""))
-            .with_detail(format!("Expected {} parameters but got {}.", types.len(), arguments.len())));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            format!("wrong number of parameters for prepared statement \"{name}\""),
+        )
+        .with_detail(format!(
+            "Expected {} parameters but got {}.",
+            types.len(),
+            arguments.len()
+        )));
     }
     let settings = session.expression_settings();
     let mut values = Vec::with_capacity(types.len());
     for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(&types)) {
-        let bound = binder::bind_parameter_value(&tree.to_string(), number, *ty, &settings).map_err(|e| e.report())?;
+        let bound = binder::bind_parameter_value(&tree.to_string(), number, *ty, &settings)
+            .map_err(|e| e.report())?;
         values.push(match resolve::constant(&bound.expr, *ty) {
             Some(value) => value,
-            None => RowExpression::compile(&bound.expr, &[], &[], *ty, &settings)?.evaluate(&[], &[])?,
+            None => {
+                RowExpression::compile(&bound.expr, &[], &[], *ty, &settings)?.evaluate(&[], &[])?
+            }
         });
     }
     check_parameters(&types, &values, || settings)?;

@@ -31,7 +31,11 @@ impl SessionState {
     }
 
     /// SET SESSION AUTHORIZATION; `None`: DEFAULT.
-    pub fn set_session_authorization(&mut self, local: bool, name: Option<&str>) -> Result<(), Report> {
+    pub fn set_session_authorization(
+        &mut self,
+        local: bool,
+        name: Option<&str>,
+    ) -> Result<(), Report> {
         self.set_roles(local, "session_authorization", name)
     }
 
@@ -44,7 +48,12 @@ impl SessionState {
     }
 
     /// Sets `role` or `session_authorization` as settings are; `None` for any other.
-    pub fn set_roles_by_name(&mut self, local: bool, name: &str, value: Option<&str>) -> Option<Result<(), Report>> {
+    pub fn set_roles_by_name(
+        &mut self,
+        local: bool,
+        name: &str,
+        value: Option<&str>,
+    ) -> Option<Result<(), Report>> {
         SessionRoles::is_setting(name).then(|| self.set_roles(local, name, value))
     }
 

@@ -6,7 +6,11 @@ use types::text::quoting::quote_ident;
 
 /// The name in SET or RESET, in lower case.
 pub fn setting_name(name: &ObjectName) -> String {
-    let parts: Vec<String> = name.0.iter().map(|p| p.as_ident().map_or_else(|| p.to_string(), |i| i.value.to_ascii_lowercase())).collect();
+    let parts: Vec<String> = name
+        .0
+        .iter()
+        .map(|p| p.as_ident().map_or_else(|| p.to_string(), |i| i.value.to_ascii_lowercase()))
+        .collect();
     parts.join(".")
 }
 
@@ -28,7 +32,8 @@ pub fn assigned_text(name: &str, values: &[Expr]) -> Option<String> {
     Some(values.iter().map(text).collect::<Vec<String>>().join(", "))
 }
 
-/// The setting that a SET assigns, and its value, `None` for the default; nothing for a SET of something else.
+/// The setting that a SET assigns, and its value, `None` for the default; nothing for a SET of
+/// something else.
 pub fn assigned(set: &Set) -> Option<(String, Option<String>)> {
     match set {
         Set::SingleAssignment { variable, values, .. } => {
@@ -38,10 +43,13 @@ pub fn assigned(set: &Set) -> Option<(String, Option<String>)> {
         }
         Set::SetTimeZone { value, .. } => {
             let text = value_text(value);
-            let is_default = text.eq_ignore_ascii_case("local") || text.eq_ignore_ascii_case("default");
+            let is_default =
+                text.eq_ignore_ascii_case("local") || text.eq_ignore_ascii_case("default");
             Some(("timezone".to_owned(), (!is_default).then_some(text)))
         }
-        Set::SetNames { charset_name, .. } => Some(("client_encoding".to_owned(), Some(charset_name.value.clone()))),
+        Set::SetNames { charset_name, .. } => {
+            Some(("client_encoding".to_owned(), Some(charset_name.value.clone())))
+        }
         Set::SetNamesDefault {} => Some(("client_encoding".to_owned(), None)),
         _ => None,
     }

@@ -22,7 +22,12 @@ impl SessionState {
     pub(crate) fn transaction_stamp(&self) -> u32 {
         let began = self.transaction.began_micros().unwrap_or_else(|| self.asked_at());
         // Sessions that begin at one moment differ.
-        common::row::xmin_at(began.cast_unsigned().wrapping_mul(4_099).wrapping_add(self.connected.pid.unsigned_abs().into()))
+        common::row::xmin_at(
+            began
+                .cast_unsigned()
+                .wrapping_mul(4_099)
+                .wrapping_add(self.connected.pid.unsigned_abs().into()),
+        )
     }
 
     /// The settings that expressions read, for a statement that begins now.
@@ -47,7 +52,8 @@ impl SessionState {
         }
     }
 
-    /// Takes over what functions have set. What is local to a transaction has ended with a statement that was one by itself.
+    /// Takes over what functions have set. What is local to a transaction has ended with a
+    /// statement that was one by itself.
     pub fn take_over_settings(&mut self) {
         if !self.calls.is_running() {
             self.calls.steps.clear();
@@ -57,13 +63,17 @@ impl SessionState {
         for change in changes {
             let is_over = change.is_local && !self.settings_scope.is_open();
             if matches!(change.name.as_str(), "role" | "session_authorization") {
-                if !is_over && let Some(done) = self.set_roles_by_name(change.is_local, &change.name, Some(&change.value)) {
+                if !is_over
+                    && let Some(done) =
+                        self.set_roles_by_name(change.is_local, &change.name, Some(&change.value))
+                {
                     self.notices.extend(done.err());
                 }
                 continue;
             }
             if change.name.starts_with("transaction_")
-                && let Some(done) = transaction_control::set_mode_by_name(self, &change.name, &change.value)
+                && let Some(done) =
+                    transaction_control::set_mode_by_name(self, &change.name, &change.value)
             {
                 self.notices.extend(done.err());
                 continue;
@@ -73,7 +83,9 @@ impl SessionState {
                 continue;
             }
             // The function has checked it.
-            if let Err(report) = self.change_settings(change.is_local, |settings| settings.set(&change.name, &change.value)) {
+            if let Err(report) = self.change_settings(change.is_local, |settings| {
+                settings.set(&change.name, &change.value)
+            }) {
                 self.notices.push(report);
             }
         }
@@ -81,7 +93,8 @@ impl SessionState {
 
     /// The settings with those that follow the transaction, and those of the cluster.
     pub fn shown_settings(&self) -> Settings {
-        let mut settings = self.settings.clone().with_cluster(self.coordinator.cache.current().cluster_settings());
+        let mut settings =
+            self.settings.clone().with_cluster(self.coordinator.cache.current().cluster_settings());
         if self.modes() == Modes::default() {
             return settings;
         }
@@ -93,7 +106,11 @@ impl SessionState {
     }
 
     /// Changes settings, for the session or (`local`) for what is left of the block.
-    pub fn change_settings(&mut self, local: bool, change: impl Fn(&mut Settings) -> Result<(), Report>) -> Result<(), Report> {
+    pub fn change_settings(
+        &mut self,
+        local: bool,
+        change: impl Fn(&mut Settings) -> Result<(), Report>,
+    ) -> Result<(), Report> {
         let own = local.then(|| definer::own_settings(self));
         self.settings_scope.change(&mut self.settings, own, change)
     }
@@ -106,7 +123,9 @@ impl SessionState {
             "transaction_isolation" => Ok(modes.isolation.name().to_owned()),
             "transaction_read_only" => on_off(modes.read_only),
             "transaction_deferrable" => on_off(modes.deferrable),
-            own if own.starts_with("partita.") || own == "log_min_duration_statement" => self.shown_settings().show(name),
+            own if own.starts_with("partita.") || own == "log_min_duration_statement" => {
+                self.shown_settings().show(name)
+            }
             _ => self.settings.show(name),
         }
     }

@@ -31,7 +31,8 @@ pub struct StatementState {
 /// What a statement has found of rows that it references; they are locked.
 pub type FoundKeys = HashSet<(Oid, Bytes)>;
 
-/// The rows that a statement has changed, before and after, by table and event: for triggers that read them as tables.
+/// The rows that a statement has changed, before and after, by table and event: for triggers that
+/// read them as tables.
 pub type ChangedRows = HashMap<(Oid, &'static str), (Vec<Vec<Datum>>, Vec<Vec<Datum>>)>;
 
 /// The columns that a statement assigns, by table: UPDATE OF asks for them.

@@ -1,4 +1,5 @@
-//! A session's temporary tables, and whether the end of its transaction has an ON COMMIT action to run.
+//! A session's temporary tables, and whether the end of its transaction has an ON COMMIT action to
+//! run.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use crate::session::SessionState;
 pub fn is_own(session: &SessionState, relation: Oid) -> bool {
     let Some(name) = &session.temporary_schema else { return false };
     let state = session.state();
-    let schema = state.table(relation).map(|t| t.schema).or_else(|| state.view(relation).map(|v| v.schema));
+    let schema =
+        state.table(relation).map(|t| t.schema).or_else(|| state.view(relation).map(|v| v.schema));
     schema.is_some() && schema == state.schema_named(name).map(|s| s.oid)
 }
 
@@ -23,12 +25,16 @@ pub fn tables_of_commit(session: &SessionState) -> Vec<Arc<Table>> {
     state.tables_in(schema.oid).filter(|table| table.on_commit.is_some()).cloned().collect()
 }
 
-/// Notes that the transaction has something to do behind its commit, when one of the tables that a statement writes says so; `None`: any.
+/// Notes that the transaction has something to do behind its commit, when one of the tables that a
+/// statement writes says so; `None`: any.
 pub fn note_work(session: &mut SessionState, written: Option<&[Oid]>) {
     session.temporary_work |= match written {
         Some(written) => {
             let state = session.state();
-            written.iter().any(|oid| state.table(*oid).is_some_and(|table| table.on_commit.is_some()) && is_own(session, *oid))
+            written.iter().any(|oid| {
+                state.table(*oid).is_some_and(|table| table.on_commit.is_some())
+                    && is_own(session, *oid)
+            })
         }
         None => !tables_of_commit(session).is_empty(),
     };

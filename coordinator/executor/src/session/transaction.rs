@@ -1,4 +1,5 @@
-//! A session's transaction: commit, rollback, savepoints, writes, and the notifications that go with them.
+//! A session's transaction: commit, rollback, savepoints, writes, and the notifications that go
+//! with them.
 
 use std::sync::Arc;
 
@@ -28,12 +29,17 @@ impl SessionState {
         if self.schema_changes.is_none()
             && let Some(transaction) = self.transaction.transaction(&coordinator).await?
         {
-            self.schema_changes = Some(Arc::new(SchemaChanges::new(&coordinator, &self.connected.open_database, transaction.id())));
+            self.schema_changes = Some(Arc::new(SchemaChanges::new(
+                &coordinator,
+                &self.connected.open_database,
+                transaction.id(),
+            )));
         }
         Ok(())
     }
 
-    /// Commits the open transaction, its rows and its schema changes together; the time of the rows' commit, if there were any.
+    /// Commits the open transaction, its rows and its schema changes together; the time of the
+    /// rows' commit, if there were any.
     pub async fn commit(&mut self) -> Result<Option<Timestamp>, Report> {
         if (self.transaction.has_deferred() || self.schema_changes.is_some())
             && let Err(error) = Box::pin(self.finish_writes()).await
@@ -46,7 +52,8 @@ impl SessionState {
         self.new_labels.clear();
         let notifications = self.notifications.take();
         if let Some(work) = &notifications
-            && let Err(error) = work.prepare(&self.coordinator, self.connected.pid, self.connected.database_oid())
+            && let Err(error) =
+                work.prepare(&self.coordinator, self.connected.pid, self.connected.database_oid())
         {
             self.rollback().await;
             return Err(error);
@@ -85,7 +92,8 @@ impl SessionState {
     ) -> Result<Option<Timestamp>, Report> {
         let changes = changes.map(|changes| (changes.settled(&self.sequences), changes));
         let transaction = self.transaction.take();
-        let (coordinator, pid, database) = (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
+        let (coordinator, pid, database) =
+            (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
         commit_phase::begin();
         // Once begun it is brought to its end, whether or not the client is still there.
         let committing = common::tasks::spawn("commit_with", async move {
@@ -171,12 +179,21 @@ impl SessionState {
         opened
     }
 
-    /// Under `partita.read_staleness`, gives a stale snapshot to a read-only block at its first query, or to a query by itself that only reads.
-    /// Answers whether it has opened a block for that.
+    /// Under `partita.read_staleness`, gives a stale snapshot to a read-only block at its first
+    /// query, or to a query by itself that only reads. Answers whether it has opened a block for
+    /// that.
     pub async fn begin_stale_read(&mut self, prepared: &Prepared) -> bool {
         // Even a read-only transaction may write temporary tables.
-        let Some(bound) = self.settings.read_staleness().filter(|_| self.temporary_schema.is_none()) else { return false };
-        let may = if self.transaction.is_begun() { self.transaction.may_read_stale() } else { prepared.footprint() == Footprint::Reads };
+        let Some(bound) =
+            self.settings.read_staleness().filter(|_| self.temporary_schema.is_none())
+        else {
+            return false;
+        };
+        let may = if self.transaction.is_begun() {
+            self.transaction.may_read_stale()
+        } else {
+            prepared.footprint() == Footprint::Reads
+        };
         if may && let Some(snapshot) = self.coordinator.stale_snapshot(bound).await {
             let opened = self.open_block(true);
             self.transaction.read_stale(snapshot);
@@ -188,7 +205,11 @@ impl SessionState {
     /// The modes of the transaction, or those that the next one will have.
     pub fn modes(&self) -> Modes {
         let modes = self.transaction.modes().unwrap_or_else(|| self.settings.default_modes());
-        Modes { read_only: modes.read_only || (!self.entered.is_empty() && self.settings.is_read_only_by_function()), ..modes }
+        Modes {
+            read_only: modes.read_only
+                || (!self.entered.is_empty() && self.settings.is_read_only_by_function()),
+            ..modes
+        }
     }
 
     /// Lets go of the advisory locks of a transaction that has ended.
@@ -230,21 +251,30 @@ impl SessionState {
         if self.transaction.is_begun() { Ok(()) } else { self.end_notifications(true).await }
     }
 
-    /// The end of statements that were in no block: what they have notified goes out, unless one has failed.
+    /// The end of statements that were in no block: what they have notified goes out, unless one
+    /// has failed.
     pub async fn end_notifications(&mut self, succeeded: bool) -> Result<(), Report> {
         let Some(work) = self.notifications.take().filter(|_| succeeded) else { return Ok(()) };
-        let (coordinator, pid, database) = (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
+        let (coordinator, pid, database) =
+            (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
         work.prepare(&coordinator, pid, database)?;
-        let settling = common::tasks::spawn("notify", async move { work.settle(&coordinator, pid, database, true).await });
-        settling.await.map_err(|error| Report::internal(format!("notifications were not handed out: {error}")))
+        let settling = common::tasks::spawn("notify", async move {
+            work.settle(&coordinator, pid, database, true).await
+        });
+        settling.await.map_err(|error| {
+            Report::internal(format!("notifications were not handed out: {error}"))
+        })
     }
 
     /// How long this session waits for locks.
     pub fn lock_wait(&self) -> LockWait {
-        let millis = |limit: std::time::Duration| u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
+        let millis =
+            |limit: std::time::Duration| u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
         let timeouts = self.settings.timeouts();
         LockWait {
-            limit: timeouts.lock.map_or(WaitLimit::Forever, |limit| WaitLimit::Millis(millis(limit))),
+            limit: timeouts
+                .lock
+                .map_or(WaitLimit::Forever, |limit| WaitLimit::Millis(millis(limit))),
             session: self.connected.pid,
             deadlock_ms: timeouts.deadlock.map_or(LockWait::DEADLOCK_MS, millis),
         }
@@ -256,13 +286,26 @@ impl SessionState {
     }
 
     /// See [`txn::transaction::Transaction::buffer`].
-    pub(crate) async fn buffer(&mut self, version: CatalogVersion, writes: &mut WriteSet) -> Result<bool, Report> {
+    pub(crate) async fn buffer(
+        &mut self,
+        version: CatalogVersion,
+        writes: &mut WriteSet,
+    ) -> Result<bool, Report> {
         let coordinator = Arc::clone(&self.coordinator);
-        Ok(self.transaction.transaction(&coordinator).await?.is_some_and(|transaction| transaction.buffer(version, writes)))
+        Ok(self
+            .transaction
+            .transaction(&coordinator)
+            .await?
+            .is_some_and(|transaction| transaction.buffer(version, writes)))
     }
 
     /// Writes a statement's rows.
-    pub async fn write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Option<Refusal>, Report> {
+    pub async fn write(
+        &mut self,
+        version: CatalogVersion,
+        writes: &mut WriteSet,
+        wait: LockWait,
+    ) -> Result<Option<Refusal>, Report> {
         let coordinator = Arc::clone(&self.coordinator);
         let mut events = writes.take_events();
         if !self.statement.ignores_row_events {

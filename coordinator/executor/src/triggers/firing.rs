@@ -32,7 +32,12 @@ pub struct Relation<'a> {
 impl<'a> Relation<'a> {
     /// A table that is being written.
     pub fn of(target: &'a TargetTable) -> Self {
-        Self { oid: target.table.oid, name: &target.table.name, schema: &target.schema_name, view: None }
+        Self {
+            oid: target.table.oid,
+            name: &target.table.name,
+            schema: &target.schema_name,
+            view: None,
+        }
     }
 }
 

@@ -1,7 +1,9 @@
-//! The rows that an UPDATE, DELETE or MERGE changes, from the plan that finds them until they are written.
+//! The rows that an UPDATE, DELETE or MERGE changes, from the plan that finds them until they are
+//! written.
 //!
-//! All rows are locked before any is written. In between, only their keys must stay in memory: the values from the plan and the old rows from
-//! their owners go to files when the budget has no room for them.
+//! All rows are locked before any is written. In between, only their keys must stay in memory: the
+//! values from the plan and the old rows from their owners go to files when the budget has no room
+//! for them.
 
 use std::ops::Range;
 use std::vec::IntoIter;
@@ -23,7 +25,8 @@ use txn::transaction::Transaction;
 use crate::locks::lock_rows::lock_each_tree_row;
 use crate::result::stream::batch_rows;
 
-/// What stays in memory of each row beside its key: its table, the handle of the key, its version, and where its old values are.
+/// What stays in memory of each row beside its key: its table, the handle of the key, its version,
+/// and where its old values are.
 const ROW_BYTES: usize = 96;
 
 /// Rows that a plan has found.
@@ -41,10 +44,13 @@ pub(crate) struct Stale {
     pub is_deleted: bool,
 }
 
-/// The table, key and version of a row of a plan that begins with them ([`binder::bound::ROW_IDENTITY`]). `None`: it is no row of the target, as an
-/// outer join may give.
+/// The table, key and version of a row of a plan that begins with them
+/// ([`binder::bound::ROW_IDENTITY`]). `None`: it is no row of the target, as an outer join may
+/// give.
 fn identity(batch: &RecordBatch, row: usize) -> Result<Option<(Oid, Bytes, Timestamp)>, Report> {
-    let cell = |at: usize, ty: Scalar| columns::cell(batch.column(at), row, ty.into()).map_err(|e| e.report());
+    let cell = |at: usize, ty: Scalar| {
+        columns::cell(batch.column(at), row, ty.into()).map_err(|e| e.report())
+    };
     // A MERGE has cast the version to a SQL type.
     let version = match batch.column(1).as_primitive_opt::<UInt64Type>() {
         Some(versions) => Datum::Int8(versions.value(row).cast_signed()),
@@ -52,14 +58,22 @@ fn identity(batch: &RecordBatch, row: usize) -> Result<Option<(Oid, Bytes, Times
     };
     match (cell(0, Scalar::Bytea)?, version, cell(2, Scalar::Oid)?) {
         (Datum::Null, ..) => Ok(None),
-        (Datum::Bytea(key), Datum::Int8(version), Datum::Oid(table)) => Ok(Some((Oid(table), key, Timestamp(version.cast_unsigned())))),
+        (Datum::Bytea(key), Datum::Int8(version), Datum::Oid(table)) => {
+            Ok(Some((Oid(table), key, Timestamp(version.cast_unsigned()))))
+        }
         _ => Err(Report::internal("the plan of a statement does not identify its rows")),
     }
 }
 
 /// These columns of the rows that `keep` names.
-pub(crate) fn selected(batch: &RecordBatch, keep: Vec<bool>, columns: Range<usize>) -> Result<RecordBatch, Report> {
-    let kept = batch.project(&columns.collect::<Vec<_>>()).and_then(|batch| filter_record_batch(&batch, &BooleanArray::from(keep)));
+pub(crate) fn selected(
+    batch: &RecordBatch,
+    keep: Vec<bool>,
+    columns: Range<usize>,
+) -> Result<RecordBatch, Report> {
+    let kept = batch
+        .project(&columns.collect::<Vec<_>>())
+        .and_then(|batch| filter_record_batch(&batch, &BooleanArray::from(keep)));
     kept.map_err(|error| query::errors::report(&error.into()))
 }
 
@@ -67,7 +81,13 @@ impl FoundRows {
     /// None yet. Each will come with values of these types.
     pub(crate) fn new(types: Vec<SqlType>) -> Self {
         let memory = Reservation::new("the keys of the rows to change");
-        Self { identities: Vec::new(), versions: Vec::new(), values: Spool::default(), types, memory }
+        Self {
+            identities: Vec::new(),
+            versions: Vec::new(),
+            values: Spool::default(),
+            types,
+            memory,
+        }
     }
 
     /// Whether there are none.
@@ -75,8 +95,8 @@ impl FoundRows {
         self.identities.is_empty()
     }
 
-    /// Adds the rows of a batch that have an identity and that `wanted` (given the row's index, table and key) says yes to. Their values are the
-    /// columns from `values_at` on.
+    /// Adds the rows of a batch that have an identity and that `wanted` (given the row's index,
+    /// table and key) says yes to. Their values are the columns from `values_at` on.
     pub(crate) fn add(
         &mut self,
         batch: &RecordBatch,
@@ -110,7 +130,8 @@ impl FoundRows {
         wait: LockWait,
     ) -> Result<Result<LockedRows, Stale>, Report> {
         let mut old = vec![OldRow::Memory(Bytes::new()); self.identities.len()];
-        let (old_memory, mut file, mut stale) = (Reservation::spillable("the old rows"), SpillFile::default(), None);
+        let (old_memory, mut file, mut stale) =
+            (Reservation::spillable("the old rows"), SpillFile::default(), None);
         let take = |at: usize, locked: LockedRow| {
             match locked.found() {
                 Some(found) if found.version == self.versions[at] => {
@@ -167,12 +188,19 @@ impl LockedRows {
     /// The next row, in the plan's order.
     pub(crate) fn next_row(&mut self) -> Result<Option<RowToChange>, Report> {
         common::interrupt::tick();
-        let Some(((table, key), old)) = self.identities.next().zip(self.old.next()) else { return Ok(None) };
+        let Some(((table, key), old)) = self.identities.next().zip(self.old.next()) else {
+            return Ok(None);
+        };
         let old = match old {
             OldRow::Memory(row) => row,
             OldRow::File(extent) => self.file.read(extent)?.into(),
         };
-        Ok(Some(RowToChange { table, key, old, values: self.values.next_row()?.unwrap_or_default() }))
+        Ok(Some(RowToChange {
+            table,
+            key,
+            old,
+            values: self.values.next_row()?.unwrap_or_default(),
+        }))
     }
 }
 

@@ -1,5 +1,6 @@
-//! INSERT: rows come from a plan (or a list of expressions), are checked, keyed, routed, and committed in one go; large ones flow to their owners as
-//! provisional writes and are committed at the end.
+//! INSERT: rows come from a plan (or a list of expressions), are checked, keyed, routed, and
+//! committed in one go; large ones flow to their owners as provisional writes and are committed at
+//! the end.
 
 use crate::routine_calls::{answering, complete_row};
 use std::sync::Arc;
@@ -78,16 +79,23 @@ pub(crate) struct Added {
 impl Added {
     /// What RETURNING is given beside the row ([`binder::bound::BoundReturning`]).
     pub(crate) fn given(&self, targets: &TargetTree) -> Vec<Datum> {
-        targets.is_divided().then_some(Datum::Oid(self.table.0)).into_iter().chain([self.xmax()]).collect()
+        targets
+            .is_divided()
+            .then_some(Datum::Oid(self.table.0))
+            .into_iter()
+            .chain([self.xmax()])
+            .collect()
     }
 
-    /// PostgreSQL shows the transaction that has locked the old row; what counts is that it is not 0.
+    /// PostgreSQL shows the transaction that has locked the old row; what counts is that it is
+    /// not 0.
     pub(crate) fn xmax(&self) -> Datum {
         Datum::Oid(u32::from(self.is_updated))
     }
 }
 
-/// Adds a new row, with the columns of the named table, to where it belongs; `None`: a trigger has left it out.
+/// Adds a new row, with the columns of the named table, to where it belongs; `None`: a trigger has
+/// left it out.
 pub(crate) async fn add_row(
     session: &mut SessionState,
     targets: &TargetTree,
@@ -98,7 +106,9 @@ pub(crate) async fn add_row(
     common::interrupt::tick();
     let member = targets.route(&named, session.settings.format())?;
     let target = &member.target;
-    let Some(mut visible) = insert_row(session, target, member.placed(named)).await? else { return Ok(None) };
+    let Some(mut visible) = insert_row(session, target, member.placed(named)).await? else {
+        return Ok(None);
+    };
     complete_row(session, target, &mut visible).await?;
     let row = member.shown(visible.clone());
     let (key, stored) = row_ids.stored(session, target, visible).await?;
@@ -123,12 +133,24 @@ pub(crate) struct RowWriter {
 impl RowWriter {
     /// A writer to a table.
     pub(crate) fn new(targets: Arc<TargetTree>) -> Self {
-        Self { targets, writes: WriteSet::default(), own: None, in_flight: None, row_ids: RowIds::default(), count: 0 }
+        Self {
+            targets,
+            writes: WriteSet::default(),
+            own: None,
+            in_flight: None,
+            row_ids: RowIds::default(),
+            count: 0,
+        }
     }
 
     /// Adds a visible row ([`add_row`]); sends what has come together when it is much.
-    pub(crate) async fn add(&mut self, session: &mut SessionState, visible: Vec<Datum>) -> Result<Option<Added>, Report> {
-        let added = add_row(session, &self.targets, &mut self.row_ids, visible, &mut self.writes).await?;
+    pub(crate) async fn add(
+        &mut self,
+        session: &mut SessionState,
+        visible: Vec<Datum>,
+    ) -> Result<Option<Added>, Report> {
+        let added =
+            add_row(session, &self.targets, &mut self.row_ids, visible, &mut self.writes).await?;
         self.count += u64::from(added.is_some());
         if self.writes.bytes() >= WRITE_SET_BYTES_MAX {
             // It is large, and this future is moved for each row.
@@ -165,8 +187,14 @@ impl RowWriter {
 
     fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
         let Some(refusal) = refusal else { return Ok(()) };
-        let report = self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
-        Err(report.unwrap_or_else(|| Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")))
+        let report =
+            self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
+        Err(report.unwrap_or_else(|| {
+            Report::new(
+                SqlState::SERIALIZATION_FAILURE,
+                "could not serialize access due to concurrent update",
+            )
+        }))
     }
 
     /// Commits (outside a block) what was added.
@@ -202,14 +230,24 @@ pub(crate) async fn execute(
     let target = Arc::clone(targets.root());
     let types: Vec<SqlType> = target.visible.iter().map(|&at| target.row_types[at]).collect();
     let parameter_types = &prepared.bound.parameters;
-    let returning =
-        bound.returning.as_ref().map(|r| Returning::compile_here(r, &types, parameter_types, session, &prepared.view)).transpose()?;
+    let returning = bound
+        .returning
+        .as_ref()
+        .map(|r| Returning::compile_here(r, &types, parameter_types, session, &prepared.view))
+        .transpose()?;
     let context = statement_context(session, &prepared.view).await?;
     let given = Given::new(Arc::clone(&context), prepared, parameters);
     let mut source = run_plan(session, &context, prepared, &bound.source, parameters).await?;
     let mut returned = Returned::new(returning.as_ref(), &given);
     let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
-        let proposed = Proposed { target, on_conflict, types: &types, given: &given, settings: &settings, is_routed: false };
+        let proposed = Proposed {
+            target,
+            on_conflict,
+            types: &types,
+            given: &given,
+            settings: &settings,
+            is_routed: false,
+        };
         on_conflict::insert(session, &proposed, source, returned).await?
     } else {
         let mut writer = RowWriter::new(Arc::clone(&targets));
@@ -229,7 +267,8 @@ pub(crate) async fn execute(
     Ok(finished(format!("INSERT 0 {count}"), prepared, returning.is_some(), rows))
 }
 
-/// Writes provisionally, in the statement's own transaction or else the block's; a large set goes in pieces.
+/// Writes provisionally, in the statement's own transaction or else the block's; a large set goes
+/// in pieces.
 pub(crate) async fn send(
     session: &mut SessionState,
     mut own: Option<&mut Transaction>,
@@ -252,9 +291,18 @@ pub(crate) async fn send(
 }
 
 /// The result of a change: its tag, or the rows of RETURNING under that tag.
-pub(crate) fn finished(tag: String, prepared: &Prepared, has_returning: bool, rows: Rows) -> StatementResult {
+pub(crate) fn finished(
+    tag: String,
+    prepared: &Prepared,
+    has_returning: bool,
+    rows: Rows,
+) -> StatementResult {
     if has_returning {
-        StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Fixed(tag) }
+        StatementResult::Rows {
+            columns: Arc::clone(prepared.columns()),
+            rows,
+            tag: RowsTag::Fixed(tag),
+        }
     } else {
         StatementResult::Command(tag)
     }

@@ -26,14 +26,26 @@ pub(crate) struct Change<'a> {
 }
 
 /// The view that a statement changes by triggers; `None`: it is another statement.
-pub(crate) fn of<'a>(prepared: &Prepared, statement: &'a BoundStatement) -> Option<(Arc<View>, Change<'a>)> {
+pub(crate) fn of<'a>(
+    prepared: &Prepared,
+    statement: &'a BoundStatement,
+) -> Option<(Arc<View>, Change<'a>)> {
     let (target, event, source, returning) = match statement {
-        BoundStatement::Insert(bound) => (bound.target, Event::Insert, &bound.source, &bound.returning),
-        BoundStatement::Update(bound) => (bound.target, Event::Update, &bound.source, &bound.returning),
-        BoundStatement::Delete(bound) => (bound.target, Event::Delete, &bound.source, &bound.returning),
+        BoundStatement::Insert(bound) => {
+            (bound.target, Event::Insert, &bound.source, &bound.returning)
+        }
+        BoundStatement::Update(bound) => {
+            (bound.target, Event::Update, &bound.source, &bound.returning)
+        }
+        BoundStatement::Delete(bound) => {
+            (bound.target, Event::Delete, &bound.source, &bound.returning)
+        }
         _ => return None,
     };
-    Some((prepared.view.state().view(target)?, Change { event, source, returning: returning.as_ref() }))
+    Some((
+        prepared.view.state().view(target)?,
+        Change { event, source, returning: returning.as_ref() },
+    ))
 }
 
 impl Change<'_> {
@@ -68,21 +80,33 @@ impl Change<'_> {
         let from = self.returning.map(|returning| returning.from_types.clone()).unwrap_or_default();
         let returning = self
             .returning
-            .map(|r| Returning::compile_here(r, &visible, &prepared.bound.parameters, session, &prepared.view))
+            .map(|r| {
+                Returning::compile_here(
+                    r,
+                    &visible,
+                    &prepared.bound.parameters,
+                    session,
+                    &prepared.view,
+                )
+            })
             .transpose()?;
         let rows = given.rows(session, self.source, &self.types(&visible, &from)).await?;
         let mut returned = Returned::new(returning.as_ref(), given);
         for row in rows {
             let (old, new, beside) = self.split(row, visible.len());
-            let Some(row) = instead_of(session, view, self.event, old, new).await? else { continue };
+            let Some(row) = instead_of(session, view, self.event, old, new).await? else {
+                continue;
+            };
             returned.add(session, &row, &beside).await?;
         }
         returned.finish(session).await
     }
 
-    /// What the source gives: for UPDATE and DELETE the identity of a row stands first, which views' rows do not have.
+    /// What the source gives: for UPDATE and DELETE the identity of a row stands first, which
+    /// views' rows do not have.
     fn types(&self, visible: &[SqlType], from: &[SqlType]) -> Vec<SqlType> {
-        let identity: [SqlType; ROW_IDENTITY] = [Scalar::Bytea.into(), Scalar::Int8.into(), Scalar::Oid.into()];
+        let identity: [SqlType; ROW_IDENTITY] =
+            [Scalar::Bytea.into(), Scalar::Int8.into(), Scalar::Oid.into()];
         match self.event {
             Event::Insert => visible.to_vec(),
             Event::Update => [&identity, visible, visible, from].concat(),
@@ -91,7 +115,11 @@ impl Change<'_> {
     }
 
     /// The old row, the new one, and the columns of FROM or USING.
-    fn split(&self, mut row: Vec<Datum>, width: usize) -> (Option<Vec<Datum>>, Option<Vec<Datum>>, Vec<Datum>) {
+    fn split(
+        &self,
+        mut row: Vec<Datum>,
+        width: usize,
+    ) -> (Option<Vec<Datum>>, Option<Vec<Datum>>, Vec<Datum>) {
         if self.event == Event::Insert {
             return (None, Some(row), Vec::new());
         }

@@ -49,8 +49,13 @@ impl Merge {
                 _ => touch(table, key).map(|()| true),
             })?;
             if actions.contains(&MergeAction::Insert) {
-                let is_inserted = actions.iter().map(|action| *action == MergeAction::Insert).collect();
-                new.push(selected(&batch, is_inserted, action_at + 1..action_at + 1 + visible.len())?)?;
+                let is_inserted =
+                    actions.iter().map(|action| *action == MergeAction::Insert).collect();
+                new.push(selected(
+                    &batch,
+                    is_inserted,
+                    action_at + 1..action_at + 1 + visible.len(),
+                )?)?;
             }
         }
         Ok(Self { matched, new: SpooledRows::new(new, visible) })
@@ -67,7 +72,9 @@ impl Merge {
         let old = member.target.decode(&row.old)?;
         let new = row.values.split_off(1);
         if action_of(&row.values[0])? == MergeAction::Update {
-            return Ok(write_changed(session, targets, member, (row.key, &old, new), writes).await?.is_some());
+            return Ok(write_changed(session, targets, member, (row.key, &old, new), writes)
+                .await?
+                .is_some());
         }
         let is_deleted = delete_row(session, &member.target, &old).await?;
         if is_deleted {
@@ -78,7 +85,12 @@ impl Merge {
 }
 
 fn actions(batch: &RecordBatch, column: usize) -> Result<Vec<MergeAction>, Report> {
-    let action = |row| action_of(&columns::cell(batch.column(column), row, Scalar::Int4.into()).map_err(|e| e.report())?);
+    let action = |row| {
+        action_of(
+            &columns::cell(batch.column(column), row, Scalar::Int4.into())
+                .map_err(|e| e.report())?,
+        )
+    };
     (0..batch.num_rows()).map(action).collect()
 }
 

@@ -1,18 +1,26 @@
-//! Statements of several parts: changes of rows in WITH before a statement, queries in WITH that must run once, and MERGE, which changes rows in
-//! several ways.
+//! Statements of several parts: changes of rows in WITH before a statement, queries in WITH that
+//! must run once, and MERGE, which changes rows in several ways.
 //!
-//! All parts read one snapshot, and none sees what another writes; what they tell each other are the rows that they return. So each part in turn finds its
-//! rows, locks them, and keeps what it is about to write; when all is known, the result too, the writes are sent in the parts' order, and the
-//! statement commits (the last part sends many rows as it goes, if no other has writes waiting). A row that a part finds changed since the snapshot starts everything anew, at a new snapshot, with the locks kept.
+//! All parts read one snapshot, and none sees what another writes; what they tell each other are
+//! the rows that they return. So each part in turn finds its rows, locks them, and keeps what it is
+//! about to write; when all is known, the result too, the writes are sent in the parts' order, and
+//! the statement commits (the last part sends many rows as it goes, if no other has writes
+//! waiting). A row that a part finds changed since the snapshot starts everything anew, at a new
+//! snapshot, with the locks kept.
 //!
-//! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the others, the last one first. ON CONFLICT alone meets what
-//! the parts before it have done to its table, so that is sent ahead of it. What it has done is not taken back either: behind it, a part
-//! that finds a row changed begins anew by itself, and the parts from there on read the later snapshot.
+//! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the
+//! others, the last one first. ON CONFLICT alone meets what the parts before it have done to its
+//! table, so that is sent ahead of it. What it has done is not taken back either: behind it, a part
+//! that finds a row changed begins anew by itself, and the parts from there on read the later
+//! snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use binder::bound::{BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict, ViewCheck};
+use binder::bound::{
+    BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict,
+    ViewCheck,
+};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -69,7 +77,9 @@ pub(crate) async fn execute(
 ) -> Result<StatementResult, Report> {
     let mut own = None;
     let is_change = |statement: &BoundStatement| !matches!(statement, BoundStatement::Query { .. });
-    if !session.transaction.is_open() && (is_change(main) || parts.iter().any(|part| is_change(&part.statement))) {
+    if !session.transaction.is_open()
+        && (is_change(main) || parts.iter().any(|part| is_change(&part.statement)))
+    {
         own = Some(Transaction::begin(&session.coordinator).await?);
     }
     // What triggers have done in place of a change is undone when the statement begins again.
@@ -82,8 +92,14 @@ pub(crate) async fn execute(
             Arc::make_mut(&mut context).read.own = Some(own.reading());
         }
         let given = Given::new(context, prepared, parameters);
-        let attempt =
-            Attempt { prepared, given, writes: Vec::new(), touched: Touched::default(), has_upserted: false, is_last_part: false };
+        let attempt = Attempt {
+            prepared,
+            given,
+            writes: Vec::new(),
+            touched: Touched::default(),
+            has_upserted: false,
+            is_last_part: false,
+        };
         match attempt.all(session, &mut own, parts, main).await {
             Ok(Err(_)) if session.transaction.snapshot().is_some() => {
                 if let Some(own) = own {
@@ -146,14 +162,19 @@ impl Attempt<'_> {
             BoundStatement::Delete(_) => format!("DELETE {count}"),
             BoundStatement::Merge(_) => format!("MERGE {count}"),
             _ => {
-                let result = StatementResult::Rows { columns: Arc::clone(columns), rows, tag: RowsTag::Select };
+                let result = StatementResult::Rows {
+                    columns: Arc::clone(columns),
+                    rows,
+                    tag: RowsTag::Select,
+                };
                 return Ok(Ok((result, self.writes)));
             }
         };
         Ok(Ok((finished(tag, self.prepared, !columns.is_empty(), rows), self.writes)))
     }
 
-    /// Runs a part; behind ON CONFLICT, until the rows that it has locked are those of its snapshot.
+    /// Runs a part; behind ON CONFLICT, until the rows that it has locked are those of its
+    /// snapshot.
     async fn part(
         &mut self,
         session: &mut SessionState,
@@ -183,7 +204,9 @@ impl Attempt<'_> {
         statement: &BoundStatement,
     ) -> Result<Result<Outcome, Stale>, Report> {
         if let Some((view, change)) = instead_of::of(self.prepared, statement) {
-            return Ok(Ok(Box::pin(change.carry_out(session, self.prepared, &view, &self.given)).await?));
+            return Ok(Ok(
+                Box::pin(change.carry_out(session, self.prepared, &view, &self.given)).await?
+            ));
         }
         match statement {
             BoundStatement::Query { query, .. } => Ok(Ok(self.query(session, query).await?)),
@@ -201,7 +224,15 @@ impl Attempt<'_> {
                 self.change(session, own, &change).await
             }
             BoundStatement::Delete(delete) => {
-                let change = Change::new(session, self.prepared, delete.target, &delete.source, None, delete.returning.as_ref(), &[])?;
+                let change = Change::new(
+                    session,
+                    self.prepared,
+                    delete.target,
+                    &delete.source,
+                    None,
+                    delete.returning.as_ref(),
+                    &[],
+                )?;
                 self.change(session, own, &change).await
             }
             BoundStatement::Merge(merge) => self.merge(session, own, merge).await,
@@ -209,7 +240,11 @@ impl Attempt<'_> {
         }
     }
 
-    async fn query(&self, session: &mut SessionState, query: &BoundQuery) -> Result<Outcome, Report> {
+    async fn query(
+        &self,
+        session: &mut SessionState,
+        query: &BoundQuery,
+    ) -> Result<Outcome, Report> {
         let types: Vec<SqlType> = query.columns.iter().map(|column| column.ty).collect();
         let (mut buffer, mut count) = (RowBuffer::new(types.clone()), 0);
         let mut batches = self.given.batches(session, &query.plan).await?;
@@ -229,8 +264,11 @@ impl Attempt<'_> {
         change: &Change<'_>,
     ) -> Result<Result<Outcome, Stale>, Report> {
         let touched = &mut self.touched;
-        let (rows, mode) = change.find(session, &self.given, |table, key| touched.insert((table, key.clone()))).await?;
-        let (mut writes, mut returned) = (WriteSet::default(), Returned::new(change.returning.as_ref(), &self.given));
+        let (rows, mode) = change
+            .find(session, &self.given, |table, key| touched.insert((table, key.clone())))
+            .await?;
+        let (mut writes, mut returned) =
+            (WriteSet::default(), Returned::new(change.returning.as_ref(), &self.given));
         if !rows.is_empty() {
             let mut locked = match lock(session, own, &change.targets, rows, mode).await? {
                 Ok(locked) => locked,
@@ -246,14 +284,21 @@ impl Attempt<'_> {
         Ok(Ok(outcome))
     }
 
-    async fn insert(&mut self, session: &mut SessionState, own: &mut Option<Transaction>, insert: &BoundInsert) -> Result<Outcome, Report> {
+    async fn insert(
+        &mut self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        insert: &BoundInsert,
+    ) -> Result<Outcome, Report> {
         let targets = self.targets(session, insert.target, &insert.view_checks)?;
         let types = targets.root().visible_types();
         let returning = self.returning(session, insert.returning.as_ref(), &types)?;
         let mut writes = WriteSet::default();
         let outcome = if let Some(on_conflict) = &insert.on_conflict {
             let rows = self.given.rows(session, &insert.source, &types).await?;
-            let written = self.insert_or_update(session, own, &targets, (on_conflict, rows), &mut writes).await?;
+            let written = self
+                .insert_or_update(session, own, &targets, (on_conflict, rows), &mut writes)
+                .await?;
             let mut returned = Returned::new(returning.as_ref(), &self.given);
             for added in written {
                 returned.add(session, &added.row, &added.given(&targets)).await?;
@@ -261,10 +306,16 @@ impl Attempt<'_> {
             returned.finish(session).await?
         } else {
             // The plan runs to its end before the first trigger does.
-            let mut rows = SpooledRows::new(Spool::collect(self.given.batches(session, &insert.source).await?).await?, types);
-            let (mut row_ids, mut returned) = (RowIds::default(), Returned::new(returning.as_ref(), &self.given));
+            let mut rows = SpooledRows::new(
+                Spool::collect(self.given.batches(session, &insert.source).await?).await?,
+                types,
+            );
+            let (mut row_ids, mut returned) =
+                (RowIds::default(), Returned::new(returning.as_ref(), &self.given));
             while let Some(row) = rows.next_row()? {
-                if let Some(added) = add_row(session, &targets, &mut row_ids, row, &mut writes).await? {
+                if let Some(added) =
+                    add_row(session, &targets, &mut row_ids, row, &mut writes).await?
+                {
                     returned.add(session, &added.row, &added.given(&targets)).await?;
                 }
                 self.send_or_reserve(session, own, &targets, &mut writes).await?;
@@ -275,7 +326,8 @@ impl Attempt<'_> {
         Ok(outcome)
     }
 
-    /// Sends the writes of the running part when they are many and nothing is left that could start the statement again; keeps them otherwise.
+    /// Sends the writes of the running part when they are many and nothing is left that could start
+    /// the statement again; keeps them otherwise.
     async fn send_or_reserve(
         &self,
         session: &mut SessionState,
@@ -302,7 +354,11 @@ impl Attempt<'_> {
         writes: &mut WriteSet,
     ) -> Result<Vec<Added>, Report> {
         self.has_upserted = true;
-        for (changed, before) in self.writes.iter_mut().filter(|(changed, _)| changed.root().table.oid == targets.root().table.oid) {
+        for (changed, before) in self
+            .writes
+            .iter_mut()
+            .filter(|(changed, _)| changed.root().table.oid == targets.root().table.oid)
+        {
             send(session, own.as_mut(), changed, before).await?;
         }
         let settings = session.expression_settings();
@@ -318,9 +374,19 @@ impl Attempt<'_> {
             let (target, types) = (Arc::clone(&member.target), member.target.visible_types());
             let rows = rows.into_iter().map(|row| member.placed(row)).collect();
             let is_routed = table != targets.root().table.oid;
-            let proposed = Proposed { target, on_conflict, types: &types, given: &self.given, settings: &settings, is_routed };
-            let done = proposed.add(session, own.as_mut(), rows, (writes, &mut self.touched)).await?;
-            written.extend(done.into_iter().map(|added| Added { row: member.shown(added.row), ..added }));
+            let proposed = Proposed {
+                target,
+                on_conflict,
+                types: &types,
+                given: &self.given,
+                settings: &settings,
+                is_routed,
+            };
+            let done =
+                proposed.add(session, own.as_mut(), rows, (writes, &mut self.touched)).await?;
+            written.extend(
+                done.into_iter().map(|added| Added { row: member.shown(added.row), ..added }),
+            );
         }
         Ok(written)
     }
@@ -335,35 +401,63 @@ impl Attempt<'_> {
         let touched = &mut self.touched;
         let touch = |table, key: &Bytes| match touched.insert((table, key.clone()))? {
             true => Ok(()),
-            false => Err(Report::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
-                .with_hint("Ensure that not more than one source row matches any one target row.")),
+            false => Err(Report::new(
+                SqlState::CARDINALITY_VIOLATION,
+                "MERGE command cannot affect row a second time",
+            )
+            .with_hint("Ensure that not more than one source row matches any one target row.")),
         };
-        let Merge { matched, mut new } = Merge::find(session, &self.given, targets.root().visible_types(), &bound.source, touch).await?;
+        let Merge { matched, mut new } =
+            Merge::find(session, &self.given, targets.root().visible_types(), &bound.source, touch)
+                .await?;
         let (mut writes, mut row_ids, mut count) = (WriteSet::default(), RowIds::default(), 0);
         if !matched.is_empty() {
-            let mut locked = match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
-                Ok(locked) => locked,
-                Err(stale) => return Ok(Err(stale)),
-            };
+            let mut locked =
+                match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
+                    Ok(locked) => locked,
+                    Err(stale) => return Ok(Err(stale)),
+                };
             while let Some(row) = locked.next_row()? {
                 count += usize::from(Merge::add(session, &targets, row, &mut writes).await?);
                 self.send_or_reserve(session, own, &targets, &mut writes).await?;
             }
         }
         while let Some(row) = new.next_row()? {
-            count += usize::from(add_row(session, &targets, &mut row_ids, row, &mut writes).await?.is_some());
+            count += usize::from(
+                add_row(session, &targets, &mut row_ids, row, &mut writes).await?.is_some(),
+            );
             self.send_or_reserve(session, own, &targets, &mut writes).await?;
         }
         self.writes.push((targets, writes));
         Ok(Ok(Outcome { count, rows: Rows::Values(Vec::new()) }))
     }
 
-    fn targets(&self, session: &SessionState, oid: Oid, checks: &[ViewCheck]) -> Result<Arc<TargetTree>, Report> {
+    fn targets(
+        &self,
+        session: &SessionState,
+        oid: Oid,
+        checks: &[ViewCheck],
+    ) -> Result<Arc<TargetTree>, Report> {
         self.prepared.view.target_tree(oid, checks, &session.expression_settings())
     }
 
-    fn returning(&self, session: &SessionState, bound: Option<&BoundReturning>, types: &[SqlType]) -> Result<Option<Returning>, Report> {
-        bound.map(|r| Returning::compile_here(r, types, &self.prepared.bound.parameters, session, &self.prepared.view)).transpose()
+    fn returning(
+        &self,
+        session: &SessionState,
+        bound: Option<&BoundReturning>,
+        types: &[SqlType],
+    ) -> Result<Option<Returning>, Report> {
+        bound
+            .map(|r| {
+                Returning::compile_here(
+                    r,
+                    types,
+                    &self.prepared.bound.parameters,
+                    session,
+                    &self.prepared.view,
+                )
+            })
+            .transpose()
     }
 }
 
@@ -380,7 +474,13 @@ async fn lock(
         Some(own) => Some(own),
         None => session.transaction.transaction(&coordinator).await?,
     };
-    rows.lock(transaction.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, targets, mode, wait).await
+    rows.lock(
+        transaction.ok_or_else(|| Report::internal("no transaction to lock rows in"))?,
+        targets,
+        mode,
+        wait,
+    )
+    .await
 }
 
 /// Sends the writes in order, and commits outside a block.
@@ -437,5 +537,10 @@ async fn send(
 
 fn refused(session: &SessionState, targets: &TargetTree, refusal: &Refusal) -> Report {
     let report = targets.duplicate_error(refusal, &session.state(), session.settings.format());
-    report.unwrap_or_else(|| Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update"))
+    report.unwrap_or_else(|| {
+        Report::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent update",
+        )
+    })
 }

@@ -1,8 +1,10 @@
 //! INSERT … ON CONFLICT.
 //!
-//! When the table's own key is the only thing that can collide, the proposed keys (of a large statement, many at a time) are locked first: the owners answer which rows exist, and nobody can add or
-//! remove one before the commit. With further unique indexes each row is looked at in turn: what the statement names ([`crate::constraints::unique_keys`]) decides
-//! whether the row is there already, and all other keys may then refuse it as they refuse any new row.
+//! When the table's own key is the only thing that can collide, the proposed keys (of a large
+//! statement, many at a time) are locked first: the owners answer which rows exist, and nobody can
+//! add or remove one before the commit. With further unique indexes each row is looked at in turn:
+//! what the statement names ([`crate::constraints::unique_keys`]) decides whether the row is there
+//! already, and all other keys may then refuse it as they refuse any new row.
 
 use crate::constraints::exclusion;
 use crate::routine_calls::{answering, complete_row};
@@ -54,7 +56,9 @@ pub(crate) struct Touched {
 impl Touched {
     /// Notes a row; `false`: it was noted before.
     pub(crate) fn insert(&mut self, row: (Oid, Bytes)) -> Result<bool, Report> {
-        self.memory.get_or_insert_with(|| Reservation::new("the keys of the changed rows")).grow(TOUCHED_ROW_BYTES + row.1.len())?;
+        self.memory
+            .get_or_insert_with(|| Reservation::new("the keys of the changed rows"))
+            .grow(TOUCHED_ROW_BYTES + row.1.len())?;
         Ok(self.rows.insert(row))
     }
 
@@ -92,7 +96,8 @@ struct Update {
     plan: Option<Box<LogicalPlan>>,
 }
 
-/// Inserts the visible rows of a plan; `returned` is given those that were inserted or updated, as they are now.
+/// Inserts the visible rows of a plan; `returned` is given those that were inserted or updated, as
+/// they are now.
 pub(crate) async fn insert(
     session: &mut SessionState,
     proposed: &Proposed<'_>,
@@ -104,15 +109,16 @@ pub(crate) async fn insert(
     if !session.transaction.is_open() {
         own = Some(Transaction::begin(&session.coordinator).await?);
     }
-    let (outcome, mut writes) = match add_all(session, own.as_mut(), proposed, (first, source), returned).await {
-        Ok(added) => added,
-        Err(error) => {
-            if let Some(own) = own {
-                own.abort().await;
+    let (outcome, mut writes) =
+        match add_all(session, own.as_mut(), proposed, (first, source), returned).await {
+            Ok(added) => added,
+            Err(error) => {
+                if let Some(own) = own {
+                    own.abort().await;
+                }
+                return Err(error);
             }
-            return Err(error);
-        }
-    };
+        };
     let (version, wait) = (proposed.target.version, session.lock_wait());
     let refusal = match own {
         Some(own) => match own.commit(version, &mut writes, wait).await? {
@@ -129,7 +135,10 @@ pub(crate) async fn insert(
 }
 
 /// The next rows that are locked together, and whether they are the last.
-async fn next_rows(source: &mut ResultStream, types: &[SqlType]) -> Result<(Vec<Vec<Datum>>, bool), Report> {
+async fn next_rows(
+    source: &mut ResultStream,
+    types: &[SqlType],
+) -> Result<(Vec<Vec<Datum>>, bool), Report> {
     let (mut rows, mut bytes) = (Vec::new(), 0);
     while bytes < BATCHES_AT_ONCE * batch_bytes() {
         let Some(batch) = source.next().await else { return Ok((rows, true)) };
@@ -140,7 +149,8 @@ async fn next_rows(source: &mut ResultStream, types: &[SqlType]) -> Result<(Vec<
     Ok((rows, false))
 }
 
-/// Adds some rows at a time, and writes them before the next are looked at, which may collide with them. Gives the writes that are left.
+/// Adds some rows at a time, and writes them before the next are looked at, which may collide with
+/// them. Gives the writes that are left.
 async fn add_all(
     session: &mut SessionState,
     mut own: Option<&mut Transaction>,
@@ -150,11 +160,14 @@ async fn add_all(
 ) -> Result<(Outcome, WriteSet), Report> {
     let (mut writes, mut touched) = (WriteSet::default(), Touched::default());
     loop {
-        for added in proposed.add(session, own.as_deref_mut(), rows, (&mut writes, &mut touched)).await? {
+        for added in
+            proposed.add(session, own.as_deref_mut(), rows, (&mut writes, &mut touched)).await?
+        {
             returned.add(session, &added.row, &[added.xmax()]).await?;
         }
         if !is_last || writes.bytes() >= WRITE_SET_BYTES_MAX {
-            let refusal = send(session, own.as_deref_mut(), proposed.target.version, &mut writes).await?;
+            let refusal =
+                send(session, own.as_deref_mut(), proposed.target.version, &mut writes).await?;
             proposed.refused(session, refusal)?;
         }
         if is_last {
@@ -166,13 +179,24 @@ async fn add_all(
 
 impl Proposed<'_> {
     fn compile(&self) -> Result<Option<Update>, Report> {
-        let ConflictAction::Update { assignments, filter, plan } = &self.on_conflict.action else { return Ok(None) };
+        let ConflictAction::Update { assignments, filter, plan } = &self.on_conflict.action else {
+            return Ok(None);
+        };
         if plan.is_some() {
             return Ok(Some(Update { assignments: Vec::new(), filter: None, plan: plan.clone() }));
         }
         let rows: [(&str, &[SqlType]); 2] = [("t", self.types), ("excluded", self.types)];
-        let compile = |expr, ty| RowExpression::compile(expr, &rows, &self.given.prepared.bound.parameters, ty, self.settings);
-        let assignments = assignments.iter().map(|(at, expr)| Ok((*at, compile(expr, self.types[*at])?)));
+        let compile = |expr, ty| {
+            RowExpression::compile(
+                expr,
+                &rows,
+                &self.given.prepared.bound.parameters,
+                ty,
+                self.settings,
+            )
+        };
+        let assignments =
+            assignments.iter().map(|(at, expr)| Ok((*at, compile(expr, self.types[*at])?)));
         Ok(Some(Update {
             assignments: assignments.collect::<Result<_, Report>>()?,
             filter: filter.as_ref().map(|f| compile(f, Scalar::Bool.into())).transpose()?,
@@ -183,7 +207,9 @@ impl Proposed<'_> {
     /// Whether nothing but the table's own key can collide.
     fn only_the_key_is_unique(&self) -> bool {
         let target = &self.target;
-        target.unique_indexes.is_empty() && target.row_id.is_none() && !target.table.uniques.iter().any(UniqueConstraint::is_exclusion)
+        target.unique_indexes.is_empty()
+            && target.row_id.is_none()
+            && !target.table.uniques.iter().any(UniqueConstraint::is_exclusion)
     }
 
     /// Locks what the rows collide with, and adds what is to be written to `writes`.
@@ -197,13 +223,20 @@ impl Proposed<'_> {
         let update = self.compile()?;
         let update = update.as_ref();
         refuse_deferrable(&self.target, self.on_conflict.arbiter)?;
-        if update.is_some() && exclusion::among(&self.target.table, self.on_conflict.arbiter).next().is_some() {
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "ON CONFLICT DO UPDATE not supported with exclusion constraints"));
+        if update.is_some()
+            && exclusion::among(&self.target.table, self.on_conflict.arbiter).next().is_some()
+        {
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "ON CONFLICT DO UPDATE not supported with exclusion constraints",
+            ));
         }
         let mut keyed = Vec::with_capacity(rows.len());
         let mut row_ids = RowIds::default();
         for visible in rows {
-            let Some(mut visible) = insert_row(session, &self.target, visible).await? else { continue };
+            let Some(mut visible) = insert_row(session, &self.target, visible).await? else {
+                continue;
+            };
             complete_row(session, &self.target, &mut visible).await?;
             let (key, stored) = row_ids.stored(session, &self.target, visible).await?;
             keyed.push((key, stored));
@@ -214,7 +247,17 @@ impl Proposed<'_> {
         let deciding = UniqueKey::all(&session.state(), &self.target, self.on_conflict.arbiter)?;
         let mut written = Vec::new();
         for (key, stored) in keyed {
-            written.extend(self.try_one(session, own.as_deref_mut(), update, &deciding, (key, stored), touched).await?);
+            written.extend(
+                self.try_one(
+                    session,
+                    own.as_deref_mut(),
+                    update,
+                    &deciding,
+                    (key, stored),
+                    touched,
+                )
+                .await?,
+            );
         }
         Ok(written)
     }
@@ -229,7 +272,14 @@ impl Proposed<'_> {
     ) -> Result<Vec<Added>, Report> {
         let wait = session.lock_wait();
         let keys = rows.iter().map(|(key, _)| key.clone()).collect();
-        let existing = lock_rows(transaction_of(session, own).await?, &self.target, keys, LockMode::ForUpdate, wait).await?;
+        let existing = lock_rows(
+            transaction_of(session, own).await?,
+            &self.target,
+            keys,
+            LockMode::ForUpdate,
+            wait,
+        )
+        .await?;
         let bound = session.transaction.bound();
         let (mut written, mut inserted) = (Vec::new(), HashSet::new());
         for ((key, stored), existing) in rows.into_iter().zip(existing) {
@@ -280,18 +330,32 @@ impl Proposed<'_> {
             new[*at] = value.evaluate(&rows, self.given.parameters)?;
         }
         if let Some(plan) = &update.plan {
-            let Some(values) = self.planned(session, plan, [&existing, &excluded].into_iter().flatten().cloned().collect()).await? else {
+            let Some(values) = self
+                .planned(
+                    session,
+                    plan,
+                    [&existing, &excluded].into_iter().flatten().cloned().collect(),
+                )
+                .await?
+            else {
                 return Ok(None);
             };
             for (at, value) in values {
                 new[at] = value;
             }
         }
-        let Some(mut new) = update_row(session, &self.target, old, new).await? else { return Ok(None) };
+        let Some(mut new) = update_row(session, &self.target, old, new).await? else {
+            return Ok(None);
+        };
         answering(session, &self.target, |_| self.target.generate(&mut new)).await?;
         if self.is_routed && !self.target.is_home_of(&new)? {
-            let detail = "The result tuple would appear in a different partition than the original tuple.";
-            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification").with_detail(detail));
+            let detail =
+                "The result tuple would appear in a different partition than the original tuple.";
+            return Err(Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "invalid ON UPDATE specification",
+            )
+            .with_detail(detail));
         }
         answering(session, &self.target, |format| self.target.check(&new, format)).await?;
         let mut stored = old.to_vec();
@@ -308,7 +372,9 @@ impl Proposed<'_> {
         plan: &LogicalPlan,
         pair: Vec<Datum>,
     ) -> Result<Option<Vec<(usize, Datum)>>, Report> {
-        let ConflictAction::Update { assignments, .. } = &self.on_conflict.action else { return Ok(None) };
+        let ConflictAction::Update { assignments, .. } = &self.on_conflict.action else {
+            return Ok(None);
+        };
         let inputs: Vec<SqlType> = self.types.iter().chain(self.types).copied().collect();
         let outputs: Vec<SqlType> = assignments.iter().map(|(at, _)| self.types[*at]).collect();
         let mut rows = self.given.over_written(session, plan, (&inputs, &[pair]), &outputs).await?;
@@ -324,18 +390,36 @@ impl Proposed<'_> {
         (key, stored): (Bytes, Vec<Datum>),
         touched: &mut Touched,
     ) -> Result<Option<Added>, Report> {
-        let (table, version, wait) = (self.target.table.oid, self.target.version, session.lock_wait());
+        let (table, version, wait) =
+            (self.target.table.oid, self.target.version, session.lock_wait());
         for _ in 0..ATTEMPTS_MAX {
-            let places = answering(session, &self.target, |_| deciding.iter().map(|unique| unique.place(&key, &stored)).collect()).await?;
+            let places = answering(session, &self.target, |_| {
+                deciding.iter().map(|unique| unique.place(&key, &stored)).collect()
+            })
+            .await?;
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
             let Some(existing) = existing_row(transaction, deciding, places, wait).await? else {
-                if update.is_none() && Box::pin(exclusion::keeps_out(session, &self.target, self.on_conflict.arbiter, &stored)).await? {
+                if update.is_none()
+                    && Box::pin(exclusion::keeps_out(
+                        session,
+                        &self.target,
+                        self.on_conflict.arbiter,
+                        &stored,
+                    ))
+                    .await?
+                {
                     return Ok(None);
                 }
                 let mut writes = WriteSet::default();
                 writes.stamp = session.statement.stamp;
-                answering(session, &self.target, |_| self.target.add_insert(&mut writes, key.clone(), &stored)).await?;
-                let refusal = transaction_of(session, own.as_deref_mut()).await?.write(version, &mut writes, wait).await?;
+                answering(session, &self.target, |_| {
+                    self.target.add_insert(&mut writes, key.clone(), &stored)
+                })
+                .await?;
+                let refusal = transaction_of(session, own.as_deref_mut())
+                    .await?
+                    .write(version, &mut writes, wait)
+                    .await?;
                 self.refused(session, refusal)?;
                 session.statement.row_events.append(&mut writes.take_events());
                 touched.insert((table, key))?;
@@ -349,18 +433,35 @@ impl Proposed<'_> {
                 return Err(second_time());
             }
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
-            let locked = lock_rows(transaction, &self.target, vec![existing.clone()], LockMode::ForUpdate, wait).await?;
+            let locked = lock_rows(
+                transaction,
+                &self.target,
+                vec![existing.clone()],
+                LockMode::ForUpdate,
+                wait,
+            )
+            .await?;
             // Gone meanwhile: the row may be inserted after all.
             let Some(found) = locked.into_iter().next().flatten() else { continue };
             bound.check(found.version)?;
             let Some(update) = update else { return Ok(None) };
             let old = self.target.decode(&found.row)?;
-            let Some(new) = self.updated(session, update, &old, &stored).await? else { return Ok(None) };
+            let Some(new) = self.updated(session, update, &old, &stored).await? else {
+                return Ok(None);
+            };
             touched.insert((table, existing.clone()))?;
             let mut writes = WriteSet::default();
             writes.stamp = session.statement.stamp;
-            answering(session, &self.target, |_| self.target.add_update(&mut writes, existing.clone(), &old, &new, Precondition::None))
-                .await?;
+            answering(session, &self.target, |_| {
+                self.target.add_update(
+                    &mut writes,
+                    existing.clone(),
+                    &old,
+                    &new,
+                    Precondition::None,
+                )
+            })
+            .await?;
             let refusal = match own.as_deref_mut() {
                 Some(own) => own.write(version, &mut writes, wait).await?,
                 None => session.write(version, &mut writes, wait).await?,
@@ -368,7 +469,10 @@ impl Proposed<'_> {
             self.refused(session, refusal)?;
             return Ok(Some(self.added(&new, true)));
         }
-        Err(Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update"))
+        Err(Report::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent update",
+        ))
     }
 
     fn added(&self, stored: &[Datum], is_updated: bool) -> Added {
@@ -377,13 +481,15 @@ impl Proposed<'_> {
 
     fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
         let Some(refusal) = refusal else { return Ok(()) };
-        let report = self.target.duplicate_error(&refusal, &session.state(), session.settings.format());
+        let report =
+            self.target.duplicate_error(&refusal, &session.state(), session.settings.format());
         Err(report.unwrap_or_else(|| Report::internal("a locked row has changed")))
     }
 }
 
-/// The key of the row that a proposed one collides with. What it was looked for by stays locked. Nothing is written before this is known, as a row
-/// that is not inserted must leave no entry at another worker.
+/// The key of the row that a proposed one collides with. What it was looked for by stays locked.
+/// Nothing is written before this is known, as a row that is not inserted must leave no entry at
+/// another worker.
 async fn existing_row(
     transaction: &mut Transaction,
     deciding: &[UniqueKey<'_>],
@@ -401,7 +507,10 @@ async fn existing_row(
 }
 
 /// The statement's own transaction, or the block's.
-async fn transaction_of<'a>(session: &'a mut SessionState, own: Option<&'a mut Transaction>) -> Result<&'a mut Transaction, Report> {
+async fn transaction_of<'a>(
+    session: &'a mut SessionState,
+    own: Option<&'a mut Transaction>,
+) -> Result<&'a mut Transaction, Report> {
     if let Some(own) = own {
         return Ok(own);
     }
@@ -411,6 +520,12 @@ async fn transaction_of<'a>(session: &'a mut SessionState, own: Option<&'a mut T
 }
 
 fn second_time() -> Report {
-    Report::new(SqlState::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
-        .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
+    Report::new(
+        SqlState::CARDINALITY_VIOLATION,
+        "ON CONFLICT DO UPDATE command cannot affect row a second time",
+    )
+    .with_hint(
+        "Ensure that no rows proposed for insertion within the same command have duplicate \
+         constrained values.",
+    )
 }

@@ -35,7 +35,8 @@ enum How {
 }
 
 impl Returning {
-    /// Compiles it for one execution, in which it may ask the catalog: `currval('s')`, `tableoid::regclass::text`.
+    /// Compiles it for one execution, in which it may ask the catalog: `currval('s')`,
+    /// `tableoid::regclass::text`.
     pub(crate) fn compile_here(
         bound: &BoundReturning,
         visible: &[SqlType],
@@ -48,7 +49,8 @@ impl Returning {
         Self::compile(bound, visible, parameters, &session.expression_settings(), lookup)
     }
 
-    /// Compiles it over visible columns `t.<i>` and, for UPDATE … FROM and DELETE … USING, `from.<i>`.
+    /// Compiles it over visible columns `t.<i>` and, for UPDATE … FROM and DELETE … USING,
+    /// `from.<i>`.
     pub(crate) fn compile(
         bound: &BoundReturning,
         visible: &[SqlType],
@@ -63,18 +65,36 @@ impl Returning {
             return Ok(Self { how: How::Plan(plan.clone()), inputs, outputs });
         }
         let rows = [("t", visible), ("from", from)];
-        let compiled = bound.expressions.iter().zip(&bound.columns).map(|(expr, column)| match &lookup {
-            Some(lookup) => RowExpression::compile_here(expr, &rows, parameters, column.ty, settings, Arc::clone(lookup)),
-            None => RowExpression::compile(expr, &rows, parameters, column.ty, settings),
-        });
+        let compiled =
+            bound.expressions.iter().zip(&bound.columns).map(|(expr, column)| match &lookup {
+                Some(lookup) => RowExpression::compile_here(
+                    expr,
+                    &rows,
+                    parameters,
+                    column.ty,
+                    settings,
+                    Arc::clone(lookup),
+                ),
+                None => RowExpression::compile(expr, &rows, parameters, column.ty, settings),
+            });
         Ok(Self { how: How::Rows(compiled.collect::<Result<_, _>>()?), inputs, outputs })
     }
 
-    /// The output row of a written row and the columns of FROM or USING beside it; where the list is a plan, the row that this reads.
-    pub(crate) fn row(&self, visible: &[Datum], from: &[Datum], parameters: &[Datum]) -> Result<Vec<Datum>, Report> {
+    /// The output row of a written row and the columns of FROM or USING beside it; where the list
+    /// is a plan, the row that this reads.
+    pub(crate) fn row(
+        &self,
+        visible: &[Datum],
+        from: &[Datum],
+        parameters: &[Datum],
+    ) -> Result<Vec<Datum>, Report> {
         match &self.how {
-            How::Rows(expressions) => expressions.iter().map(|e| e.evaluate(&[visible, from], parameters)).collect(),
-            How::Plan(_) => Ok(visible.iter().chain(from).take(self.inputs.len()).cloned().collect()),
+            How::Rows(expressions) => {
+                expressions.iter().map(|e| e.evaluate(&[visible, from], parameters)).collect()
+            }
+            How::Plan(_) => {
+                Ok(visible.iter().chain(from).take(self.inputs.len()).cloned().collect())
+            }
         }
     }
 }
@@ -99,12 +119,19 @@ pub(crate) struct Outcome {
 impl<'a> Returned<'a> {
     /// Of a statement with or without RETURNING.
     pub(crate) fn new(returning: Option<&'a Returning>, given: &'a Given<'a>) -> Self {
-        let output = RowBuffer::new(returning.map(|returning| returning.outputs.clone()).unwrap_or_default());
+        let output = RowBuffer::new(
+            returning.map(|returning| returning.outputs.clone()).unwrap_or_default(),
+        );
         Self { returning, given, count: 0, pending: Vec::new(), pending_bytes: 0, output }
     }
 
     /// Counts a written row, with the columns of FROM or USING beside it.
-    pub(crate) async fn add(&mut self, session: &mut SessionState, visible: &[Datum], from: &[Datum]) -> Result<(), Report> {
+    pub(crate) async fn add(
+        &mut self,
+        session: &mut SessionState,
+        visible: &[Datum],
+        from: &[Datum],
+    ) -> Result<(), Report> {
         self.count += 1;
         let Some(returning) = self.returning else { return Ok(()) };
         let row = returning.row(visible, from, self.given.parameters)?;
@@ -116,13 +143,17 @@ impl<'a> Returned<'a> {
         Ok(())
     }
 
-    /// The subqueries of RETURNING read the statement's snapshot, in which nothing of it is written.
+    /// The subqueries of RETURNING read the statement's snapshot, in which nothing of it is
+    /// written.
     async fn flush(&mut self, session: &mut SessionState) -> Result<(), Report> {
         let Some(returning) = self.returning else { return Ok(()) };
         let mut rows = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
         if let How::Plan(plan) = &returning.how {
-            rows = self.given.over_written(session, plan, (&returning.inputs, &rows), &returning.outputs).await?;
+            rows = self
+                .given
+                .over_written(session, plan, (&returning.inputs, &rows), &returning.outputs)
+                .await?;
         }
         self.output.extend(rows)
     }

@@ -1,9 +1,11 @@
 //! UPDATE and DELETE through a plan.
 //!
-//! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then all keys are locked; the owners answer the newest rows. When
-//! every row still has the version that the plan saw, the changes are written and committed. When one does not, the locks are kept and the
-//! plan runs again at a new snapshot: rows already locked cannot change any more, so this ends, and the statement as a whole sees one
-//! snapshot. The number of rows is limited by the memory that their keys take ([`super::found_rows`]).
+//! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then all
+//! keys are locked; the owners answer the newest rows. When every row still has the version that
+//! the plan saw, the changes are written and committed. When one does not, the locks are kept and
+//! the plan runs again at a new snapshot: rows already locked cannot change any more, so this ends,
+//! and the statement as a whole sees one snapshot. The number of rows is limited by the memory that
+//! their keys take ([`super::found_rows`]).
 
 use crate::routine_calls::{answering, complete_row};
 use std::sync::Arc;
@@ -43,7 +45,8 @@ pub(crate) struct Change<'a> {
     pub targets: Arc<TargetTree>,
     source: &'a LogicalPlan,
     is_update: bool,
-    /// For each of the targets: places of the named table's visible columns that it assigns and that belong to a unique key there.
+    /// For each of the targets: places of the named table's visible columns that it assigns and
+    /// that belong to a unique key there.
     assigned_keys: Vec<Vec<usize>>,
     visible: Vec<SqlType>,
     from: Vec<SqlType>,
@@ -57,8 +60,15 @@ pub(crate) async fn update(
     bound: &BoundUpdate,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    let change =
-        Change::new(session, prepared, bound.target, &bound.source, Some(&bound.assigned), bound.returning.as_ref(), &bound.view_checks)?;
+    let change = Change::new(
+        session,
+        prepared,
+        bound.target,
+        &bound.source,
+        Some(&bound.assigned),
+        bound.returning.as_ref(),
+        &bound.view_checks,
+    )?;
     change.run(session, prepared, parameters).await
 }
 
@@ -69,7 +79,15 @@ pub(crate) async fn delete(
     bound: &BoundDelete,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    let change = Change::new(session, prepared, bound.target, &bound.source, None, bound.returning.as_ref(), &[])?;
+    let change = Change::new(
+        session,
+        prepared,
+        bound.target,
+        &bound.source,
+        None,
+        bound.returning.as_ref(),
+        &[],
+    )?;
     change.run(session, prepared, parameters).await
 }
 
@@ -88,15 +106,41 @@ impl<'a> Change<'a> {
         let targets = prepared.view.target_tree(target, checks, &settings)?;
         let visible = targets.root().visible_types();
         let from = returning.map(|r| r.from_types.clone()).unwrap_or_default();
-        let returning =
-            returning.map(|r| Returning::compile_here(r, &visible, &prepared.bound.parameters, session, &prepared.view)).transpose()?;
-        let is_key = |member: &Member, at: &usize| member.target.assigned_keys(member.places_of(&[*at]).into_iter()).next().is_some();
-        let keys_of = |member| assigned.unwrap_or_default().iter().copied().filter(|at| is_key(member, at)).collect();
+        let returning = returning
+            .map(|r| {
+                Returning::compile_here(
+                    r,
+                    &visible,
+                    &prepared.bound.parameters,
+                    session,
+                    &prepared.view,
+                )
+            })
+            .transpose()?;
+        let is_key = |member: &Member, at: &usize| {
+            member.target.assigned_keys(member.places_of(&[*at]).into_iter()).next().is_some()
+        };
+        let keys_of = |member| {
+            assigned.unwrap_or_default().iter().copied().filter(|at| is_key(member, at)).collect()
+        };
         let assigned_keys = targets.members().iter().map(keys_of).collect();
-        Ok(Self { targets, source, is_update: assigned.is_some(), assigned_keys, visible, from, returning })
+        Ok(Self {
+            targets,
+            source,
+            is_update: assigned.is_some(),
+            assigned_keys,
+            visible,
+            from,
+            returning,
+        })
     }
 
-    async fn run(&self, session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+    async fn run(
+        &self,
+        session: &mut SessionState,
+        prepared: &Arc<Prepared>,
+        parameters: &[Datum],
+    ) -> Result<StatementResult, Report> {
         let verb = if self.is_update { "UPDATE" } else { "DELETE" };
         let coordinator = Arc::clone(&session.coordinator);
         let mut own: Option<Transaction> = None;
@@ -111,7 +155,12 @@ impl<'a> Change<'a> {
                 if let Some(own) = own {
                     own.abort().await;
                 }
-                return Ok(finished(format!("{verb} 0"), prepared, self.returning.is_some(), Rows::Values(Vec::new())));
+                return Ok(finished(
+                    format!("{verb} 0"),
+                    prepared,
+                    self.returning.is_some(),
+                    Rows::Values(Vec::new()),
+                ));
             }
             let wait = session.lock_wait();
             let keeps_snapshot = session.transaction.snapshot().is_some();
@@ -129,24 +178,33 @@ impl<'a> Change<'a> {
                 Err(stale) if keeps_snapshot => return Err(concurrent_change(stale.is_deleted)),
                 Err(_) => continue,
             };
-            let (mut writes, mut returned) = (WriteSet::default(), Returned::new(self.returning.as_ref(), &given));
+            let (mut writes, mut returned) =
+                (WriteSet::default(), Returned::new(self.returning.as_ref(), &given));
             while let Some(row) = locked.next_row()? {
                 self.add(session, row, &mut writes, &mut returned).await?;
                 if writes.bytes() >= WRITE_SET_BYTES_MAX {
-                    let refusal = send(session, own.as_mut(), self.targets.version(), &mut writes).await?;
+                    let refusal =
+                        send(session, own.as_mut(), self.targets.version(), &mut writes).await?;
                     self.refused(session, refusal)?;
                 }
             }
             let Outcome { count, rows } = returned.finish(session).await?;
             self.commit(session, own, &mut writes).await?;
-            return Ok(finished(format!("{verb} {count}"), prepared, self.returning.is_some(), rows));
+            return Ok(finished(
+                format!("{verb} {count}"),
+                prepared,
+                self.returning.is_some(),
+                rows,
+            ));
         }
         Err(concurrent_change(false))
     }
 
-    /// The rows that it changes, of those that `wanted` says yes to, and how they are locked: others may go on to reference rows that keep their keys.
+    /// The rows that it changes, of those that `wanted` says yes to, and how they are locked:
+    /// others may go on to reference rows that keep their keys.
     ///
-    /// Each comes with its new visible columns, if it is updated, and then the columns of FROM or USING items that RETURNING names.
+    /// Each comes with its new visible columns, if it is updated, and then the columns of FROM or
+    /// USING items that RETURNING names.
     pub(crate) async fn find(
         &self,
         session: &mut SessionState,
@@ -171,7 +229,10 @@ impl<'a> Change<'a> {
     /// Whether a row of an UPDATE's plan gets other values in a unique key.
     fn changes_key(&self, batch: &RecordBatch, row: usize, table: Oid) -> Result<bool, Report> {
         for &at in &self.assigned_keys[self.targets.place(table)?] {
-            let cell = |column: usize| columns::cell(batch.column(ROW_IDENTITY + column), row, self.visible[at]).map_err(|e| e.report());
+            let cell = |column: usize| {
+                columns::cell(batch.column(ROW_IDENTITY + column), row, self.visible[at])
+                    .map_err(|e| e.report())
+            };
             if cell(at)? != cell(self.visible.len() + at)? {
                 return Ok(true);
             }
@@ -193,7 +254,9 @@ impl<'a> Change<'a> {
         let mut new = row.values;
         let mut from = new.split_off(new.len().saturating_sub(self.from.len()));
         let shown = if self.is_update {
-            let Some(written) = write_changed(session, &self.targets, member, (row.key, &old, new), writes).await? else {
+            let Some(written) =
+                write_changed(session, &self.targets, member, (row.key, &old, new), writes).await?
+            else {
                 return Ok(());
             };
             // The last of them tells the table.
@@ -213,7 +276,12 @@ impl<'a> Change<'a> {
         returned.add(session, &shown, &from).await
     }
 
-    async fn commit(&self, session: &mut SessionState, own: Option<Transaction>, writes: &mut WriteSet) -> Result<(), Report> {
+    async fn commit(
+        &self,
+        session: &mut SessionState,
+        own: Option<Transaction>,
+        writes: &mut WriteSet,
+    ) -> Result<(), Report> {
         let wait = session.lock_wait();
         let refusal = match own {
             Some(own) => match own.commit(self.targets.version(), writes, wait).await? {
@@ -230,12 +298,14 @@ impl<'a> Change<'a> {
 
     fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
         let Some(refusal) = refusal else { return Ok(()) };
-        let report = self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
+        let report =
+            self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
         Err(report.unwrap_or_else(|| Report::internal("a locked row has changed")))
     }
 }
 
-/// Writes new values of the named table's columns to a row, which moves when another partition is for them now; `None`: a trigger has left it as it is.
+/// Writes new values of the named table's columns to a row, which moves when another partition is
+/// for them now; `None`: a trigger has left it as it is.
 pub(crate) async fn write_changed(
     session: &mut SessionState,
     targets: &TargetTree,
@@ -248,7 +318,11 @@ pub(crate) async fn write_changed(
     let Some(mut new) = update_row(session, target, old, new).await? else { return Ok(None) };
     if !targets.is_divided() || target.is_home_of(&new)? {
         add_new_row(target, session, key, old, &mut new, writes).await?;
-        return Ok(Some(Added { table: target.table.oid, row: member.shown(new), is_updated: true }));
+        return Ok(Some(Added {
+            table: target.table.oid,
+            row: member.shown(new),
+            is_updated: true,
+        }));
     }
     if !delete_row(session, target, old).await? {
         return Ok(None);
@@ -273,7 +347,10 @@ pub(crate) async fn add_new_row(
         stored[at] = value.clone();
     }
     writes.stamp = session.statement.stamp;
-    answering(session, target, |_| target.add_update(writes, key.clone(), old, &stored, Precondition::None)).await
+    answering(session, target, |_| {
+        target.add_update(writes, key.clone(), old, &stored, Precondition::None)
+    })
+    .await
 }
 
 /// Adds the removal of a locked row.
@@ -284,5 +361,6 @@ pub(crate) async fn add_removal(
     old: &[Datum],
     writes: &mut WriteSet,
 ) -> Result<(), Report> {
-    answering(session, target, |_| target.add_delete(writes, key.clone(), old, Precondition::None)).await
+    answering(session, target, |_| target.add_delete(writes, key.clone(), old, Precondition::None))
+        .await
 }

@@ -37,7 +37,16 @@ impl Identity {
 
     fn into_row(self) -> Datum {
         let text = |text: Option<String>| text.map_or(Datum::Null, Datum::Text);
-        Datum::Array([Datum::Text(self.kind), text(self.schema), text(self.name), Datum::Text(self.identity)].into_iter().collect())
+        Datum::Array(
+            [
+                Datum::Text(self.kind),
+                text(self.schema),
+                text(self.name),
+                Datum::Text(self.identity),
+            ]
+            .into_iter()
+            .collect(),
+        )
     }
 }
 
@@ -50,9 +59,14 @@ pub(super) fn identify(system: &SystemContext, args: &Arguments<'_>) -> Result<D
 }
 
 /// Answers `pg_identify_object_as_address(class, object, number)`: the identity, taken apart.
-pub(super) fn identify_as_address(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
+pub(super) fn identify_as_address(
+    system: &SystemContext,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
     let Datum::Array(row) = identify(system, args)? else { return Ok(Datum::Null) };
-    let [Datum::Text(kind), _, _, Datum::Text(identity)] = &row[..] else { return Ok(Datum::Array(row[..3].to_vec().into())) };
+    let [Datum::Text(kind), _, _, Datum::Text(identity)] = &row[..] else {
+        return Ok(Datum::Array(row[..3].to_vec().into()));
+    };
     let (names, arguments) = match (kind.as_str(), &outside_of_quotes(identity, " on ")[..]) {
         ("type", _) => (vec![identity.clone()], Vec::new()),
         ("domain constraint", [name, domain]) => (vec![domain.clone()], names::split(name)?),
@@ -62,10 +76,14 @@ pub(super) fn identify_as_address(system: &SystemContext, args: &Arguments<'_>) 
             (types, target.into_iter().collect())
         }
         (_, [name, table]) => ([names::split(table)?, names::split(name)?].concat(), Vec::new()),
-        _ => match &outside_of_quotes(identity.trim_start_matches("for ").trim_end_matches(')'), "(")[..] {
-            [function, types] => (names::split(function)?, outside_of_quotes(types, ",")),
-            name => (names::split(&name.concat())?, Vec::new()),
-        },
+        _ => {
+            match &outside_of_quotes(identity.trim_start_matches("for ").trim_end_matches(')'), "(")
+                [..]
+            {
+                [function, types] => (names::split(function)?, outside_of_quotes(types, ",")),
+                name => (names::split(&name.concat())?, Vec::new()),
+            }
+        }
     };
     let texts = |texts: Vec<String>| Datum::Array(texts.into_iter().map(Datum::Text).collect());
     Ok(Datum::Array(vec![Datum::Text(kind.clone()), texts(names), texts(arguments)].into()))
@@ -86,7 +104,9 @@ fn outside_of_quotes(text: &str, separator: &str) -> Vec<String> {
 /// Of an object that is gone its kind is known.
 fn missing(class: &str) -> Datum {
     let kind = if class == "pg_class" { "relation" } else { class.trim_start_matches("pg_") };
-    Datum::Array([Datum::Text(kind.to_owned()), Datum::Null, Datum::Null, Datum::Null].into_iter().collect())
+    Datum::Array(
+        [Datum::Text(kind.to_owned()), Datum::Null, Datum::Null, Datum::Null].into_iter().collect(),
+    )
 }
 
 fn identity(system: &SystemContext, class: &str, oid: Oid, number: i32) -> Option<Identity> {
@@ -95,19 +115,34 @@ fn identity(system: &SystemContext, class: &str, oid: Oid, number: i32) -> Optio
         "pg_class" => relation(system, oid, number),
         "pg_type" => {
             let (schema, name) = type_names(system, oid)?;
-            Some(Identity { schema: Some(schema), name: Some(name), ..Identity::bare("type", qualified_type(system, oid)) })
+            Some(Identity {
+                schema: Some(schema),
+                name: Some(name),
+                ..Identity::bare("type", qualified_type(system, oid))
+            })
         }
-        "pg_namespace" => objects::schema_name(catalog, oid).map(|name| Identity::named("schema", name)),
+        "pg_namespace" => {
+            objects::schema_name(catalog, oid).map(|name| Identity::named("schema", name))
+        }
         "pg_authid" => roles::role_name(catalog, oid).map(|name| Identity::named("role", &name)),
         "pg_proc" => routine(system, oid),
         "pg_constraint" => constraint(system, oid),
         "pg_trigger" => definition_text::TriggerOwner::all(catalog).find_map(|owner| {
             let trigger = owner.triggers.iter().find(|trigger| trigger.oid == oid)?;
-            Some(Identity::bare("trigger", format!("{} on {}", quote_ident(&trigger.name), qualified(system, owner.oid)?)))
+            Some(Identity::bare(
+                "trigger",
+                format!("{} on {}", quote_ident(&trigger.name), qualified(system, owner.oid)?),
+            ))
         }),
         "pg_attrdef" => catalog.tables().find_map(|table| {
-            let column = table.columns.iter().find(|column| objects::default_oid(table.oid, column.attnum) == oid)?;
-            Some(Identity::bare("default value", format!("for {}.{}", qualified(system, table.oid)?, quote_ident(&column.name))))
+            let column = table
+                .columns
+                .iter()
+                .find(|column| objects::default_oid(table.oid, column.attnum) == oid)?;
+            Some(Identity::bare(
+                "default value",
+                format!("for {}.{}", qualified(system, table.oid)?, quote_ident(&column.name)),
+            ))
         }),
         "pg_rewrite" => catalog.views().find_map(|view| {
             (objects::rule_oid(view.oid) == oid).then_some(())?;
@@ -115,7 +150,10 @@ fn identity(system: &SystemContext, class: &str, oid: Oid, number: i32) -> Optio
         }),
         "pg_policy" => {
             let policy = catalog.policies().find(|policy| policy.oid == oid)?;
-            Some(Identity::bare("policy", format!("{} on {}", quote_ident(&policy.name), qualified(system, policy.table)?)))
+            Some(Identity::bare(
+                "policy",
+                format!("{} on {}", quote_ident(&policy.name), qualified(system, policy.table)?),
+            ))
         }
         "pg_language" => {
             let name = match oid {
@@ -153,14 +191,22 @@ fn relation(system: &SystemContext, oid: Oid, number: i32) -> Option<Identity> {
             (format!("{kind} column"), format!("{whole}.{}", quote_ident(column.name)))
         }
     };
-    Some(Identity { kind, schema: Some(quote_ident(schema)), name: Some(quote_ident(listed.name())), identity })
+    Some(Identity {
+        kind,
+        schema: Some(quote_ident(schema)),
+        name: Some(quote_ident(listed.name())),
+        identity,
+    })
 }
 
 /// Schema and name of a type, quoted.
 fn type_names(system: &SystemContext, oid: Oid) -> Option<(String, String)> {
     if let Some((ty, is_array)) = system.catalog.user_types().by_either_oid(oid) {
         let name = if is_array { format!("_{}", ty.name) } else { ty.name.clone() };
-        return Some((quote_ident(objects::schema_name(&system.catalog, ty.schema)?), quote_ident(&name)));
+        return Some((
+            quote_ident(objects::schema_name(&system.catalog, ty.schema)?),
+            quote_ident(&name),
+        ));
     }
     let name = match pg_type::by_oid(oid) {
         Some(ty) => ty.name.to_owned(),
@@ -174,18 +220,22 @@ fn type_names(system: &SystemContext, oid: Oid) -> Option<(String, String)> {
 
 /// Whether SQL has words of its own for a type.
 fn is_of_grammar(ty: Scalar) -> bool {
-    matches!(ty, Scalar::Numeric | Scalar::Bit | Scalar::Interval) || SqlType::from(ty).plain_name() != ty.internal_name()
+    matches!(ty, Scalar::Numeric | Scalar::Bit | Scalar::Interval)
+        || SqlType::from(ty).plain_name() != ty.internal_name()
 }
 
 /// A type's name as SQL says it, with its schema unless the name is a part of the grammar.
 fn qualified_type(system: &SystemContext, oid: Oid) -> String {
-    let own = SqlType::from_oid(oid).filter(|_| system.catalog.user_types().by_either_oid(oid).is_none());
+    let own =
+        SqlType::from_oid(oid).filter(|_| system.catalog.user_types().by_either_oid(oid).is_none());
     let Some((schema, name)) = type_names(system, oid) else { return "???".to_owned() };
     match own {
         Some(ty) if is_of_grammar(ty.scalar) => ty.plain_name(),
         Some(ty) if ty.is_array => format!("pg_catalog.{}", ty.plain_name()),
         _ => {
-            match name.strip_prefix('_').filter(|_| system.catalog.user_types().by_either_oid(oid).is_some_and(|(_, is_array)| is_array)) {
+            match name.strip_prefix('_').filter(|_| {
+                system.catalog.user_types().by_either_oid(oid).is_some_and(|(_, is_array)| is_array)
+            }) {
                 Some(element) => format!("{schema}.{element}[]"),
                 None => format!("{schema}.{name}"),
             }
@@ -194,7 +244,9 @@ fn qualified_type(system: &SystemContext, oid: Oid) -> String {
 }
 
 fn routine(system: &SystemContext, oid: Oid) -> Option<Identity> {
-    let shown = |schema: &str, name: &str, types: Vec<String>| format!("{}({})", names::qualified(schema, name), types.join(","));
+    let shown = |schema: &str, name: &str, types: Vec<String>| {
+        format!("{}({})", names::qualified(schema, name), types.join(","))
+    };
     let (kind, schema, identity) = match system.catalog.routine(oid) {
         Some(routine) => {
             let schema = objects::schema_name(&system.catalog, routine.schema)?;
@@ -207,12 +259,29 @@ fn routine(system: &SystemContext, oid: Oid) -> Option<Identity> {
                 RoutineKind::Procedure => "procedure",
                 RoutineKind::Aggregate => "aggregate",
             };
-            (kind, schema, shown(schema, &routine.name, routine.inputs().map(|argument| ty(&argument.ty)).collect()))
+            (
+                kind,
+                schema,
+                shown(
+                    schema,
+                    &routine.name,
+                    routine.inputs().map(|argument| ty(&argument.ty)).collect(),
+                ),
+            )
         }
         None => {
             let (name, types) = built_in::functions::signature(oid)?;
-            let kind = if functions::resolve::is_aggregate(name) { "aggregate" } else { "function" };
-            (kind, "pg_catalog", shown("pg_catalog", name, types.iter().map(|ty| qualified_type(system, Oid(*ty))).collect()))
+            let kind =
+                if functions::resolve::is_aggregate(name) { "aggregate" } else { "function" };
+            (
+                kind,
+                "pg_catalog",
+                shown(
+                    "pg_catalog",
+                    name,
+                    types.iter().map(|ty| qualified_type(system, Oid(*ty))).collect(),
+                ),
+            )
         }
     };
     Some(Identity { schema: Some(quote_ident(schema)), ..Identity::bare(kind, identity) })
@@ -238,63 +307,124 @@ fn constraint(system: &SystemContext, oid: Oid) -> Option<Identity> {
     })
 }
 
-/// Answers `pg_get_object_address(kind, names, arguments)`: the catalog, the object, and the number of a column.
+/// Answers `pg_get_object_address(kind, names, arguments)`: the catalog, the object, and the number
+/// of a column.
 pub(super) fn address(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     let kind = args.text(0)?.to_lowercase();
     let (path, arguments) = (texts(args.value(1)), texts(args.value(2)));
     let exactly_one = || match path.as_slice() {
         [name] => Ok(name.clone()),
-        _ => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "name list length must be exactly 1")),
+        _ => Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "name list length must be exactly 1",
+        )),
     };
-    let quoted = |parts: &[String]| parts.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join(".");
+    let quoted =
+        |parts: &[String]| parts.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join(".");
     let found = |class: Scalar, text: &str, what: &str, state: SqlState| {
-        let missing = || Report::new(state, format!("{what} \"{}\" does not exist", path.join(".")));
+        let missing =
+            || Report::new(state, format!("{what} \"{}\" does not exist", path.join(".")));
         system.object_by_name(class, text)?.map(Oid).ok_or_else(missing)
     };
     let (class, object, number) = match kind.as_str() {
         "table" | "view" | "materialized view" | "index" | "sequence" => {
-            let oid = found(Scalar::Regclass, &quoted(&path), "relation", SqlState::UNDEFINED_TABLE)?;
+            let oid =
+                found(Scalar::Regclass, &quoted(&path), "relation", SqlState::UNDEFINED_TABLE)?;
             if objects::listed(&system.catalog, oid).is_none_or(|listed| listed.kind() != kind) {
                 let article = if kind == "index" { "an" } else { "a" };
                 let name = path.last().cloned().unwrap_or_default();
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not {article} {kind}")));
+                return Err(Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{name}\" is not {article} {kind}"),
+                ));
             }
             ("pg_class", oid, 0)
         }
         "table column" | "view column" | "materialized view column" => {
-            let (column, table) = path.split_last().ok_or_else(|| Report::internal("a column has a name"))?;
-            let missing = || Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", table.join(".")));
-            let oid = system.object_by_name(Scalar::Regclass, &quoted(table))?.map(Oid).ok_or_else(missing)?;
+            let (column, table) =
+                path.split_last().ok_or_else(|| Report::internal("a column has a name"))?;
+            let missing = || {
+                Report::new(
+                    SqlState::UNDEFINED_TABLE,
+                    format!("relation \"{}\" does not exist", table.join(".")),
+                )
+            };
+            let oid = system
+                .object_by_name(Scalar::Regclass, &quoted(table))?
+                .map(Oid)
+                .ok_or_else(missing)?;
             let listed = objects::listed(&system.catalog, oid);
             let columns = listed.as_ref().map(objects::columns).unwrap_or_default();
             let name = table.last().cloned().unwrap_or_default();
-            let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{name}\" does not exist"));
-            ("pg_class", oid, columns.iter().find(|known| known.name == column).ok_or_else(missing)?.attnum)
+            let missing = || {
+                Report::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{column}\" of relation \"{name}\" does not exist"),
+                )
+            };
+            (
+                "pg_class",
+                oid,
+                columns.iter().find(|known| known.name == column).ok_or_else(missing)?.attnum,
+            )
         }
         "schema" => {
             let name = exactly_one()?;
-            ("pg_namespace", found(Scalar::Regnamespace, &quote_ident(&name), "schema", SqlState::INVALID_SCHEMA_NAME)?, 0)
+            (
+                "pg_namespace",
+                found(
+                    Scalar::Regnamespace,
+                    &quote_ident(&name),
+                    "schema",
+                    SqlState::INVALID_SCHEMA_NAME,
+                )?,
+                0,
+            )
         }
         "role" => {
             let name = exactly_one()?;
-            ("pg_authid", found(Scalar::Regrole, &quote_ident(&name), "role", SqlState::UNDEFINED_OBJECT)?, 0)
+            (
+                "pg_authid",
+                found(Scalar::Regrole, &quote_ident(&name), "role", SqlState::UNDEFINED_OBJECT)?,
+                0,
+            )
         }
-        "type" | "domain" => ("pg_type", found(Scalar::Regtype, &exactly_one()?, "type", SqlState::UNDEFINED_OBJECT)?, 0),
+        "type" | "domain" => (
+            "pg_type",
+            found(Scalar::Regtype, &exactly_one()?, "type", SqlState::UNDEFINED_OBJECT)?,
+            0,
+        ),
         "function" | "procedure" | "aggregate" | "routine" => {
             let text = format!("{}({})", quoted(&path), arguments.join(","));
             let missing = || {
                 let name = format!("{}({})", path.join("."), arguments.join(", "));
                 Report::new(SqlState::UNDEFINED_FUNCTION, format!("{kind} {name} does not exist"))
             };
-            ("pg_proc", system.object_by_name(Scalar::Regprocedure, &text)?.map(Oid).ok_or_else(missing)?, 0)
+            (
+                "pg_proc",
+                system.object_by_name(Scalar::Regprocedure, &text)?.map(Oid).ok_or_else(missing)?,
+                0,
+            )
         }
-        _ => return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized object type \"{kind}\""))),
+        _ => {
+            return Err(Report::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("unrecognized object type \"{kind}\""),
+            ));
+        }
     };
     let class = definitions::named("pg_catalog", class).map_or(Oid(0), |relation| relation.oid);
-    Ok(Datum::Array([Datum::Oid(class.0), Datum::Oid(object.0), Datum::Int4(i32::from(number))].into_iter().collect()))
+    Ok(Datum::Array(
+        [Datum::Oid(class.0), Datum::Oid(object.0), Datum::Int4(i32::from(number))]
+            .into_iter()
+            .collect(),
+    ))
 }
 
 fn texts(value: &Datum) -> Vec<String> {
     let Datum::Array(values) = value else { return Vec::new() };
-    values.iter().filter_map(|value| if let Datum::Text(text) = value { Some(text.clone()) } else { None }).collect()
+    values
+        .iter()
+        .filter_map(|value| if let Datum::Text(text) = value { Some(text.clone()) } else { None })
+        .collect()
 }

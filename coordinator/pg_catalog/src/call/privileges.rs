@@ -1,4 +1,5 @@
-//! Whether a role may do something: `has_table_privilege` and its relatives, and access lists as values.
+//! Whether a role may do something: `has_table_privilege` and its relatives, and access lists as
+//! values.
 
 use std::sync::Arc;
 
@@ -21,8 +22,13 @@ struct Asked {
 }
 
 /// `has_table_privilege([user,] object, privilege)` and its relatives.
-pub(super) fn has_privilege(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
-    let kind = name.strip_prefix("has_").and_then(|n| n.strip_suffix("_privilege")).unwrap_or("role");
+pub(super) fn has_privilege(
+    system: &SystemContext,
+    name: &str,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    let kind =
+        name.strip_prefix("has_").and_then(|n| n.strip_suffix("_privilege")).unwrap_or("role");
     let named = if kind == "column" { 3 } else { 2 };
     let first = args.len().saturating_sub(named);
     let user = if first > 0 { role(system, args.value(0))? } else { Some(system.settings.role) };
@@ -33,24 +39,33 @@ pub(super) fn has_privilege(system: &SystemContext, name: &str, args: &Arguments
     }
     let asked = asked(words);
     let state = &system.catalog;
-    let has = |class: ObjectClass, oid: Oid| asked.iter().any(|asked| holds(system, user, class, oid, asked));
+    let has = |class: ObjectClass, oid: Oid| {
+        asked.iter().any(|asked| holds(system, user, class, oid, asked))
+    };
     let answer = match kind {
         "table" => relation(system, object)?.map(|oid| has(class_of(system, oid), oid)),
         "sequence" => match relation(system, object)? {
             Some(oid) if state.sequence(oid).is_none() => {
                 let name = lookup::relation_name(state, oid).unwrap_or_default();
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")));
+                return Err(Report::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{name}\" is not a sequence"),
+                ));
             }
             found => found.map(|oid| has(ObjectClass::Sequence, oid)),
         },
         "any_column" => relation(system, object)?.map(|oid| {
-            let by_column = |attnum: &i16| asked.iter().any(|asked| holds_for_column(system, user, oid, *attnum, asked));
+            let by_column = |attnum: &i16| {
+                asked.iter().any(|asked| holds_for_column(system, user, oid, *attnum, asked))
+            };
             has(ObjectClass::Table, oid) || privileges::columns(state, oid).iter().any(by_column)
         }),
         "column" => match relation(system, object)? {
             None => None,
-            Some(oid) => column(system, oid, args.value(first + 1))?
-                .map(|attnum| has(ObjectClass::Table, oid) || asked.iter().any(|asked| holds_for_column(system, user, oid, attnum, asked))),
+            Some(oid) => column(system, oid, args.value(first + 1))?.map(|attnum| {
+                has(ObjectClass::Table, oid)
+                    || asked.iter().any(|asked| holds_for_column(system, user, oid, attnum, asked))
+            }),
         },
         "parameter" => Some(state.is_superuser(user)),
         _ => other(system, kind, object)?.map(|(class, oid)| has(class, oid)),
@@ -59,33 +74,57 @@ pub(super) fn has_privilege(system: &SystemContext, name: &str, args: &Arguments
 }
 
 /// An object that is no relation; `None` for an oid of nothing.
-fn other(system: &SystemContext, kind: &str, object: &Datum) -> Result<Option<(ObjectClass, Oid)>, Report> {
+fn other(
+    system: &SystemContext,
+    kind: &str,
+    object: &Datum,
+) -> Result<Option<(ObjectClass, Oid)>, Report> {
     let state = &system.catalog;
-    let by_oid = |class: ObjectClass, is_there: bool| Ok(is_there.then(|| (class, Oid(oid_of(object)))));
-    let found = |class: ObjectClass, found: Option<Oid>, what: &str, code: SqlState| match (found, object) {
+    let by_oid =
+        |class: ObjectClass, is_there: bool| Ok(is_there.then(|| (class, Oid(oid_of(object)))));
+    let found = |class: ObjectClass, found: Option<Oid>, what: &str, code: SqlState| match (
+        found, object,
+    ) {
         (Some(oid), _) => Ok(Some((class, oid))),
-        (None, Datum::Text(name)) => Err(Report::new(code, format!("{what} \"{name}\" does not exist"))),
+        (None, Datum::Text(name)) => {
+            Err(Report::new(code, format!("{what} \"{name}\" does not exist")))
+        }
         (None, _) => Ok(None),
     };
     let missing = SqlState::UNDEFINED_OBJECT;
     match (kind, object) {
-        ("schema", Datum::Text(name)) => {
-            found(ObjectClass::Schema, objects::schema_oid(state, name), "schema", SqlState::INVALID_SCHEMA_NAME)
+        ("schema", Datum::Text(name)) => found(
+            ObjectClass::Schema,
+            objects::schema_oid(state, name),
+            "schema",
+            SqlState::INVALID_SCHEMA_NAME,
+        ),
+        ("schema", _) => {
+            by_oid(ObjectClass::Schema, objects::schema_name(state, Oid(oid_of(object))).is_some())
         }
-        ("schema", _) => by_oid(ObjectClass::Schema, objects::schema_name(state, Oid(oid_of(object))).is_some()),
         ("database", Datum::Text(name)) => {
             let known = state.database_named(name).map(|database| database.oid);
             found(ObjectClass::Database, known, "database", SqlState::INVALID_CATALOG_NAME)
         }
-        ("database", _) => by_oid(ObjectClass::Database, state.database(Oid(oid_of(object))).is_some()),
-        ("function", Datum::Text(name)) => {
-            found(ObjectClass::Routine, signatures::function(system, name)?, "function", SqlState::UNDEFINED_FUNCTION)
+        ("database", _) => {
+            by_oid(ObjectClass::Database, state.database(Oid(oid_of(object))).is_some())
         }
+        ("function", Datum::Text(name)) => found(
+            ObjectClass::Routine,
+            signatures::function(system, name)?,
+            "function",
+            SqlState::UNDEFINED_FUNCTION,
+        ),
         ("function", _) => {
             let oid = Oid(oid_of(object));
-            by_oid(ObjectClass::Routine, state.routine(oid).is_some() || functions::name(oid).is_some())
+            by_oid(
+                ObjectClass::Routine,
+                state.routine(oid).is_some() || functions::name(oid).is_some(),
+            )
         }
-        ("language", Datum::Text(name)) => found(ObjectClass::Language, lookup::language_named(name), "language", missing),
+        ("language", Datum::Text(name)) => {
+            found(ObjectClass::Language, lookup::language_named(name), "language", missing)
+        }
         ("type", Datum::Text(name)) => {
             let own = system.type_by_name(name)?;
             found(ObjectClass::Type, own, "type", missing)
@@ -94,15 +133,19 @@ fn other(system: &SystemContext, kind: &str, object: &Datum) -> Result<Option<(O
             let oid = Oid(oid_of(object));
             by_oid(
                 ObjectClass::Type,
-                rows::pg_catalog::types::is_known("type", oid.0).is_some() || state.user_types().by_either_oid(oid).is_some(),
+                rows::pg_catalog::types::is_known("type", oid.0).is_some()
+                    || state.user_types().by_either_oid(oid).is_some(),
             )
         }
         ("tablespace", Datum::Text(name)) if name == "pg_default" => {
             Ok(Some((ObjectClass::Tablespace, rows::pg_catalog::roles::PG_DEFAULT)))
         }
-        ("tablespace", Datum::Text(_)) => found(ObjectClass::Tablespace, None, "tablespace", missing),
+        ("tablespace", Datum::Text(_)) => {
+            found(ObjectClass::Tablespace, None, "tablespace", missing)
+        }
         ("language" | "tablespace", _) => {
-            let class = if kind == "language" { ObjectClass::Language } else { ObjectClass::Tablespace };
+            let class =
+                if kind == "language" { ObjectClass::Language } else { ObjectClass::Tablespace };
             by_oid(class, rows::pg_catalog::types::is_known(kind, oid_of(object)).is_some())
         }
         ("server", _) => found(ObjectClass::Server, None, "server", missing),
@@ -111,20 +154,34 @@ fn other(system: &SystemContext, kind: &str, object: &Datum) -> Result<Option<(O
 }
 
 fn class_of(system: &SystemContext, relation: Oid) -> ObjectClass {
-    if system.catalog.sequence(relation).is_some() { ObjectClass::Sequence } else { ObjectClass::Table }
+    if system.catalog.sequence(relation).is_some() {
+        ObjectClass::Sequence
+    } else {
+        ObjectClass::Table
+    }
 }
 
-/// The privileges of a list such as `SELECT, insert with grant option`; what is none was refused before.
+/// The privileges of a list such as `SELECT, insert with grant option`; what is none was refused
+/// before.
 fn asked(words: &str) -> Vec<Asked> {
     let one = |word: &str| {
         let upper = word.trim().to_ascii_uppercase();
         let bare = upper.strip_suffix("WITH GRANT OPTION");
-        Some(Asked { privilege: Privileges::named(bare.unwrap_or(&upper).trim())?, with_option: bare.is_some() })
+        Some(Asked {
+            privilege: Privileges::named(bare.unwrap_or(&upper).trim())?,
+            with_option: bare.is_some(),
+        })
     };
     words.split(',').filter_map(one).collect()
 }
 
-fn holds(system: &SystemContext, user: Oid, class: ObjectClass, object: Oid, asked: &Asked) -> bool {
+fn holds(
+    system: &SystemContext,
+    user: Oid,
+    class: ObjectClass,
+    object: Oid,
+    asked: &Asked,
+) -> bool {
     let state = &system.catalog;
     if state.is_superuser(user) {
         return true;
@@ -136,12 +193,22 @@ fn holds(system: &SystemContext, user: Oid, class: ObjectClass, object: Oid, ask
     !acl.grantable(user, state.owner(object), asked.privilege, &**state).is_empty()
 }
 
-fn holds_for_column(system: &SystemContext, user: Oid, relation: Oid, attnum: i16, asked: &Asked) -> bool {
+fn holds_for_column(
+    system: &SystemContext,
+    user: Oid,
+    relation: Oid,
+    attnum: i16,
+    asked: &Asked,
+) -> bool {
     let state = &system.catalog;
     if !asked.with_option {
-        return !privileges::allowed_for_column(state, user, relation, attnum, asked.privilege).is_empty();
+        return !privileges::allowed_for_column(state, user, relation, attnum, asked.privilege)
+            .is_empty();
     }
-    let acl = state.rights(relation).and_then(|rights| rights.columns.get(&attnum).cloned()).unwrap_or_default();
+    let acl = state
+        .rights(relation)
+        .and_then(|rights| rights.columns.get(&attnum).cloned())
+        .unwrap_or_default();
     !acl.grantable(user, state.owner(relation), asked.privilege, &**state).is_empty()
 }
 
@@ -172,7 +239,10 @@ fn role(system: &SystemContext, user: &Datum) -> Result<Option<Oid>, Report> {
         Datum::Text(name) if name == "public" => Ok(Some(PUBLIC)),
         Datum::Text(name) => match system.catalog.role_named(name) {
             Some(role) => Ok(Some(role.oid)),
-            None => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))),
+            None => Err(Report::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("role \"{name}\" does not exist"),
+            )),
         },
         // Nobody is a member of who is not there, and everybody's rights count for him.
         other => Ok(Some(Oid(oid_of(other)))),
@@ -198,11 +268,14 @@ fn column(system: &SystemContext, relation: Oid, column: &Datum) -> Result<Optio
             Some(known) => Ok(Some(known.attnum)),
             None => {
                 let relation = lookup::relation_name(state, relation).unwrap_or_default();
-                let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
+                let message =
+                    format!("column \"{name}\" of relation \"{relation}\" does not exist");
                 Err(Report::new(SqlState::UNDEFINED_COLUMN, message))
             }
         },
-        Datum::Int2(number) => Ok(columns.iter().find(|known| known.attnum == *number).map(|known| known.attnum)),
+        Datum::Int2(number) => {
+            Ok(columns.iter().find(|known| known.attnum == *number).map(|known| known.attnum))
+        }
         _ => Ok(None),
     }
 }
@@ -210,7 +283,9 @@ fn column(system: &SystemContext, relation: Oid, column: &Datum) -> Result<Optio
 /// `acldefault`.
 pub(super) fn defaults(system: &SystemContext, kind: &str, owner: Oid) -> Result<Datum, Report> {
     let class = kind.chars().next().and_then(ObjectClass::of_letter);
-    let class = class.ok_or_else(|| Report::internal(format!("unrecognized object type abbreviation: {kind}")))?;
+    let class = class.ok_or_else(|| {
+        Report::internal(format!("unrecognized object type abbreviation: {kind}"))
+    })?;
     Ok(roles::shown_acl(&system.catalog, &class.default_acl(owner)))
 }
 
@@ -218,32 +293,56 @@ pub(super) fn defaults(system: &SystemContext, kind: &str, owner: Oid) -> Result
 pub(super) fn item(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     let mut found = Privileges::NONE;
     for word in args.text(2)?.split(',') {
-        let unknown = || Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized privilege type: \"{}\"", word.trim()));
+        let unknown = || {
+            Report::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("unrecognized privilege type: \"{}\"", word.trim()),
+            )
+        };
         found = found.and(Privileges::named(word.trim()).ok_or_else(unknown)?);
     }
     let grantable = if args.is_true(3) { found } else { Privileges::NONE };
-    let item = AclItem { grantee: Oid(args.oid(0)?), grantor: Oid(args.oid(1)?), privileges: found, grantable };
+    let item = AclItem {
+        grantee: Oid(args.oid(0)?),
+        grantor: Oid(args.oid(1)?),
+        privileges: found,
+        grantable,
+    };
     match roles::shown_acl(&system.catalog, &Acl(vec![item])) {
         Datum::Array(items) => Ok(items.iter().next().cloned().unwrap_or(Datum::Null)),
         other => Ok(other),
     }
 }
 
-/// `aclexplode`: for each privilege grantor, grantee, its name, and whether it may be passed on, one behind the other.
+/// `aclexplode`: for each privilege grantor, grantee, its name, and whether it may be passed on,
+/// one behind the other.
 pub(super) fn explode(system: &SystemContext, items: &Datum) -> Result<Datum, Report> {
     let Datum::Array(items) = items else { return Ok(Datum::Null) };
     let mut parts = Vec::new();
     for item in items.iter() {
         let Datum::Text(text) = item else { continue };
-        let wrong = || Report::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("invalid access list item: \"{text}\""));
+        let wrong = || {
+            Report::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                format!("invalid access list item: \"{text}\""),
+            )
+        };
         let (grantee, rest) = text.rsplit_once('=').ok_or_else(wrong)?;
         let (letters, grantor) = rest.split_once('/').ok_or_else(wrong)?;
         let (grantee, grantor) = (named_role(system, grantee)?, named_role(system, grantor)?);
         let mut letters = letters.chars().peekable();
         while let Some(letter) = letters.next() {
-            let privilege = catalog::objects::privileges::PRIVILEGES.iter().find(|known| known.1 == letter).ok_or_else(wrong)?;
+            let privilege = catalog::objects::privileges::PRIVILEGES
+                .iter()
+                .find(|known| known.1 == letter)
+                .ok_or_else(wrong)?;
             let is_grantable = letters.next_if_eq(&'*').is_some();
-            parts.extend([Datum::Oid(grantor.0), Datum::Oid(grantee.0), Datum::Text(privilege.2.to_owned()), Datum::Bool(is_grantable)]);
+            parts.extend([
+                Datum::Oid(grantor.0),
+                Datum::Oid(grantee.0),
+                Datum::Text(privilege.2.to_owned()),
+                Datum::Bool(is_grantable),
+            ]);
         }
     }
     Ok(Datum::Array(parts.into_iter().collect()))
@@ -257,6 +356,7 @@ fn named_role(system: &SystemContext, text: &str) -> Result<Oid, Report> {
         Some(_) => names::split(text)?.pop().unwrap_or_default(),
         None => text.to_owned(),
     };
-    let missing = || Report::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"));
+    let missing =
+        || Report::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"));
     system.catalog.role_named(&name).map(|role: &Arc<_>| role.oid).ok_or_else(missing)
 }

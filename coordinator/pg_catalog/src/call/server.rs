@@ -13,7 +13,11 @@ use super::Arguments;
 use crate::context::SystemContext;
 
 /// `current_setting` and its relatives.
-pub(super) fn call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
+pub(super) fn call(
+    system: &SystemContext,
+    name: &str,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
     match name {
         "set_config" => set_config(system, args),
         "current_setting" => match current(system)?.show(args.text(0)?) {
@@ -21,9 +25,10 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> 
             Err(_) if args.is_true(1) => Ok(Datum::Null),
             Err(unknown) => Err(unknown),
         },
-        "pg_postmaster_start_time" | "pg_conf_load_time" => {
-            Ok(system.coordinator.as_ref().map_or(Datum::Null, |c| Datum::Timestamp(c.started_micros)))
-        }
+        "pg_postmaster_start_time" | "pg_conf_load_time" => Ok(system
+            .coordinator
+            .as_ref()
+            .map_or(Datum::Null, |c| Datum::Timestamp(c.started_micros))),
         _ => Err(Report::unsupported(format!("function {name}()"))),
     }
 }
@@ -31,16 +36,30 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> 
 /// `inet_client_addr` and its relatives; `None` for a session without a connection.
 pub(super) fn address(system: &SystemContext, name: &str) -> Option<Datum> {
     let session = system.connected.as_ref()?;
-    let end: std::net::SocketAddr = if name.contains("client") { &session.client_address } else { &session.server_address }.parse().ok()?;
+    let end: std::net::SocketAddr =
+        if name.contains("client") { &session.client_address } else { &session.server_address }
+            .parse()
+            .ok()?;
     match name.ends_with("port") {
         true => Some(Datum::Int4(end.port().into())),
-        false => types::value::text_input::parse(&end.ip().to_string(), common::types::Scalar::Inet.into(), &system.settings.format).ok(),
+        false => types::value::text_input::parse(
+            &end.ip().to_string(),
+            common::types::Scalar::Inet.into(),
+            &system.settings.format,
+        )
+        .ok(),
     }
 }
 
 /// `pg_notify` and its relatives.
-pub(super) fn notification_call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
-    let Some(coordinator) = &system.coordinator else { return Err(Report::unsupported(format!("function {name}()"))) };
+pub(super) fn notification_call(
+    system: &SystemContext,
+    name: &str,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    let Some(coordinator) = &system.coordinator else {
+        return Err(Report::unsupported(format!("function {name}()")));
+    };
     let text = |at| if *args.value(at) == Datum::Null { Ok("") } else { args.text(at) };
     Ok(match name {
         "pg_notify" => {
@@ -48,7 +67,14 @@ pub(super) fn notification_call(system: &SystemContext, name: &str, args: &Argum
             Datum::Null
         }
         "pg_notification_queue_usage" => Datum::Float8(coordinator.notifications.usage()),
-        _ => Datum::Array(coordinator.notifications.channels(system.settings.backend_pid).into_iter().map(Datum::Text).collect()),
+        _ => Datum::Array(
+            coordinator
+                .notifications
+                .channels(system.settings.backend_pid)
+                .into_iter()
+                .map(Datum::Text)
+                .collect(),
+        ),
     })
 }
 
@@ -69,19 +95,39 @@ fn current(system: &SystemContext) -> Result<Settings, Report> {
 }
 
 /// What SET ROLE and SET SESSION AUTHORIZATION do, as far as it is allowed.
-fn set_roles(system: &SystemContext, name: &str, role: Option<&str>, is_local: bool) -> Result<Datum, Report> {
+fn set_roles(
+    system: &SystemContext,
+    name: &str,
+    role: Option<&str>,
+    is_local: bool,
+) -> Result<Datum, Report> {
     let roles = system.parameters.roles().with(&system.catalog, name, role)?;
-    let value = if name == "role" { roles.shown_role().to_owned() } else { roles.session().name.to_string() };
-    system.set_by_functions.lock().push(SetByFunction { name: name.to_owned(), value: value.clone(), is_local });
+    let value = if name == "role" {
+        roles.shown_role().to_owned()
+    } else {
+        roles.session().name.to_string()
+    };
+    system.set_by_functions.lock().push(SetByFunction {
+        name: name.to_owned(),
+        value: value.clone(),
+        is_local,
+    });
     Ok(Datum::Text(value))
 }
 
-/// 25001 for a change of the transaction's modes that comes too late: the caller is a query, so only READ ONLY can still be set.
+/// 25001 for a change of the transaction's modes that comes too late: the caller is a query, so
+/// only READ ONLY can still be set.
 fn check_modes(name: &str, before: &str, after: &str) -> Result<(), Report> {
     let message = match name {
-        "transaction_isolation" if before != after => "SET TRANSACTION ISOLATION LEVEL must be called before any query",
-        "transaction_read_only" if before == "on" && after == "off" => "transaction read-write mode must be set before any query",
-        "transaction_deferrable" => "SET TRANSACTION [NOT] DEFERRABLE must be called before any query",
+        "transaction_isolation" if before != after => {
+            "SET TRANSACTION ISOLATION LEVEL must be called before any query"
+        }
+        "transaction_read_only" if before == "on" && after == "off" => {
+            "transaction read-write mode must be set before any query"
+        }
+        "transaction_deferrable" => {
+            "SET TRANSACTION [NOT] DEFERRABLE must be called before any query"
+        }
         _ => return Ok(()),
     };
     Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
@@ -90,7 +136,12 @@ fn check_modes(name: &str, before: &str, after: &str) -> Result<(), Report> {
 /// `set_config(name, value, is_local)`; NULL as the value sets the default.
 fn set_config(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     let name = match args.value(0) {
-        Datum::Null => return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name")),
+        Datum::Null => {
+            return Err(Report::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "SET requires parameter name",
+            ));
+        }
         _ => &args.text(0)?.to_ascii_lowercase(),
     };
     if SessionRoles::is_setting(name) {
@@ -108,7 +159,11 @@ fn set_config(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Rep
     };
     settings.set(name, &value)?;
     check_modes(name, &before, &settings.show(name)?)?;
-    system.set_by_functions.lock().push(SetByFunction { name: name.to_owned(), value, is_local: args.is_true(2) });
+    system.set_by_functions.lock().push(SetByFunction {
+        name: name.to_owned(),
+        value,
+        is_local: args.is_true(2),
+    });
     Ok(Datum::Text(settings.show(name)?))
 }
 
@@ -128,27 +183,65 @@ pub(super) fn keywords() -> Datum {
     Datum::Array(types::text::keywords::keywords().flat_map(row).collect())
 }
 
-/// `pg_get_catalog_foreign_keys`, of the catalogs that are here: the rows' values, one behind the other.
+/// `pg_get_catalog_foreign_keys`, of the catalogs that are here: the rows' values, one behind the
+/// other.
 pub(super) fn catalog_foreign_keys(system: &SystemContext) -> Datum {
-    let table = |name: &str| system.object_by_name(common::types::Scalar::Regclass, &format!("pg_catalog.{name}")).ok()?.map(Datum::Oid);
-    let columns = |names: &str| Datum::Array(names.split(',').map(|name| Datum::Text(name.to_owned())).collect());
-    let row = |line: &str| {
-        let [from, its, to, theirs, is_array, is_optional] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-        Some([table(from)?, columns(its), table(to)?, columns(theirs), Datum::Bool(is_array == "t"), Datum::Bool(is_optional == "t")])
+    let table = |name: &str| {
+        system
+            .object_by_name(common::types::Scalar::Regclass, &format!("pg_catalog.{name}"))
+            .ok()?
+            .map(Datum::Oid)
     };
-    Datum::Array(include_str!("catalog_foreign_keys.txt").lines().skip(1).filter_map(row).flatten().collect())
+    let columns = |names: &str| {
+        Datum::Array(names.split(',').map(|name| Datum::Text(name.to_owned())).collect())
+    };
+    let row = |line: &str| {
+        let [from, its, to, theirs, is_array, is_optional] =
+            line.split(' ').collect::<Vec<_>>()[..]
+        else {
+            return None;
+        };
+        Some([
+            table(from)?,
+            columns(its),
+            table(to)?,
+            columns(theirs),
+            Datum::Bool(is_array == "t"),
+            Datum::Bool(is_optional == "t"),
+        ])
+    };
+    Datum::Array(
+        include_str!("catalog_foreign_keys.txt")
+            .lines()
+            .skip(1)
+            .filter_map(row)
+            .flatten()
+            .collect(),
+    )
 }
 
 /// `pg_settings_get_flags`; NULL for what is no setting.
 pub(super) fn setting_flags(system: &SystemContext, name: &str) -> Datum {
-    let flags = include_str!("setting_flags.txt").lines().skip(1).filter_map(|line| line.split_once(' '));
-    let flags = flags.filter(|(_, settings)| settings.split(' ').any(|setting| setting.eq_ignore_ascii_case(name)));
+    let flags =
+        include_str!("setting_flags.txt").lines().skip(1).filter_map(|line| line.split_once(' '));
+    let flags = flags.filter(|(_, settings)| {
+        settings.split(' ').any(|setting| setting.eq_ignore_ascii_case(name))
+    });
     let value = call(system, "current_setting", &Arguments(&[Datum::Text(name.to_owned())]));
-    value.map_or(Datum::Null, |_| Datum::Array(flags.map(|(flag, _)| Datum::Text(flag.to_owned())).collect()))
+    value.map_or(Datum::Null, |_| {
+        Datum::Array(flags.map(|(flag, _)| Datum::Text(flag.to_owned())).collect())
+    })
 }
 
 /// `pg_tablespace_databases`: all are in `pg_default`.
 pub(super) fn databases_in(system: &SystemContext, tablespace: u32) -> Datum {
     const PG_DEFAULT: u32 = 1663;
-    Datum::Array(system.catalog.databases().filter(|_| tablespace == PG_DEFAULT).map(|database| Datum::Oid(database.oid.0)).collect())
+    Datum::Array(
+        system
+            .catalog
+            .databases()
+            .filter(|_| tablespace == PG_DEFAULT)
+            .map(|database| Datum::Oid(database.oid.0))
+            .collect(),
+    )
 }

@@ -1,7 +1,7 @@
 //! The numbers of transactions, and how these ended.
 //!
-//! A number is the time at which the transaction began, with a part of its session's number behind it: two that began together differ, and one that began
-//! later has the greater number.
+//! A number is the time at which the transaction began, with a part of its session's number behind
+//! it: two that began together differ, and one that began later has the greater number.
 
 use common::datum::Datum;
 use common::error::Report;
@@ -16,9 +16,14 @@ const SESSIONS: i64 = 4_096;
 const FIRST_NORMAL: i64 = 3;
 
 /// Answers `pg_current_xact_id`, `pg_xact_status` and their like; `None` for other names.
-pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Option<Result<Datum, Report>> {
+pub(super) fn call(
+    system: &SystemContext,
+    name: &str,
+    args: &[Datum],
+) -> Option<Result<Datum, Report>> {
     let began = system.settings.transaction_micros;
-    let current = began.saturating_mul(SESSIONS) + i64::from(system.settings.backend_pid).rem_euclid(SESSIONS);
+    let current = began.saturating_mul(SESSIONS)
+        + i64::from(system.settings.backend_pid).rem_euclid(SESSIONS);
     let long = |number: i64| Datum::Bytea(number.to_be_bytes().to_vec().into());
     let has_number = || system.has_written || system.numbers.rolled_back(began).is_some();
     Some(Ok(match name {

@@ -1,6 +1,7 @@
 //! The rows of the system relations that follow from the catalog alone, kept for later statements.
 //!
-//! A tool asks about one table after another. Without this, each question would compute the rows of all of them.
+//! A tool asks about one table after another. Without this, each question would compute the rows of
+//! all of them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,7 +46,8 @@ const VARIANTS_MAX: usize = 3;
 /// With their indexes.
 const BYTES_MAX: usize = 64 << 20;
 
-/// The last that was used comes first. A state's stamp is unique in the process, so all coordinators can share this.
+/// The last that was used comes first. A state's stamp is unique in the process, so all
+/// coordinators can share this.
 static KEPT: Mutex<VecDeque<Entry>> = Mutex::new(VecDeque::new());
 
 struct Entry {
@@ -58,15 +60,20 @@ struct Entry {
 }
 
 impl Entry {
-    /// Whether the rows are those that a statement would compute. Definitions are written for its search path and in its formats.
+    /// Whether the rows are those that a statement would compute. Definitions are written for its
+    /// search path and in its formats.
     fn serves(&self, relation: Oid, reading: &Reading<'_>) -> bool {
         let (own, other) = (&self.settings, &reading.system.settings);
-        let timeless = |settings: &SessionSettings| FormatSettings { transaction_micros: 0, ..settings.format };
+        let timeless = |settings: &SessionSettings| FormatSettings {
+            transaction_micros: 0,
+            ..settings.format
+        };
         (self.relation, self.stamp) == (relation, reading.catalog.stamp())
             && self.binding_key == *reading.system.parameters.binding_key()
             && (own.role, &own.session_user, &own.database, timeless(own))
                 == (other.role, &other.session_user, &other.database, timeless(other))
-            && (&own.search_path, &own.barred_schemas, &own.new_labels) == (&other.search_path, &other.barred_schemas, &other.new_labels)
+            && (&own.search_path, &own.barred_schemas, &own.new_labels)
+                == (&other.search_path, &other.barred_schemas, &other.new_labels)
             && own.temporary_schema == other.temporary_schema
             && (own.temporary_schema.is_none() || own.backend_pid == other.backend_pid)
             && Arc::ptr_eq(&own.types, &other.types)
@@ -84,7 +91,10 @@ pub(super) fn is_kept(relation: &SystemRelation) -> bool {
 /// All rows of a relation that [`is_kept`], if they were computed for such a statement.
 pub(crate) fn find(relation: Oid, reading: &Reading<'_>) -> Option<Arc<SystemRows>> {
     let mut kept = KEPT.lock();
-    let entry = kept.iter().position(|entry| entry.serves(relation, reading)).and_then(|at| kept.remove(at))?;
+    let entry = kept
+        .iter()
+        .position(|entry| entry.serves(relation, reading))
+        .and_then(|at| kept.remove(at))?;
     let rows = Arc::clone(&entry.rows);
     kept.push_front(entry);
     Some(rows)
@@ -105,7 +115,8 @@ pub(crate) fn keep(relation: Oid, reading: &Reading<'_>, rows: &Arc<SystemRows>)
         kept.push_front(entry);
         kept.retain(|entry| {
             variants += usize::from(entry.relation == relation);
-            let stays = (entry.relation != relation || variants <= VARIANTS_MAX) && bytes + entry.bytes <= BYTES_MAX;
+            let stays = (entry.relation != relation || variants <= VARIANTS_MAX)
+                && bytes + entry.bytes <= BYTES_MAX;
             bytes += if stays { entry.bytes } else { 0 };
             stays
         });

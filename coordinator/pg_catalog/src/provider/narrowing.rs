@@ -1,4 +1,5 @@
-//! A statement that asks about a few relations gets only their rows computed. Kept rows do not help a migration, which changes the catalog between its questions.
+//! A statement that asks about a few relations gets only their rows computed. Kept rows do not help
+//! a migration, which changes the catalog between its questions.
 
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -10,7 +11,8 @@ use schema::built_in::objects;
 /// For more values it is better to compute all rows, and keep them.
 const VALUES_MAX: usize = 32;
 
-/// The columns that name the relation which a row is about, by oid or by name. The functions that compute these rows must go by [`crate::rows::Reading::only`].
+/// The columns that name the relation which a row is about, by oid or by name. The functions that
+/// compute these rows must go by [`crate::rows::Reading::only`].
 pub(crate) const COLUMNS: &[(&str, &str)] = &[
     ("pg_class", "oid"),
     ("pg_class", "relname"),
@@ -25,9 +27,17 @@ pub(crate) const COLUMNS: &[(&str, &str)] = &[
 ];
 
 /// The relations that all sought rows are about, in the order of their oids.
-pub(crate) fn relations(relation: &SystemRelation, state: &CatalogState, sought: &[Sought<'_>]) -> Option<Vec<Oid>> {
-    let names_relations =
-        |sought: &&Sought<'_>| relation.columns.get(sought.column).is_some_and(|column| COLUMNS.contains(&(relation.name, column.name)));
+pub(crate) fn relations(
+    relation: &SystemRelation,
+    state: &CatalogState,
+    sought: &[Sought<'_>],
+) -> Option<Vec<Oid>> {
+    let names_relations = |sought: &&Sought<'_>| {
+        relation
+            .columns
+            .get(sought.column)
+            .is_some_and(|column| COLUMNS.contains(&(relation.name, column.name)))
+    };
     let fewest = sought.iter().filter(names_relations).min_by_key(|sought| sought.values.len())?;
     if fewest.values.len() > VALUES_MAX {
         return None;

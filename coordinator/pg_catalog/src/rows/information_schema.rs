@@ -1,4 +1,5 @@
-//! The views of `information_schema`: [`source`] maps a name to the function that computes its rows.
+//! The views of `information_schema`: [`source`] maps a name to the function that computes its
+//! rows.
 //!
 //! They are computed from the catalog state, not by queries over `pg_catalog` as in PostgreSQL.
 

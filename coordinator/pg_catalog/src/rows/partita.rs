@@ -1,4 +1,5 @@
-//! The views of the schema `partita`: nodes, replicas, health, partitions, hot keys, advice, plans, index lag, open schema changes, lock waits, throughput, load and backups.
+//! The views of the schema `partita`: nodes, replicas, health, partitions, hot keys, advice, plans,
+//! index lag, open schema changes, lock waits, throughput, load and backups.
 
 mod advice;
 mod cluster;

@@ -1,4 +1,5 @@
-//! The relations of `pg_catalog`: [`source`] maps a name to the function that computes its rows, and each file has one family of them.
+//! The relations of `pg_catalog`: [`source`] maps a name to the function that computes its rows,
+//! and each file has one family of them.
 
 pub(crate) mod activity;
 pub(crate) mod constraints;
@@ -35,7 +36,9 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_indexes" => relations::pg_indexes,
         "pg_statistic_ext" => statistics::pg_statistic_ext,
         "pg_rewrite" => relations::pg_rewrite,
-        "pg_stat_all_indexes" | "pg_stat_user_indexes" => return RowSource::Asked(usage::pg_stat_user_indexes),
+        "pg_stat_all_indexes" | "pg_stat_user_indexes" => {
+            return RowSource::Asked(usage::pg_stat_user_indexes);
+        }
         "pg_statio_all_indexes" | "pg_statio_user_indexes" => relations::pg_statio_user_indexes,
         "pg_stat_statements" => return RowSource::Asked(usage::pg_stat_statements),
         "pg_am" => relations::pg_am,
@@ -72,7 +75,9 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_settings" => activity::pg_settings,
         "pg_cursors" => activity::pg_cursors,
         "pg_prepared_statements" => activity::pg_prepared_statements,
-        "pg_stat_progress_create_index" => return RowSource::Asked(activity::pg_stat_progress_create_index),
+        "pg_stat_progress_create_index" => {
+            return RowSource::Asked(activity::pg_stat_progress_create_index);
+        }
         "pg_stat_activity" => return RowSource::Asked(activity::pg_stat_activity),
         "pg_stat_ssl" => return RowSource::Asked(activity::pg_stat_ssl),
         "pg_stat_gssapi" => return RowSource::Asked(activity::pg_stat_gssapi),
@@ -84,7 +89,9 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_description" => relations::pg_description,
         "pg_sequence" => sequences::pg_sequence,
         "pg_sequences" => return RowSource::Asked(sequences::pg_sequences),
-        "pg_stat_all_tables" | "pg_stat_user_tables" => return RowSource::Asked(usage::pg_stat_user_tables),
+        "pg_stat_all_tables" | "pg_stat_user_tables" => {
+            return RowSource::Asked(usage::pg_stat_user_tables);
+        }
         "pg_statio_all_tables" | "pg_statio_user_tables" => relations::pg_statio_user_tables,
         _ => return of_extensions(name),
     })

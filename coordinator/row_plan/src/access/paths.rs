@@ -1,7 +1,8 @@
 //! The ways to read a table, given which slots have values already.
 //!
-//! Costs are guesses that rank the ways, and know nothing of the data but what keys promise: a unique key has one row, and more columns are better than
-//! fewer. Where a guess is wrong, the next way takes over while the statement runs ([`crate::choice`]).
+//! Costs are guesses that rank the ways, and know nothing of the data but what keys promise: a
+//! unique key has one row, and more columns are better than fewer. Where a guess is wrong, the next
+//! way takes over while the statement runs ([`crate::choice`]).
 
 use std::sync::Arc;
 
@@ -100,7 +101,11 @@ pub(crate) struct Access<'t> {
 
 impl<'t> Access<'t> {
     pub(crate) fn terms(&self) -> impl Iterator<Item = &'t Term> {
-        self.ways.iter().flat_map(|way| way.alternatives.iter().chain(&way.partitions)).flat_map(Bounds::all).copied()
+        self.ways
+            .iter()
+            .flat_map(|way| way.alternatives.iter().chain(&way.partitions))
+            .flat_map(Bounds::all)
+            .copied()
     }
 
     /// Whether its rows depend on other rows.
@@ -154,13 +159,26 @@ impl<'a> TablePaths<'a> {
     ) -> Result<Self> {
         let mut structures = structures(item, catalog, props)?;
         structures.truncate(if uses_indexes { usize::MAX } else { 1 });
-        let typed = structures.iter().flat_map(|structure| structure.subjects.iter().zip(&structure.key.columns));
-        let computed = typed.filter_map(|(subject, column)| Some((subject.clone().filter(|expr| expr.try_as_col().is_none())?, column.ty)));
-        let searched = structures.iter().filter_map(|structure| structure.searched.clone()).map(|(_, expr, ty)| (expr, ty));
+        let typed = structures
+            .iter()
+            .flat_map(|structure| structure.subjects.iter().zip(&structure.key.columns));
+        let computed = typed.filter_map(|(subject, column)| {
+            Some((subject.clone().filter(|expr| expr.try_as_col().is_none())?, column.ty))
+        });
+        let searched = structures
+            .iter()
+            .filter_map(|structure| structure.searched.clone())
+            .map(|(_, expr, ty)| (expr, ty));
         let subjects = Subjects { item, computed: computed.chain(searched).collect(), symbols };
         let (mut terms, mut choices, mut local) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, condition) in conditions.iter().enumerate().filter(|(place, _)| needs[*place].range(item.slots()).next().is_some()) {
-            local.extend(needs[place].iter().all(|slot| item.slots().contains(slot)).then_some(place));
+        for (place, condition) in conditions
+            .iter()
+            .enumerate()
+            .filter(|(place, _)| needs[*place].range(item.slots()).next().is_some())
+        {
+            local.extend(
+                needs[place].iter().all(|slot| item.slots().contains(slot)).then_some(place),
+            );
             let mut alternatives = subjects.alternatives(condition, place);
             if alternatives.len() == 1 {
                 terms.extend(alternatives.pop().into_iter().flatten());
@@ -171,28 +189,55 @@ impl<'a> TablePaths<'a> {
         Ok(Self { subjects, structures, conditions, terms, choices, local, catalog, props })
     }
 
-    /// The accesses that are worth a try, the best first. A partial index that parameters may rule out is among them if `may_fail`.
-    pub(crate) fn accesses(&self, available: &SlotSet, wanted: Wanted<'_>, may_fail: bool) -> Vec<Access<'_>> {
+    /// The accesses that are worth a try, the best first. A partial index that parameters may rule
+    /// out is among them if `may_fail`.
+    pub(crate) fn accesses(
+        &self,
+        available: &SlotSet,
+        wanted: Wanted<'_>,
+        may_fail: bool,
+    ) -> Vec<Access<'_>> {
         let terms = usable(&self.terms, available);
         let choices: Vec<Vec<Vec<&Term>>> = self
             .choices
             .iter()
-            .map(|choice| choice.iter().map(|more| [usable(more, available), terms.clone()].concat()).collect())
+            .map(|choice| {
+                choice
+                    .iter()
+                    .map(|more| [usable(more, available), terms.clone()].concat())
+                    .collect()
+            })
             .collect();
-        let ways = self.structures.iter().filter_map(|structure| self.way(structure, &terms, &choices));
-        let mut accesses: Vec<Access<'_>> =
-            ways.filter(|way| may_fail || way.guards.is_empty()).map(|way| self.access(way, &terms, wanted)).collect();
-        accesses.extend(choices.iter().filter(|choice| choice.len() <= UNION_MAX).filter_map(|choice| self.union(choice)));
-        let has_bounds = accesses.iter().any(|access| !access.is_scan() && access.ways[0].guards.is_empty());
+        let ways =
+            self.structures.iter().filter_map(|structure| self.way(structure, &terms, &choices));
+        let mut accesses: Vec<Access<'_>> = ways
+            .filter(|way| may_fail || way.guards.is_empty())
+            .map(|way| self.access(way, &terms, wanted))
+            .collect();
+        accesses.extend(
+            choices
+                .iter()
+                .filter(|choice| choice.len() <= UNION_MAX)
+                .filter_map(|choice| self.union(choice)),
+        );
+        let has_bounds =
+            accesses.iter().any(|access| !access.is_scan() && access.ways[0].guards.is_empty());
         let is_ordered = |access: &Access<'_>| access.stops_early && access.order.columns > 0;
         let is_table = |access: &Access<'_>| access.ways[0].structure.index.is_none();
-        accesses.retain(|access| !access.is_scan() || is_ordered(access) || (is_table(access) && !has_bounds));
+        accesses.retain(|access| {
+            !access.is_scan() || is_ordered(access) || (is_table(access) && !has_bounds)
+        });
         accesses.sort_by(|left, right| left.cost.total_cmp(&right.cost));
         accesses
     }
 
     /// The best ranges of a structure: those of the terms, or of the alternatives of an OR.
-    fn way<'t>(&'t self, structure: &'t Arc<Structure>, terms: &[&'t Term], choices: &[Vec<Vec<&'t Term>>]) -> Option<Way<'t>> {
+    fn way<'t>(
+        &'t self,
+        structure: &'t Arc<Structure>,
+        terms: &[&'t Term],
+        choices: &[Vec<Vec<&'t Term>>],
+    ) -> Option<Way<'t>> {
         let (mut guards, mut exact) = (Vec::new(), Vec::new());
         for predicate in &structure.predicate {
             match self.conditions.iter().position(|condition| *condition == predicate) {
@@ -200,28 +245,51 @@ impl<'a> TablePaths<'a> {
                 None => guards.extend(implication(predicate, terms, self.props)?),
             }
         }
-        let of_choice = |choice: &Vec<Vec<&'t Term>>| choice.iter().map(|terms| bounds(structure, terms)).collect();
-        let all = std::iter::once(vec![bounds(structure, terms)]).chain(choices.iter().map(of_choice));
-        let counted =
-            all.map(|alternatives: Vec<_>| (alternatives.iter().map(|bounds| rows(structure, bounds)).sum::<f64>(), alternatives));
+        let of_choice = |choice: &Vec<Vec<&'t Term>>| {
+            choice.iter().map(|terms| bounds(structure, terms)).collect()
+        };
+        let all =
+            std::iter::once(vec![bounds(structure, terms)]).chain(choices.iter().map(of_choice));
+        let counted = all.map(|alternatives: Vec<_>| {
+            (alternatives.iter().map(|bounds| rows(structure, bounds)).sum::<f64>(), alternatives)
+        });
         let (rows, alternatives) = counted.min_by(|(left, _), (right, _)| left.total_cmp(right))?;
         if structure.searched.is_some() && alternatives.iter().any(Bounds::is_empty) {
             return None;
         }
-        let is_everywhere = |term: &&&Term| alternatives.iter().all(|bounds| bounds.all().any(|other| std::ptr::eq(*other, **term)));
-        exact.extend(alternatives[0].all().filter(|term| term.is_exact).filter(is_everywhere).map(|term| term.condition));
+        let is_everywhere = |term: &&&Term| {
+            alternatives.iter().all(|bounds| bounds.all().any(|other| std::ptr::eq(*other, **term)))
+        };
+        exact.extend(
+            alternatives[0]
+                .all()
+                .filter(|term| term.is_exact)
+                .filter(is_everywhere)
+                .map(|term| term.condition),
+        );
         if structure.is_asynchronous() {
             exact.clear();
         }
-        let (table, count) = (&self.structures[0], self.catalog.partition_map(structure.cut_by)?.partitions.len());
-        let prunes = |bounds: &Bounds<&Term>| !bounds.is_empty() && bounds.equal.len() >= table.key.hash_columns;
-        let partitions = Some(bounds(table, terms)).filter(|bounds| structure.routing.is_none() && count > 1 && prunes(bounds));
+        let (table, count) =
+            (&self.structures[0], self.catalog.partition_map(structure.cut_by)?.partitions.len());
+        let prunes = |bounds: &Bounds<&Term>| {
+            !bounds.is_empty() && bounds.equal.len() >= table.key.hash_columns
+        };
+        let partitions = Some(bounds(table, terms))
+            .filter(|bounds| structure.routing.is_none() && count > 1 && prunes(bounds));
         let seeks = match structure.routing {
             None if partitions.is_none() => u32::try_from(count).unwrap_or(u32::MAX),
-            Some(_) if alternatives.iter().any(|bounds| bounds.equal.len() < structure.key.hash_columns) => structure.key.hash_buckets,
+            Some(_)
+                if alternatives
+                    .iter()
+                    .any(|bounds| bounds.equal.len() < structure.key.hash_columns) =>
+            {
+                structure.key.hash_buckets
+            }
             _ => 1,
         };
-        let setup = 0.3 * f64::from(seeks.min(BUCKETS_MAX)) + if structure.is_global() { 1.0 } else { 0.0 };
+        let setup =
+            0.3 * f64::from(seeks.min(BUCKETS_MAX)) + if structure.is_global() { 1.0 } else { 0.0 };
         Some(Way { structure, alternatives, partitions, guards, exact, rows, setup })
     }
 
@@ -230,23 +298,45 @@ impl<'a> TablePaths<'a> {
         let order = self.order(&way, terms, wanted.order);
         let stops_early = wanted.is_limited && order.sorted != Sorted::No;
         let left_over = self.local.iter().filter(|place| !way.exact.contains(place)).count();
-        let early = LIMIT_ROWS * 4_f64.powi(i32::try_from(left_over).unwrap_or(0)) * if order.sorted == Sorted::Partly { 1.2 } else { 1.0 };
+        let early = LIMIT_ROWS
+            * 4_f64.powi(i32::try_from(left_over).unwrap_or(0))
+            * if order.sorted == Sorted::Partly { 1.2 } else { 1.0 };
         // Of two that stop early, the narrower one stops sooner.
         let rows = if stops_early { way.rows.min(early + way.rows.ln()) } else { way.rows };
-        Access { exact: way.exact.clone(), order, stops_early, is_unique, rows, cost: way.cost(rows), ways: vec![way] }
+        Access {
+            exact: way.exact.clone(),
+            order,
+            stops_early,
+            is_unique,
+            rows,
+            cost: way.cost(rows),
+            ways: vec![way],
+        }
     }
 
     /// Each alternative of an OR through its own best structure, unless that is one and the same.
     fn union<'t>(&'t self, choice: &[Vec<&'t Term>]) -> Option<Access<'t>> {
         let best = |terms: &Vec<&'t Term>| {
-            let ways = self.structures.iter().filter_map(|structure| self.way(structure, terms, &[]));
+            let ways =
+                self.structures.iter().filter_map(|structure| self.way(structure, terms, &[]));
             ways.filter(|way| way.guards.is_empty() && !way.is_whole())
                 .min_by(|left, right| left.cost(left.rows).total_cmp(&right.cost(right.rows)))
         };
         let ways: Vec<Way<'t>> = choice.iter().map(best).collect::<Option<_>>()?;
-        let (rows, cost) = (ways.iter().map(|way| way.rows).sum(), ways.iter().map(|way| way.cost(way.rows)).sum());
+        let (rows, cost) = (
+            ways.iter().map(|way| way.rows).sum(),
+            ways.iter().map(|way| way.cost(way.rows)).sum(),
+        );
         let differ = ways.iter().any(|way| !Arc::ptr_eq(way.structure, ways[0].structure));
-        differ.then(|| Access { ways, exact: Vec::new(), order: Order::default(), stops_early: false, is_unique: false, rows, cost })
+        differ.then(|| Access {
+            ways,
+            exact: Vec::new(),
+            order: Order::default(),
+            stops_early: false,
+            is_unique: false,
+            rows,
+            cost,
+        })
     }
 
     /// How much of an order a way gives. Columns that have one value have no part in it.
@@ -254,25 +344,38 @@ impl<'a> TablePaths<'a> {
         let structure = way.structure;
         let is_fixed = |at: usize| {
             let first = way.alternatives[0].equal.get(at).filter(|term| term.test.is_single());
-            first
-                .is_some_and(|first| way.alternatives.iter().all(|bounds| bounds.equal.get(at).is_some_and(|term| term.test == first.test)))
+            first.is_some_and(|first| {
+                way.alternatives
+                    .iter()
+                    .all(|bounds| bounds.equal.get(at).is_some_and(|term| term.test == first.test))
+            })
         };
         let mut order = Order::default();
         for key in keys {
-            let Some(subject) = self.subjects.subject(&key.expr).filter(|subject| subject.sorts_as_key()) else { return order };
+            let Some(subject) =
+                self.subjects.subject(&key.expr).filter(|subject| subject.sorts_as_key())
+            else {
+                return order;
+            };
             let of_subject = || terms.iter().filter(|term| term.subject.expr == subject.expr);
             if of_subject().any(|term| term.test.is_single() && term.subject.sorts_as_key()) {
                 continue;
             }
             let is_subject = |at: &usize| structure.subjects[*at].as_ref() == Some(&subject.expr);
-            let next = (order.columns..structure.subjects.len()).find(|at| is_subject(at) || !is_fixed(*at)).filter(is_subject);
-            let Some(at) = next.filter(|_| !structure.is_asynchronous() && in_buckets_ok(structure, &way.alternatives)) else {
+            let next = (order.columns..structure.subjects.len())
+                .find(|at| is_subject(at) || !is_fixed(*at))
+                .filter(is_subject);
+            let Some(at) = next.filter(|_| {
+                !structure.is_asynchronous() && in_buckets_ok(structure, &way.alternatives)
+            }) else {
                 return order;
             };
             let column = structure.key.columns[at];
             let reverse = key.asc == column.descending;
             let has_nulls = of_subject().all(|term| term.test == Test::IsNull);
-            if (order.columns > 0 && reverse != order.reverse) || (has_nulls && key.nulls_first != (column.nulls_first != reverse)) {
+            if (order.columns > 0 && reverse != order.reverse)
+                || (has_nulls && key.nulls_first != (column.nulls_first != reverse))
+            {
                 return order;
             }
             order = Order { sorted: Sorted::Partly, reverse, columns: at + 1 };
@@ -287,7 +390,8 @@ fn usable<'t>(terms: &'t [Term], available: &SlotSet) -> Vec<&'t Term> {
 
 /// Whether the buckets that must be read one by one are few enough.
 fn in_buckets_ok(structure: &Structure, alternatives: &[Bounds<&Term>]) -> bool {
-    structure.key.hash_buckets <= BUCKETS_MAX || alternatives.iter().all(|bounds| bounds.equal.len() >= structure.key.hash_columns)
+    structure.key.hash_buckets <= BUCKETS_MAX
+        || alternatives.iter().all(|bounds| bounds.equal.len() >= structure.key.hash_columns)
 }
 
 /// What terms say of the columns of a key.
@@ -296,11 +400,18 @@ fn bounds<'t>(structure: &Structure, terms: &[&'t Term]) -> Bounds<&'t Term> {
     let is_search = |term: &&Term| matches!(term.test, Test::Has(..));
     if let Some((_, subject, ty)) = &structure.searched {
         let suits = |term: &&Term| term.test.search().is_some_and(|search| search.suits(*ty));
-        found.range.extend(terms.iter().copied().filter(suits).filter(|term| term.subject.expr == *subject));
+        found.range.extend(
+            terms.iter().copied().filter(suits).filter(|term| term.subject.expr == *subject),
+        );
     }
     for subject in structure.subjects.iter().map_while(Option::as_ref) {
-        let of_subject = || terms.iter().copied().filter(|term| term.subject.expr == *subject && !is_search(term));
-        match of_subject().filter(|term| term.test.is_equality()).min_by(|left, right| points(left).total_cmp(&points(right))) {
+        let of_subject = || {
+            terms.iter().copied().filter(|term| term.subject.expr == *subject && !is_search(term))
+        };
+        match of_subject()
+            .filter(|term| term.test.is_equality())
+            .min_by(|left, right| points(left).total_cmp(&points(right)))
+        {
             Some(term) => found.equal.push(term),
             None => {
                 found.range.extend(of_subject());
@@ -308,7 +419,11 @@ fn bounds<'t>(structure: &Structure, terms: &[&'t Term]) -> Bounds<&'t Term> {
             }
         }
     }
-    if in_buckets_ok(structure, std::slice::from_ref(&found)) { found } else { Bounds { equal: Vec::new(), range: Vec::new() } }
+    if in_buckets_ok(structure, std::slice::from_ref(&found)) {
+        found
+    } else {
+        Bounds { equal: Vec::new(), range: Vec::new() }
+    }
 }
 
 /// How many values a term names.
@@ -322,7 +437,8 @@ fn points(term: &Term) -> f64 {
 
 /// Whether each combination of values is one row at most.
 fn is_unique(structure: &Structure, bounds: &Bounds<&Term>) -> bool {
-    structure.unique.is_some_and(|columns| bounds.equal.len() >= columns) && bounds.equal.iter().all(|term| term.test != Test::IsNull)
+    structure.unique.is_some_and(|columns| bounds.equal.len() >= columns)
+        && bounds.equal.iter().all(|term| term.test != Test::IsNull)
 }
 
 fn rows(structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
@@ -338,8 +454,10 @@ fn rows(structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
             (Scalar::Enum(_), _) | (_, Test::IsNull) => Some(0.1),
             _ => None,
         };
-        // What is written in the statement is mostly a kind of rows; the first columns of a table's key are mostly a large part of it.
-        let is_broad = structure.index.is_none() || term.test.values().iter().all(|value| value.as_literal().is_some());
+        // What is written in the statement is mostly a kind of rows; the first columns of a table's
+        // key are mostly a large part of it.
+        let is_broad = structure.index.is_none()
+            || term.test.values().iter().all(|value| value.as_literal().is_some());
         rows *= match of_few {
             Some(share) => share,
             None if std::mem::replace(&mut is_narrowed, true) => 0.1,
@@ -352,11 +470,20 @@ fn rows(structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
 }
 
 fn share_of_range(terms: &[&Term]) -> f64 {
-    let has =
-        |ops: &[Operator]| terms.iter().any(|term| matches!(&term.test, Test::Compare(op, _) | Test::InZone(op, _) if ops.contains(op)));
-    let (lower, upper) = (has(&[Operator::Gt, Operator::GtEq, Operator::Eq]), has(&[Operator::Lt, Operator::LtEq, Operator::Eq]));
+    let has = |ops: &[Operator]| {
+        terms.iter().any(|term| matches!(&term.test, Test::Compare(op, _) | Test::InZone(op, _) if ops.contains(op)))
+    };
+    let (lower, upper) = (
+        has(&[Operator::Gt, Operator::GtEq, Operator::Eq]),
+        has(&[Operator::Lt, Operator::LtEq, Operator::Eq]),
+    );
     match (lower, upper) {
-        _ if terms.iter().any(|term| matches!(term.test, Test::Like(_) | Test::StartsWith(_) | Test::Has(..))) => 1e-3,
+        _ if terms.iter().any(|term| {
+            matches!(term.test, Test::Like(_) | Test::StartsWith(_) | Test::Has(..))
+        }) =>
+        {
+            1e-3
+        }
         (true, true) => 5e-3,
         (true, false) | (false, true) => 0.3,
         (false, false) if terms.is_empty() => 1.0,

@@ -1,6 +1,7 @@
 //! What conditions say of a system relation: the values that its oids and names may have.
 //!
-//! A probe finds at least the rows for which its condition holds, and the condition is asked again of these.
+//! A probe finds at least the rows for which its condition holds, and the condition is asked again
+//! of these.
 
 use arrow::datatypes::DataType;
 use common::types::{Scalar, SqlType};
@@ -44,7 +45,8 @@ impl<'a> Probes<'a> {
         let mut probes = Self { item, symbols, all: Vec::new() };
         for condition in conditions {
             let Some(equalities) = probes.equalities(condition) else { continue };
-            let needs: SlotSet = equalities.iter().flat_map(|equality| symbols.needs(equality.value)).collect();
+            let needs: SlotSet =
+                equalities.iter().flat_map(|equality| symbols.needs(equality.value)).collect();
             probes.all.push(Probe { condition, rows: probes.rows(&equalities), needs, equalities });
         }
         probes
@@ -57,32 +59,52 @@ impl<'a> Probes<'a> {
 
     /// About how many rows are found, and whether these depend on other rows.
     pub(crate) fn guess(&self, available: &SlotSet) -> (f64, bool) {
-        let rows = self.usable(available).map(|probe| probe.rows).fold(self.item.table.source.guess(None), f64::min);
+        let rows = self
+            .usable(available)
+            .map(|probe| probe.rows)
+            .fold(self.item.table.source.guess(None), f64::min);
         (rows, self.usable(available).any(|probe| !probe.needs.is_empty()))
     }
 
     fn rows(&self, equalities: &[Equality<&Expr>]) -> f64 {
-        let values = |equality: &Equality<&Expr>| if equality.ty.is_array { ARRAY_ELEMENTS } else { 1.0 };
-        equalities.iter().map(|equality| values(equality) * self.item.table.source.guess(Some(equality.column))).sum()
+        let values =
+            |equality: &Equality<&Expr>| if equality.ty.is_array { ARRAY_ELEMENTS } else { 1.0 };
+        equalities
+            .iter()
+            .map(|equality| values(equality) * self.item.table.source.guess(Some(equality.column)))
+            .sum()
     }
 
     fn equalities(&self, condition: &'a Expr) -> Option<Vec<Equality<&'a Expr>>> {
-        let operands = |op| split_binary(condition, op).into_iter().map(|operand| self.equalities(operand));
+        let operands =
+            |op| split_binary(condition, op).into_iter().map(|operand| self.equalities(operand));
         match condition {
-            Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => Some(operands(Operator::Or).collect::<Option<Vec<_>>>()?.concat()),
-            Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => {
-                operands(Operator::And).flatten().min_by(|left, right| self.rows(left).total_cmp(&self.rows(right)))
+            Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => {
+                Some(operands(Operator::Or).collect::<Option<Vec<_>>>()?.concat())
             }
-            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
-                self.equality(left, right).or_else(|| self.equality(right, left)).map(|equality| vec![equality])
+            Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => operands(Operator::And)
+                .flatten()
+                .min_by(|left, right| self.rows(left).total_cmp(&self.rows(right))),
+            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => self
+                .equality(left, right)
+                .or_else(|| self.equality(right, left))
+                .map(|equality| vec![equality]),
+            Expr::InList(list) if !list.negated => {
+                list.list.iter().map(|value| self.equality(&list.expr, value)).collect()
             }
-            Expr::InList(list) if !list.negated => list.list.iter().map(|value| self.equality(&list.expr, value)).collect(),
             _ => {
-                let call = described_call(condition).filter(|call| call.name == "any =" && call.collation.is_none())?;
+                let call = described_call(condition)
+                    .filter(|call| call.name == "any =" && call.collation.is_none())?;
                 let ([operand, array], [_, ty]) = (call.args, call.arg_types) else { return None };
-                let is_plain = |ty: Scalar| matches!(ty, Scalar::Text | Scalar::Varchar | Scalar::Name | Scalar::Char);
-                let fits = ty.is_array && (is_plain(ty.scalar) || SqlType::from(ty.scalar).arrow() == DataType::UInt32);
-                self.equality(operand, array).filter(|_| fits).map(|equality| vec![Equality { ty: *ty, ..equality }])
+                let is_plain = |ty: Scalar| {
+                    matches!(ty, Scalar::Text | Scalar::Varchar | Scalar::Name | Scalar::Char)
+                };
+                let fits = ty.is_array
+                    && (is_plain(ty.scalar)
+                        || SqlType::from(ty.scalar).arrow() == DataType::UInt32);
+                self.equality(operand, array)
+                    .filter(|_| fits)
+                    .map(|equality| vec![Equality { ty: *ty, ..equality }])
             }
         }
     }
@@ -99,6 +121,10 @@ impl<'a> Probes<'a> {
             && (*ty == DataType::UInt32 || slot_of(side).is_some())
             && self.symbols.needs(value).range(self.item.slots.clone()).next().is_none();
         let scalar = if *ty == DataType::UInt32 { Scalar::Oid } else { Scalar::Text };
-        is_usable.then(|| Equality { column: slot - self.item.slots.start, value, ty: scalar.into() })
+        is_usable.then(|| Equality {
+            column: slot - self.item.slots.start,
+            value,
+            ty: scalar.into(),
+        })
     }
 }

@@ -1,7 +1,8 @@
 //! From bounds with their values to ranges of keys.
 //!
-//! Each list of values multiplies the beginnings of the keys, and the range of the next column follows each of them. Under a hash prefix, when not all
-//! hashed columns have values, the same ranges are read in each bucket.
+//! Each list of values multiplies the beginnings of the keys, and the range of the next column
+//! follows each of them. Under a hash prefix, when not all hashed columns have values, the same
+//! ranges are read in each bucket.
 
 use std::borrow::Cow;
 
@@ -48,13 +49,19 @@ impl Ranges<'_> {
         let mut prefixes = vec![first];
         for (at, (test, column)) in equal.iter().zip(&self.key.columns).enumerate() {
             prefixes = match test {
-                Test::OneOf(places) => self.extended(prefixes, *column, places.iter().map(|place| &*self.values[*place]))?,
+                Test::OneOf(places) => self.extended(
+                    prefixes,
+                    *column,
+                    places.iter().map(|place| &*self.values[*place]),
+                )?,
                 Test::AnyOf(place) => match &*self.values[*place] {
                     Datum::Array(elements) => self.extended(prefixes, *column, elements.iter())?,
                     _ => Vec::new(),
                 },
                 _ => {
-                    prefixes.iter_mut().try_for_each(|prefix| encode(*column, &Datum::Null, prefix))?;
+                    prefixes
+                        .iter_mut()
+                        .try_for_each(|prefix| encode(*column, &Datum::Null, prefix))?;
                     prefixes
                 }
             };
@@ -78,7 +85,9 @@ impl Ranges<'_> {
         }
         let (is_single, mut longer) = (values.len() == 1, Vec::new());
         for value in values.filter(|value| !value.is_null()) {
-            let Fit::Exactly(value) = fit(value, column.ty).ok_or(NoRanges::Unsuited)? else { continue };
+            let Fit::Exactly(value) = fit(value, column.ty).ok_or(NoRanges::Unsuited)? else {
+                continue;
+            };
             if is_single {
                 prefixes.iter_mut().try_for_each(|prefix| encode(column, &value, prefix))?;
                 return Ok(prefixes);
@@ -92,22 +101,38 @@ impl Ranges<'_> {
     }
 
     /// Adds the ranges of some bounds; `by_bucket`: none of them may span buckets.
-    pub(crate) fn add(&self, bounds: &Bounds<Test<usize>>, by_bucket: bool, out: &mut Vec<KeyRange>) -> Result<(), NoRanges> {
+    pub(crate) fn add(
+        &self,
+        bounds: &Bounds<Test<usize>>,
+        by_bucket: bool,
+        out: &mut Vec<KeyRange>,
+    ) -> Result<(), NoRanges> {
         if bounds.is_empty() && (!by_bucket || self.key.hash_columns == 0) {
             out.push(KeyRange::all());
             return Ok(());
         }
         let mut prefixes = self.prefixes(&bounds.equal)?;
-        let buckets = if bounds.equal.len() < self.key.hash_columns { self.key.hash_buckets } else { 0 };
+        let buckets =
+            if bounds.equal.len() < self.key.hash_columns { self.key.hash_buckets } else { 0 };
         if out.len() + prefixes.len().saturating_mul(buckets.max(1) as usize) > self.count_max {
             return Err(NoRanges::TooMany);
         }
         if buckets > 0 {
-            let in_bucket = |bucket, prefix: &Vec<u8>| [&bucket_prefix(bucket, buckets), &prefix[HASH_PREFIX_LEN..]].concat();
-            prefixes = (0..buckets).flat_map(|bucket| prefixes.iter().map(move |prefix| in_bucket(bucket, prefix))).collect();
+            let in_bucket = |bucket, prefix: &Vec<u8>| {
+                [&bucket_prefix(bucket, buckets), &prefix[HASH_PREFIX_LEN..]].concat()
+            };
+            prefixes = (0..buckets)
+                .flat_map(|bucket| prefixes.iter().map(move |prefix| in_bucket(bucket, prefix)))
+                .collect();
         }
-        let Some(column) = self.key.columns.get(bounds.equal.len()).filter(|_| !bounds.range.is_empty()) else {
-            out.extend(prefixes.into_iter().map(|prefix| KeyRange { hi: successor(&prefix), lo: prefix.into() }));
+        let Some(column) =
+            self.key.columns.get(bounds.equal.len()).filter(|_| !bounds.range.is_empty())
+        else {
+            out.extend(
+                prefixes
+                    .into_iter()
+                    .map(|prefix| KeyRange { hi: successor(&prefix), lo: prefix.into() }),
+            );
             return Ok(());
         };
         let mut within = not_null();
@@ -116,15 +141,27 @@ impl Ranges<'_> {
         }
         if let Some(hi) = within.hi.as_ref().filter(|_| !within.is_empty()) {
             let under = |prefix: &[u8], rest: &Bytes| Bytes::from([prefix, rest].concat());
-            out.extend(prefixes.iter().map(|prefix| KeyRange { lo: under(prefix, &within.lo), hi: Some(under(prefix, hi)) }));
+            out.extend(prefixes.iter().map(|prefix| KeyRange {
+                lo: under(prefix, &within.lo),
+                hi: Some(under(prefix, hi)),
+            }));
         }
         Ok(())
     }
 
-    /// Adds the ranges of the tokens that some searches of one column go by. Answers whether each of them has all rows that match.
-    pub(crate) fn add_tokens(&self, column: usize, searches: &[Test<usize>], out: &mut Vec<KeyRange>) -> Result<bool, NoRanges> {
-        let lists = searches.iter().filter_map(|test| searched_tokens(column, test.search()?, &self.values[*test.values().first()?]));
-        let (of_all, of_any): (Vec<Sought>, Vec<Sought>) = lists.partition(|sought| sought.needs_all);
+    /// Adds the ranges of the tokens that some searches of one column go by. Answers whether each
+    /// of them has all rows that match.
+    pub(crate) fn add_tokens(
+        &self,
+        column: usize,
+        searches: &[Test<usize>],
+        out: &mut Vec<KeyRange>,
+    ) -> Result<bool, NoRanges> {
+        let lists = searches.iter().filter_map(|test| {
+            searched_tokens(column, test.search()?, &self.values[*test.values().first()?])
+        });
+        let (of_all, of_any): (Vec<Sought>, Vec<Sought>) =
+            lists.partition(|sought| sought.needs_all);
         let needs_all = !of_all.is_empty();
         let tokens = match needs_all {
             true => of_all.into_iter().flat_map(|sought| sought.tokens).take(TOKENS_MAX).collect(),
@@ -132,19 +169,24 @@ impl Ranges<'_> {
         };
         for range in tokens {
             let end = |op, token: &i64| compared(self.key.columns[0], op, &Datum::Int8(*token));
-            out.push(end(Operator::GtEq, range.start())?.intersect(&end(Operator::LtEq, range.end())?));
+            out.push(
+                end(Operator::GtEq, range.start())?.intersect(&end(Operator::LtEq, range.end())?),
+            );
         }
         Ok(needs_all)
     }
 
     /// The encoded values of one column that a test leaves.
     fn range(&self, column: KeyColumn, test: &Test<usize>) -> Result<KeyRange, NoRanges> {
-        let Some(value) = test.values().first().map(|place| &*self.values[*place]) else { return Ok(not_null()) };
+        let Some(value) = test.values().first().map(|place| &*self.values[*place]) else {
+            return Ok(not_null());
+        };
         match (test, value) {
             (_, Datum::Null) => Ok(nothing()),
             (Test::Compare(op, _), value) => compared(column, *op, value),
             (Test::InZone(op, _), Datum::Timestamp(instant)) => {
-                let (earliest, latest) = local_times(*instant, self.zone).ok_or(NoRanges::Unsuited)?;
+                let (earliest, latest) =
+                    local_times(*instant, self.zone).ok_or(NoRanges::Unsuited)?;
                 let from = compared(column, Operator::GtEq, &Datum::Timestamp(earliest))?;
                 let to = compared(column, Operator::LtEq, &Datum::Timestamp(latest))?;
                 Ok(match op {
@@ -184,8 +226,13 @@ fn compared(column: KeyColumn, op: Operator, value: &Datum) -> Result<KeyRange, 
     encode(column, &bound, &mut encoded)?;
     // In a descending column the upper bound comes first.
     let is_first = is_lower != column.descending;
-    let edge = if is_first == is_included { Some(Bytes::from(encoded)) } else { successor(&encoded) };
-    Ok(if is_first { KeyRange { lo: edge.ok_or(NoRanges::Unsuited)?, hi: None } } else { KeyRange { lo: Bytes::new(), hi: edge } })
+    let edge =
+        if is_first == is_included { Some(Bytes::from(encoded)) } else { successor(&encoded) };
+    Ok(if is_first {
+        KeyRange { lo: edge.ok_or(NoRanges::Unsuited)?, hi: None }
+    } else {
+        KeyRange { lo: Bytes::new(), hi: edge }
+    })
 }
 
 fn starting(column: KeyColumn, start: String) -> Result<KeyRange, NoRanges> {

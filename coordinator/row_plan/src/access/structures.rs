@@ -28,7 +28,8 @@ pub(crate) struct Structure {
     pub(crate) index: Option<Arc<Index>>,
     /// Whose partitions it lies in.
     pub(crate) cut_by: RelationId,
-    /// An index that is not unique goes on with the table's key, unless a hash value stands before that.
+    /// An index that is not unique goes on with the table's key, unless a hash value stands before
+    /// that.
     pub(crate) key: KeySchema,
     /// For each column of the key; `None` for one that statements cannot name.
     pub(crate) subjects: Vec<Option<Expr>>,
@@ -38,12 +39,17 @@ pub(crate) struct Structure {
     pub(crate) routing: Option<usize>,
     /// What holds for the rows of a partial index.
     pub(crate) predicate: Vec<Expr>,
-    /// Of an inverted index, which is a structure for each of its columns: the column's place, its value and its type.
+    /// Of an inverted index, which is a structure for each of its columns: the column's place, its
+    /// value and its type.
     pub(crate) searched: Option<(usize, Expr, SqlType)>,
 }
 
 /// The table, and then those of its indexes that can be read.
-pub(crate) fn structures(item: &TableItem, catalog: &CatalogState, props: &ExecutionProps) -> Result<Vec<Arc<Structure>>> {
+pub(crate) fn structures(
+    item: &TableItem,
+    catalog: &CatalogState,
+    props: &ExecutionProps,
+) -> Result<Vec<Arc<Structure>>> {
     let (table, partitioning) = (&item.table, &item.table.partitioning);
     let own = Structure {
         index: None,
@@ -56,11 +62,14 @@ pub(crate) fn structures(item: &TableItem, catalog: &CatalogState, props: &Execu
         searched: None,
     };
     let mut all = vec![Arc::new(own)];
-    for index in catalog.indexes_of(table).filter(|index| index.state == IndexState::Ready && (index.is_searchable() || is_inverted(index)))
-    {
+    for index in catalog.indexes_of(table).filter(|index| {
+        index.state == IndexState::Ready && (index.is_searchable() || is_inverted(index))
+    }) {
         let (cut_by, mut key, routing) = match &index.scope {
             IndexScope::Local => (table.storage, index.key.clone(), None),
-            IndexScope::Global { partitioning, .. } => (index.storage, partitioning.key.clone(), Some(partitioning.columns.len())),
+            IndexScope::Global { partitioning, .. } => {
+                (index.storage, partitioning.key.clone(), Some(partitioning.columns.len()))
+            }
         };
         let mut subjects = Vec::with_capacity(index.columns.len());
         for indexed in &index.columns {
@@ -69,16 +78,38 @@ pub(crate) fn structures(item: &TableItem, catalog: &CatalogState, props: &Execu
                 None => item.column(indexed.attnum),
             });
         }
-        let predicate = index.predicate.as_ref().map(|predicate| over_slots(predicate, item, props)).transpose()?;
-        let (unique, predicate) = (index.unique.then_some(index.columns.len()), predicate.map(split_conjunction_owned).unwrap_or_default());
+        let predicate = index
+            .predicate
+            .as_ref()
+            .map(|predicate| over_slots(predicate, item, props))
+            .transpose()?;
+        let (unique, predicate) = (
+            index.unique.then_some(index.columns.len()),
+            predicate.map(split_conjunction_owned).unwrap_or_default(),
+        );
         let structure = |key, subjects, searched| {
             let (index, predicate) = (Some(Arc::clone(index)), predicate.clone());
-            Arc::new(Structure { index, cut_by, key, subjects, unique, routing, predicate, searched })
+            Arc::new(Structure {
+                index,
+                cut_by,
+                key,
+                subjects,
+                unique,
+                routing,
+                predicate,
+                searched,
+            })
         };
         if is_inverted(index) {
-            let searched = |(at, subject): (usize, Option<Expr>)| Some((at, subject?, searched_type(table, &index.columns[at])?));
+            let searched = |(at, subject): (usize, Option<Expr>)| {
+                Some((at, subject?, searched_type(table, &index.columns[at])?))
+            };
             all.extend(
-                subjects.into_iter().enumerate().filter_map(searched).map(|searched| structure(key.clone(), Vec::new(), Some(searched))),
+                subjects
+                    .into_iter()
+                    .enumerate()
+                    .filter_map(searched)
+                    .map(|searched| structure(key.clone(), Vec::new(), Some(searched))),
             );
             continue;
         }
@@ -92,23 +123,45 @@ pub(crate) fn structures(item: &TableItem, catalog: &CatalogState, props: &Execu
 }
 
 /// What an index computes, in the form that conditions have.
-fn over_slots(computation: &RowComputation, item: &TableItem, props: &ExecutionProps) -> Result<Expr> {
+fn over_slots(
+    computation: &RowComputation,
+    item: &TableItem,
+    props: &ExecutionProps,
+) -> Result<Expr> {
     let translate = |part: Expr| match (slot_of(&part).map(|place| item.slot_at(place)), part) {
         (Some(Some(slot)), _) => Ok(column(slot)),
         (Some(None), _) => not_covered("an index on a hidden column"),
         (None, Expr::Alias(alias)) => Ok(*alias.expr),
         (None, other) => folded(other, props),
     };
-    Ok(stored_expression::decode(&computation.code).map_err(raise)?.transform_up(|part| translate(part).map(Transformed::yes))?.data)
+    Ok(stored_expression::decode(&computation.code)
+        .map_err(raise)?
+        .transform_up(|part| translate(part).map(Transformed::yes))?
+        .data)
 }
 
 /// Whether a key gives a value back as it was.
 pub(crate) fn is_lossless(ty: SqlType) -> bool {
-    use Scalar::{Bool, Bytea, Date, Enum, Int2, Int4, Int8, Oid, Text, Time, Timestamp, Timestamptz, Uuid, Varchar};
+    use Scalar::{
+        Bool, Bytea, Date, Enum, Int2, Int4, Int8, Oid, Text, Time, Timestamp, Timestamptz, Uuid,
+        Varchar,
+    };
     !ty.is_array
         && matches!(
             ty.scalar,
-            Bool | Int2 | Int4 | Int8 | Text | Varchar | Bytea | Uuid | Date | Time | Timestamp | Timestamptz | Oid | Enum(_)
+            Bool | Int2
+                | Int4
+                | Int8
+                | Text
+                | Varchar
+                | Bytea
+                | Uuid
+                | Date
+                | Time
+                | Timestamp
+                | Timestamptz
+                | Oid
+                | Enum(_)
         )
 }
 
@@ -122,27 +175,47 @@ impl Structure {
     }
 }
 
-/// Whether terms imply a part of a partial index's condition; if that depends on parameters, what must hold of these.
-pub(crate) fn implication(predicate: &Expr, terms: &[&Term], props: &ExecutionProps) -> Option<Vec<Expr>> {
+/// Whether terms imply a part of a partial index's condition; if that depends on parameters, what
+/// must hold of these.
+pub(crate) fn implication(
+    predicate: &Expr,
+    terms: &[&Term],
+    props: &ExecutionProps,
+) -> Option<Vec<Expr>> {
     if let Expr::IsNotNull(operand) = predicate
         && terms.iter().any(|term| term.subject.expr == **operand && term.test != Test::IsNull)
     {
         return Some(Vec::new());
     }
-    let known = terms.iter().filter(|term| term.test.values().iter().all(|value| !value.any_column_refs()));
+    let known =
+        terms.iter().filter(|term| term.test.values().iter().all(|value| !value.any_column_refs()));
     let settled = |guards: Vec<Expr>| {
-        let simplified = |guard: Expr| guard.transform_up(|part| folded(part, props).map(Transformed::yes)).ok().map(|done| done.data);
+        let simplified = |guard: Expr| {
+            guard
+                .transform_up(|part| folded(part, props).map(Transformed::yes))
+                .ok()
+                .map(|done| done.data)
+        };
         let mut guards: Vec<Expr> = guards.into_iter().map(simplified).collect::<Option<_>>()?;
         guards.retain(|guard| *guard != lit(true));
         guards.iter().all(|guard| guard.as_literal().is_none()).then_some(guards)
     };
-    known.filter_map(|term| settled(by_values(predicate, term).or_else(|| by_bound(predicate, term))?)).min_by_key(Vec::len)
+    known
+        .filter_map(|term| {
+            settled(by_values(predicate, term).or_else(|| by_bound(predicate, term))?)
+        })
+        .min_by_key(Vec::len)
 }
 
 /// The condition for each value that its only column may have.
 fn by_values(predicate: &Expr, term: &Term) -> Option<Vec<Expr>> {
-    let (slot, Test::OneOf(values)) = (slot_of(&term.subject.expr)?, &term.test) else { return None };
-    if !term.subject.is_bare() || !is_lossless(term.subject.ty) || slots_in(predicate).into_iter().ne([slot]) {
+    let (slot, Test::OneOf(values)) = (slot_of(&term.subject.expr)?, &term.test) else {
+        return None;
+    };
+    if !term.subject.is_bare()
+        || !is_lossless(term.subject.ty)
+        || slots_in(predicate).into_iter().ne([slot])
+    {
         return None;
     }
     values.iter().map(|value| substituted(predicate, &[(slot, value.clone())]).ok()).collect()
@@ -151,7 +224,11 @@ fn by_values(predicate: &Expr, term: &Term) -> Option<Vec<Expr>> {
 /// `a > 10` implies `a > 5`, because `10 >= 5`.
 fn by_bound(predicate: &Expr, term: &Term) -> Option<Vec<Expr>> {
     use Operator::{Gt, GtEq, Lt, LtEq};
-    let (Expr::BinaryExpr(BinaryExpr { left, op, right }), Test::Compare(known, value)) = (predicate, &term.test) else { return None };
+    let (Expr::BinaryExpr(BinaryExpr { left, op, right }), Test::Compare(known, value)) =
+        (predicate, &term.test)
+    else {
+        return None;
+    };
     let op = match (known, op) {
         _ if **left != term.subject.side || right.any_column_refs() => return None,
         (GtEq, Gt) | (LtEq, Lt) => *op,

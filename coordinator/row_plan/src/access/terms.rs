@@ -1,7 +1,9 @@
 //! From conditions to tests of one *subject*: a column, or an expression that an index computes.
 //!
-//! The binder compares values in one type, and through keys where Arrow's order is not SQL's. A subject is found within such wrappers as keep its order; the
-//! other side stays in the form in which it is compared, and is fitted to the subject's type when it has a value ([`super::values`]).
+//! The binder compares values in one type, and through keys where Arrow's order is not SQL's. A
+//! subject is found within such wrappers as keep its order; the other side stays in the form in
+//! which it is compared, and is fitted to the subject's type when it has a value
+//! ([`super::values`]).
 
 use arrow::datatypes::DataType;
 use common::ranges::RangeKind;
@@ -50,7 +52,10 @@ impl<V> Test<V> {
         }
     }
 
-    pub(crate) fn try_map<W, E>(&self, mut map: impl FnMut(&V) -> Result<W, E>) -> Result<Test<W>, E> {
+    pub(crate) fn try_map<W, E>(
+        &self,
+        mut map: impl FnMut(&V) -> Result<W, E>,
+    ) -> Result<Test<W>, E> {
         Ok(match self {
             Self::OneOf(values) => Test::OneOf(values.iter().map(map).collect::<Result<_, _>>()?),
             Self::AnyOf(value) => Test::AnyOf(map(value)?),
@@ -128,9 +133,10 @@ impl Wrapper {
     fn of(expr: &Expr) -> Option<(Self, &Expr)> {
         if let Expr::Cast(cast) = expr {
             return match cast.field.data_type() {
-                DataType::Int32 | DataType::Int64 | DataType::Decimal128(..) | DataType::Decimal256(..) => {
-                    Some((Self::Widened, &cast.expr))
-                }
+                DataType::Int32
+                | DataType::Int64
+                | DataType::Decimal128(..)
+                | DataType::Decimal256(..) => Some((Self::Widened, &cast.expr)),
                 DataType::Float64 => Some((Self::Double, &cast.expr)),
                 _ => None,
             };
@@ -145,7 +151,11 @@ impl Wrapper {
             "citext_key" => Self::Folded,
             "midnight" => Self::Midnight,
             "midnight_in_zone" => Self::InZone,
-            "assign_by_settings" | "cast_by_settings" if call.result == Scalar::Timestamptz.into() => Self::InZone,
+            "assign_by_settings" | "cast_by_settings"
+                if call.result == Scalar::Timestamptz.into() =>
+            {
+                Self::InZone
+            }
             _ => return None,
         };
         Some((wrapper, call.args.first()?))
@@ -157,7 +167,9 @@ impl Wrapper {
         let fits = match self {
             Self::Widened => is_integer,
             Self::Double => is_integer || ty.scalar == Scalar::Float4,
-            Self::NumericKey | Self::NumericBytes | Self::DecimalWidened => is_integer || ty.scalar == Scalar::Numeric,
+            Self::NumericKey | Self::NumericBytes | Self::DecimalWidened => {
+                is_integer || ty.scalar == Scalar::Numeric
+            }
             Self::FloatKey => is_integer || matches!(ty.scalar, Scalar::Float4 | Scalar::Float8),
             Self::BlanksCut => ty.scalar == Scalar::Bpchar,
             Self::Folded => ty.scalar == Scalar::Citext,
@@ -175,8 +187,14 @@ impl Subject {
 
     /// Whether equal values of the wrapped expression are equal keys.
     fn compares_as_key(&self) -> bool {
-        let has_own_order = matches!(self.ty.scalar, Scalar::Json | Scalar::Jsonb | Scalar::Interval | Scalar::Array(_));
-        !self.ty.is_array && !has_own_order && !self.ty.scalar.is_row() && self.ty.scalar.range_kind().is_none_or(RangeKind::is_own_key)
+        let has_own_order = matches!(
+            self.ty.scalar,
+            Scalar::Json | Scalar::Jsonb | Scalar::Interval | Scalar::Array(_)
+        );
+        !self.ty.is_array
+            && !has_own_order
+            && !self.ty.scalar.is_row()
+            && self.ty.scalar.range_kind().is_none_or(RangeKind::is_own_key)
     }
 
     /// Its blanks count, which keys leave out.
@@ -188,7 +206,10 @@ impl Subject {
     pub(crate) fn sorts_as_key(&self) -> bool {
         self.compares_as_key()
             && !self.is_padded()
-            && !self.wrappers.iter().any(|wrapper| matches!(wrapper, Wrapper::InZone | Wrapper::Double))
+            && !self
+                .wrappers
+                .iter()
+                .any(|wrapper| matches!(wrapper, Wrapper::InZone | Wrapper::Double))
     }
 
     fn value_type(&self) -> SqlType {
@@ -211,7 +232,13 @@ pub(crate) struct Subjects<'a> {
 impl Subjects<'_> {
     fn type_of(&self, expr: &Expr) -> Option<SqlType> {
         match slot_of(expr) {
-            Some(slot) => Some(self.item.table.columns.get(*self.item.places.get(slot.checked_sub(self.item.first)?)?)?.ty),
+            Some(slot) => Some(
+                self.item
+                    .table
+                    .columns
+                    .get(*self.item.places.get(slot.checked_sub(self.item.first)?)?)?
+                    .ty,
+            ),
             None => self.computed.iter().find(|(computed, _)| computed == expr).map(|(_, ty)| *ty),
         }
     }
@@ -226,23 +253,39 @@ impl Subjects<'_> {
             (wrapper, inner) = Wrapper::of(inner)?;
             wrappers.push(wrapper);
         };
-        wrappers.iter().all(|wrapper| wrapper.allows(ty)).then(|| Subject { expr: inner.clone(), ty, side: side.clone(), wrappers })
+        wrappers.iter().all(|wrapper| wrapper.allows(ty)).then(|| Subject {
+            expr: inner.clone(),
+            ty,
+            side: side.clone(),
+            wrappers,
+        })
     }
 
     /// Lists of terms, of which one holds wherever the condition does.
     pub(crate) fn alternatives(&self, condition: &Expr, place: usize) -> Vec<Vec<Term>> {
-        let all = |op| split_binary(condition, op).into_iter().map(|operand| self.alternatives(operand, place));
+        let all = |op| {
+            split_binary(condition, op).into_iter().map(|operand| self.alternatives(operand, place))
+        };
         let mut alternatives = match condition {
-            Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => match as_list(all(Operator::Or).flatten().collect()) {
-                Ok(list) => return vec![vec![list]],
-                Err(alternatives) => alternatives,
-            },
-            Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => all(Operator::And).fold(vec![Vec::new()], |so_far, more| {
-                if so_far.len() * more.len() > COMBINATIONS_MAX {
-                    return so_far;
+            Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => {
+                match as_list(all(Operator::Or).flatten().collect()) {
+                    Ok(list) => return vec![vec![list]],
+                    Err(alternatives) => alternatives,
                 }
-                so_far.iter().flat_map(|first: &Vec<Term>| more.iter().map(|second| [first.as_slice(), second].concat())).collect()
-            }),
+            }
+            Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => {
+                all(Operator::And).fold(vec![Vec::new()], |so_far, more| {
+                    if so_far.len() * more.len() > COMBINATIONS_MAX {
+                        return so_far;
+                    }
+                    so_far
+                        .iter()
+                        .flat_map(|first: &Vec<Term>| {
+                            more.iter().map(|second| [first.as_slice(), second].concat())
+                        })
+                        .collect()
+                })
+            }
             _ => return vec![self.term(condition, place).into_iter().collect()],
         };
         alternatives.iter_mut().flatten().for_each(|term| term.is_exact = false);
@@ -251,16 +294,24 @@ impl Subjects<'_> {
 
     fn term(&self, condition: &Expr, place: usize) -> Option<Term> {
         let (subject, test) = self.test(condition).or_else(|| self.truth(condition, true))?;
-        if !subject.compares_as_key() && !matches!(test, Test::IsNull | Test::IsNotNull | Test::Has(..)) {
+        if !subject.compares_as_key()
+            && !matches!(test, Test::IsNull | Test::IsNotNull | Test::Has(..))
+        {
             return None;
         }
-        let array_type = described_call(condition).filter(|_| matches!(test, Test::AnyOf(_) | Test::Has(..)));
-        let array_type = array_type.and_then(|call| call.arg_types.get(call.args.iter().position(|arg| test.values().contains(arg))?));
+        let array_type =
+            described_call(condition).filter(|_| matches!(test, Test::AnyOf(_) | Test::Has(..)));
+        let array_type = array_type.and_then(|call| {
+            call.arg_types.get(call.args.iter().position(|arg| test.values().contains(arg))?)
+        });
         Some(Term {
             value_type: array_type.copied().unwrap_or_else(|| subject.value_type()),
             needs: test.values().iter().flat_map(|value| self.symbols.needs(value)).collect(),
             condition: place,
-            is_exact: !matches!(test, Test::InZone(..) | Test::Like(_) | Test::StartsWith(_) | Test::Has(..)) && !subject.is_padded(),
+            is_exact: !matches!(
+                test,
+                Test::InZone(..) | Test::Like(_) | Test::StartsWith(_) | Test::Has(..)
+            ) && !subject.is_padded(),
             subject,
             test,
         })
@@ -272,42 +323,68 @@ impl Subjects<'_> {
     }
 
     fn test(&self, condition: &Expr) -> Option<(Subject, Test<Expr>)> {
-        let unzoned = |expr| self.subject(expr).filter(|subject| !subject.wrappers.contains(&Wrapper::InZone));
+        let unzoned = |expr| {
+            self.subject(expr).filter(|subject| !subject.wrappers.contains(&Wrapper::InZone))
+        };
         match condition {
-            Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-                self.comparison(left, *op, right).or_else(|| self.comparison(right, op.swap()?, left))
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) => self
+                .comparison(left, *op, right)
+                .or_else(|| self.comparison(right, op.swap()?, left)),
+            Expr::InList(list) if !list.negated => {
+                Some((unzoned(&list.expr)?, Test::OneOf(list.list.clone())))
             }
-            Expr::InList(list) if !list.negated => Some((unzoned(&list.expr)?, Test::OneOf(list.list.clone()))),
             Expr::IsNull(operand) => Some((self.subject(operand)?, Test::IsNull)),
             Expr::IsNotNull(operand) => Some((self.subject(operand)?, Test::IsNotNull)),
             Expr::IsTrue(operand) => self.truth(operand, true),
             Expr::IsFalse(operand) | Expr::Not(operand) => self.truth(operand, false),
-            Expr::Like(like) if !like.negated && !like.case_insensitive && like.escape_char.is_none() => {
+            Expr::Like(like)
+                if !like.negated && !like.case_insensitive && like.escape_char.is_none() =>
+            {
                 self.like(&like.expr, &like.pattern)
             }
             _ => {
-                let call = described_call(condition).filter(|call| call.collation.is_none_or(|by| by.definition().is_deterministic))?;
-                let ([operand, value, more @ ..], [ty, ..]) = (call.args, call.arg_types) else { return None };
-                let has_same_blanks = |subject: &Subject| (subject.ty.scalar == Scalar::Bpchar) == (ty.scalar == Scalar::Bpchar);
-                let has =
-                    |search, whole, part: &Expr| Some((self.subject(whole).filter(Subject::is_bare)?, Test::Has(search, part.clone())));
-                let is_positive =
-                    |threshold: &Expr| matches!(threshold.as_literal(), Some(ScalarValue::Float64(Some(value))) if *value > 0.0);
+                let call = described_call(condition).filter(|call| {
+                    call.collation.is_none_or(|by| by.definition().is_deterministic)
+                })?;
+                let ([operand, value, more @ ..], [ty, ..]) = (call.args, call.arg_types) else {
+                    return None;
+                };
+                let has_same_blanks = |subject: &Subject| {
+                    (subject.ty.scalar == Scalar::Bpchar) == (ty.scalar == Scalar::Bpchar)
+                };
+                let has = |search, whole, part: &Expr| {
+                    Some((
+                        self.subject(whole).filter(Subject::is_bare)?,
+                        Test::Has(search, part.clone()),
+                    ))
+                };
+                let is_positive = |threshold: &Expr| matches!(threshold.as_literal(), Some(ScalarValue::Float64(Some(value))) if *value > 0.0);
                 match call.name {
                     "trigrams_reach" if more.first().is_some_and(is_positive) => {
-                        has(Search::Similar, operand, value).or_else(|| has(Search::Similar, value, operand))
+                        has(Search::Similar, operand, value)
+                            .or_else(|| has(Search::Similar, value, operand))
                     }
                     _ if !more.is_empty() => None,
-                    "@@" | "@@@" if ty.scalar == Scalar::Tsvector => has(Search::Matches, operand, value),
-                    "@@" | "@@@" if ty.scalar == Scalar::Tsquery => has(Search::Matches, value, operand),
+                    "@@" | "@@@" if ty.scalar == Scalar::Tsvector => {
+                        has(Search::Matches, operand, value)
+                    }
+                    "@@" | "@@@" if ty.scalar == Scalar::Tsquery => {
+                        has(Search::Matches, value, operand)
+                    }
                     "@>" => has(Search::Contains, operand, value),
                     "<@" => has(Search::Contains, value, operand),
-                    "&&" => has(Search::Overlaps, operand, value).or_else(|| has(Search::Overlaps, value, operand)),
+                    "&&" => has(Search::Overlaps, operand, value)
+                        .or_else(|| has(Search::Overlaps, value, operand)),
                     "?" | "?|" => has(Search::AnyKey, operand, value),
                     "?&" => has(Search::AllKeys, operand, value),
-                    "any =" => Some((unzoned(operand).filter(has_same_blanks)?, Test::AnyOf(value.clone()))),
+                    "any =" => Some((
+                        unzoned(operand).filter(has_same_blanks)?,
+                        Test::AnyOf(value.clone()),
+                    )),
                     "~~" | "like_rows" => self.like(operand, value),
-                    "starts_with" | "^@" => Some((self.text(operand)?, Test::StartsWith(value.clone()))),
+                    "starts_with" | "^@" => {
+                        Some((self.text(operand)?, Test::StartsWith(value.clone())))
+                    }
                     _ => None,
                 }
             }
@@ -315,24 +392,40 @@ impl Subjects<'_> {
     }
 
     fn text(&self, expr: &Expr) -> Option<Subject> {
-        self.subject(expr).filter(|subject| matches!(subject.ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name))
+        self.subject(expr).filter(|subject| {
+            matches!(subject.ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name)
+        })
     }
 
     /// ILIKE is LIKE in lower case, as trigrams are.
     fn like(&self, operand: &Expr, pattern: &Expr) -> Option<(Subject, Test<Expr>)> {
-        let lowered = || described_call(operand).filter(|call| call.name == "lower" && call.collation.is_none())?.args.first();
-        let in_any_case = || Some((self.text(lowered()?)?, Test::Has(Search::Pattern, pattern.clone())));
-        self.text(operand).map(|subject| (subject, Test::Like(pattern.clone()))).or_else(in_any_case)
+        let lowered = || {
+            described_call(operand)
+                .filter(|call| call.name == "lower" && call.collation.is_none())?
+                .args
+                .first()
+        };
+        let in_any_case =
+            || Some((self.text(lowered()?)?, Test::Has(Search::Pattern, pattern.clone())));
+        self.text(operand)
+            .map(|subject| (subject, Test::Like(pattern.clone())))
+            .or_else(in_any_case)
     }
 
     fn comparison(&self, side: &Expr, op: Operator, value: &Expr) -> Option<(Subject, Test<Expr>)> {
         let subject = self.subject(side)?;
         let test = match op {
-            Operator::Eq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq if subject.wrappers.contains(&Wrapper::InZone) => {
+            Operator::Eq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
+                if subject.wrappers.contains(&Wrapper::InZone) =>
+            {
                 Test::InZone(op, value.clone())
             }
             Operator::Eq => Test::OneOf(vec![value.clone()]),
-            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq if !subject.is_padded() => Test::Compare(op, value.clone()),
+            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
+                if !subject.is_padded() =>
+            {
+                Test::Compare(op, value.clone())
+            }
             _ => return None,
         };
         Some((subject, test))
@@ -341,8 +434,12 @@ impl Subjects<'_> {
 
 /// `a = 1 OR a = 2` as one term, if the alternatives are of that kind.
 fn as_list(alternatives: Vec<Vec<Term>>) -> Result<Term, Vec<Vec<Term>>> {
-    let Some(first) = alternatives.first().and_then(|terms| terms.first()) else { return Err(alternatives) };
-    let is_alike = |term: &Term| term.subject.expr == first.subject.expr && term.value_type == first.value_type;
+    let Some(first) = alternatives.first().and_then(|terms| terms.first()) else {
+        return Err(alternatives);
+    };
+    let is_alike = |term: &Term| {
+        term.subject.expr == first.subject.expr && term.value_type == first.value_type
+    };
     if !alternatives.iter().all(|terms| matches!(terms.as_slice(), [term] if is_alike(term) && matches!(term.test, Test::OneOf(_)))) {
         return Err(alternatives);
     }

@@ -1,4 +1,5 @@
-//! A value that a column is compared with, as a value of the column's own type: `id > 2.5` is `id > 2` for an integer.
+//! A value that a column is compared with, as a value of the column's own type: `id > 2.5` is
+//! `id > 2` for an integer.
 
 use std::borrow::Cow;
 
@@ -6,7 +7,9 @@ use common::datum::Datum;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
 use types::datetime::calendar::DAY;
-use types::datetime::{date_to_timestamp, is_finite_timestamp, timestamp_to_date, timestamptz_to_timestamp};
+use types::datetime::{
+    date_to_timestamp, is_finite_timestamp, timestamp_to_date, timestamptz_to_timestamp,
+};
 use types::format_settings::TimeZone;
 use types::numeric::decimal;
 
@@ -23,19 +26,28 @@ pub(crate) enum Fit<'a> {
     AboveAll,
 }
 
-/// Fits a value that is not NULL; `None` where several values of the type may compare as equal to it.
+/// Fits a value that is not NULL; `None` where several values of the type may compare as equal to
+/// it.
 pub(crate) fn fit(value: &Datum, ty: SqlType) -> Option<Fit<'_>> {
     let is_integer = matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8);
     Some(match value {
         Datum::Int2(number) if is_integer => integer((*number).into(), true, ty),
         Datum::Int4(number) if is_integer => integer((*number).into(), true, ty),
         Datum::Int8(number) if is_integer => integer((*number).into(), true, ty),
-        Datum::Int2(number) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0))),
-        Datum::Int4(number) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0))),
-        Datum::Int8(number) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0))),
+        Datum::Int2(number) if ty.scalar == Scalar::Numeric => {
+            exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0)))
+        }
+        Datum::Int4(number) if ty.scalar == Scalar::Numeric => {
+            exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0)))
+        }
+        Datum::Int8(number) if ty.scalar == Scalar::Numeric => {
+            exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0)))
+        }
         Datum::Numeric(number) if is_integer => numeric(number, ty)?,
         Datum::Bytea(key) if is_integer => numeric(&query::explain::numeric_of_key(key)?, ty)?,
-        Datum::Bytea(key) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(query::explain::numeric_of_key(key)?)),
+        Datum::Bytea(key) if ty.scalar == Scalar::Numeric => {
+            exactly(Datum::Numeric(query::explain::numeric_of_key(key)?))
+        }
         Datum::Float8(number) if is_integer => double(*number, ty)?,
         Datum::Float8(number) if ty.scalar == Scalar::Float4 => real(*number),
         Datum::Timestamp(micros) if ty.scalar == Scalar::Date => day(*micros)?,
@@ -57,7 +69,9 @@ fn integer(floor: i128, is_exact: bool, ty: SqlType) -> Fit<'static> {
         Scalar::Int4 => floor.try_into().map(Datum::Int4),
         _ => floor.try_into().map(Datum::Int8),
     };
-    narrow.map_or(if floor < 0 { Fit::BelowAll } else { Fit::AboveAll }, |floor| at_or_after(floor, is_exact))
+    narrow.map_or(if floor < 0 { Fit::BelowAll } else { Fit::AboveAll }, |floor| {
+        at_or_after(floor, is_exact)
+    })
 }
 
 fn numeric(number: &Numeric, ty: SqlType) -> Option<Fit<'static>> {
@@ -71,12 +85,17 @@ fn numeric(number: &Numeric, ty: SqlType) -> Option<Fit<'static>> {
     })
 }
 
-#[allow(clippy::cast_possible_truncation, clippy::float_cmp, reason = "the number is whole, and saturates beyond all integer types")]
+#[allow(
+    clippy::cast_possible_truncation,
+    clippy::float_cmp,
+    reason = "the number is whole, and saturates beyond all integer types"
+)]
 fn double(number: f64, ty: SqlType) -> Option<Fit<'static>> {
     if number.is_nan() {
         return Some(Fit::AboveAll);
     }
-    let is_ambiguous = ty.scalar == Scalar::Int8 && number.is_finite() && number.abs() >= DOUBLE_EXACT_MAX;
+    let is_ambiguous =
+        ty.scalar == Scalar::Int8 && number.is_finite() && number.abs() >= DOUBLE_EXACT_MAX;
     (!is_ambiguous).then(|| integer(number.floor() as i128, number.floor() == number, ty))
 }
 
@@ -96,15 +115,16 @@ fn day(micros: i64) -> Option<Fit<'static>> {
     Some(at_or_after(Datum::Date(date), date_to_timestamp(date) == Ok(micros)))
 }
 
-/// The earliest and the latest local time that may compare as equal to an instant. They differ around a change of the zone's offset.
+/// The earliest and the latest local time that may compare as equal to an instant. They differ
+/// around a change of the zone's offset.
 pub(crate) fn local_times(instant: i64, zone: TimeZone) -> Option<(i64, i64)> {
     if instant == i64::MIN || instant == i64::MAX {
         return Some((instant, instant));
     }
     let local = |days: i64| {
-        let near = instant
-            .checked_add(days * DAY)
-            .filter(|near| is_finite_timestamp(*near) && near.unsigned_abs() < i64::MAX.unsigned_abs() / 2)?;
+        let near = instant.checked_add(days * DAY).filter(|near| {
+            is_finite_timestamp(*near) && near.unsigned_abs() < i64::MAX.unsigned_abs() / 2
+        })?;
         Some(timestamptz_to_timestamp(near, zone) - days * DAY)
     };
     let all = [local(-2)?, local(0)?, local(2)?];

@@ -1,4 +1,5 @@
-//! Expressions over slots as SQL. The keys through which values are compared, and conversions that change no value, are not shown.
+//! Expressions over slots as SQL. The keys through which values are compared, and conversions that
+//! change no value, are not shown.
 
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use functions::resolve::constant;
@@ -21,14 +22,19 @@ pub(super) struct Writer<'a> {
 fn unwrapped(expr: &Expr) -> &Expr {
     match (expr, described_call(expr)) {
         (Expr::Cast(cast), _) => unwrapped(&cast.expr),
-        (_, Some(DescribedCall { name, args: [value, ..], .. })) if is_transparent(name) => unwrapped(value),
+        (_, Some(DescribedCall { name, args: [value, ..], .. })) if is_transparent(name) => {
+            unwrapped(value)
+        }
         _ => expr,
     }
 }
 
 impl Writer<'_> {
     pub(super) fn subplan(&self, slot: Slot) -> String {
-        format!("SubPlan {}", (0..=slot).filter(|slot| matches!(self.slots.name(*slot), SlotName::Subquery)).count())
+        format!(
+            "SubPlan {}",
+            (0..=slot).filter(|slot| matches!(self.slots.name(*slot), SlotName::Subquery)).count()
+        )
     }
 
     /// An operand of AND.
@@ -47,8 +53,9 @@ impl Writer<'_> {
     /// In parentheses if it has operands itself.
     fn operand(&self, expr: &Expr) -> String {
         let expr = unwrapped(expr);
-        let is_compound = matches!(expr, Expr::BinaryExpr(_) | Expr::InList(_) | Expr::Not(_) | Expr::Like(_))
-            || described_call(expr).is_some_and(|call| infix(call.name).is_some());
+        let is_compound =
+            matches!(expr, Expr::BinaryExpr(_) | Expr::InList(_) | Expr::Not(_) | Expr::Like(_))
+                || described_call(expr).is_some_and(|call| infix(call.name).is_some());
         if is_compound { format!("({})", self.text(expr)) } else { self.text(expr) }
     }
 
@@ -61,44 +68,83 @@ impl Writer<'_> {
             Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
                 format!("{} AND {}", self.conjunct(left), self.conjunct(right))
             }
-            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => format!("{} OR {}", self.text(left), self.text(right)),
+            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
+                format!("{} OR {}", self.text(left), self.text(right))
+            }
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 let symbol = if *op == Operator::NotEq { "<>".to_owned() } else { op.to_string() };
                 format!("{} {symbol} {}", self.compared(left, right), self.compared(right, left))
             }
             Expr::Not(operand) => format!("NOT {}", self.operand(operand)),
-            Expr::IsNull(operand) | Expr::IsUnknown(operand) => format!("{} IS NULL", self.operand(operand)),
-            Expr::IsNotNull(operand) | Expr::IsNotUnknown(operand) => format!("{} IS NOT NULL", self.operand(operand)),
+            Expr::IsNull(operand) | Expr::IsUnknown(operand) => {
+                format!("{} IS NULL", self.operand(operand))
+            }
+            Expr::IsNotNull(operand) | Expr::IsNotUnknown(operand) => {
+                format!("{} IS NOT NULL", self.operand(operand))
+            }
             Expr::IsTrue(operand) => format!("{} IS TRUE", self.operand(operand)),
             Expr::IsFalse(operand) => format!("{} IS FALSE", self.operand(operand)),
             Expr::IsNotTrue(operand) => format!("{} IS NOT TRUE", self.operand(operand)),
             Expr::IsNotFalse(operand) => format!("{} IS NOT FALSE", self.operand(operand)),
-            Expr::InList(list) => format!("{} {}IN ({})", self.operand(&list.expr), not(list.negated), self.list(&list.list)),
-            Expr::Like(like) => format!("{} {}LIKE {}", self.operand(&like.expr), not(like.negated), self.operand(&like.pattern)),
+            Expr::InList(list) => format!(
+                "{} {}IN ({})",
+                self.operand(&list.expr),
+                not(list.negated),
+                self.list(&list.list)
+            ),
+            Expr::Like(like) => format!(
+                "{} {}LIKE {}",
+                self.operand(&like.expr),
+                not(like.negated),
+                self.operand(&like.pattern)
+            ),
             Expr::Case(case) => self.case(case),
             Expr::AggregateFunction(call) => {
                 let function = call.func.name().split('(').next().unwrap_or_default();
-                let is_star = function == "count" && call.params.args.iter().all(|arg| arg.as_literal().is_some());
-                format!("{function}({})", if is_star { "*".to_owned() } else { self.list(&call.params.args) })
+                let is_star = function == "count"
+                    && call.params.args.iter().all(|arg| arg.as_literal().is_some());
+                format!(
+                    "{function}({})",
+                    if is_star { "*".to_owned() } else { self.list(&call.params.args) }
+                )
             }
             call if let Some(call) = described_call(call) => self.call(call),
-            Expr::ScalarFunction(call) => format!("{}({})", call.func.name().split('(').next().unwrap_or_default(), self.list(&call.args)),
+            Expr::ScalarFunction(call) => format!(
+                "{}({})",
+                call.func.name().split('(').next().unwrap_or_default(),
+                self.list(&call.args)
+            ),
             other => other.to_string(),
         }
     }
 
     /// One side of a comparison. A numeric constant may have become its key.
     fn compared(&self, side: &Expr, other: &Expr) -> String {
-        let key = side.as_literal().filter(|_| described_call(other).is_some_and(|call| call.name == "numeric_key"));
-        let number =
-            key.and_then(|key| if let datafusion::common::ScalarValue::Binary(Some(key)) = key { numeric_of_key(key) } else { None });
-        let is_compound = matches!(unwrapped(side), Expr::BinaryExpr(_) | Expr::InList(_) | Expr::Not(_) | Expr::Like(_));
-        number.map_or_else(|| if is_compound { self.operand(side) } else { self.text(side) }, |number| number.to_string())
+        let key = side
+            .as_literal()
+            .filter(|_| described_call(other).is_some_and(|call| call.name == "numeric_key"));
+        let number = key.and_then(|key| {
+            if let datafusion::common::ScalarValue::Binary(Some(key)) = key {
+                numeric_of_key(key)
+            } else {
+                None
+            }
+        });
+        let is_compound = matches!(
+            unwrapped(side),
+            Expr::BinaryExpr(_) | Expr::InList(_) | Expr::Not(_) | Expr::Like(_)
+        );
+        number.map_or_else(
+            || if is_compound { self.operand(side) } else { self.text(side) },
+            |number| number.to_string(),
+        )
     }
 
     fn slot(&self, slot: Slot) -> String {
         match self.slots.name(slot) {
-            SlotName::Column { table, column } if self.names_tables => format!("{table}.{}", name(column)),
+            SlotName::Column { table, column } if self.names_tables => {
+                format!("{table}.{}", name(column))
+            }
             SlotName::Column { column, .. } => name(column),
             SlotName::Value(value) => self.operand(value),
             SlotName::Plain(name) => name.clone(),
@@ -108,26 +154,42 @@ impl Writer<'_> {
 
     fn call(&self, call: DescribedCall<'_>) -> String {
         let format = FormatSettings { time_zone: self.zone, ..FormatSettings::default() };
-        let argument = |(arg, ty): (&Expr, &common::types::SqlType)| match constant(arg, *ty).filter(|value| !value.is_null()) {
-            Some(value) if ty.is_array || ty.scalar.category() != 'N' => format!("'{}'", to_text(&value, *ty, &format).replace('\'', "''")),
+        let argument = |(arg, ty): (&Expr, &common::types::SqlType)| match constant(arg, *ty)
+            .filter(|value| !value.is_null())
+        {
+            Some(value) if ty.is_array || ty.scalar.category() != 'N' => {
+                format!("'{}'", to_text(&value, *ty, &format).replace('\'', "''"))
+            }
             Some(value) => to_text(&value, *ty, &format),
             None => self.operand(arg),
         };
         let args: Vec<String> = call.args.iter().zip(call.arg_types).map(argument).collect();
         match (call.name.split_once(' '), infix(call.name), args.as_slice()) {
-            (Some((quantifier, op)), _, [value, array]) => format!("{value} {op} {} ({array})", quantifier.to_uppercase()),
+            (Some((quantifier, op)), _, [value, array]) => {
+                format!("{value} {op} {} ({array})", quantifier.to_uppercase())
+            }
             (_, Some(symbol), [left, right]) => format!("{left} {symbol} {right}"),
             (_, Some(symbol), [only]) => format!("{symbol}{only}"),
-            (.., [value]) if call.name.starts_with("cast") => format!("{value}::{}", call.result.display_name()),
+            (.., [value]) if call.name.starts_with("cast") => {
+                format!("{value}::{}", call.result.display_name())
+            }
             _ if call.name.starts_with("array_of") => format!("ARRAY[{}]", args.join(", ")),
-            _ => format!("{}({})", call.name.strip_prefix("set_of_").unwrap_or(call.name), args.join(", ")),
+            _ => format!(
+                "{}({})",
+                call.name.strip_prefix("set_of_").unwrap_or(call.name),
+                args.join(", ")
+            ),
         }
     }
 
     fn case(&self, case: &Case) -> String {
         let of = case.expr.iter().map(|of| format!(" {}", self.text(of)));
-        let branches = case.when_then_expr.iter().map(|(when, then)| format!(" WHEN {} THEN {}", self.text(when), self.text(then)));
-        let otherwise = case.else_expr.iter().map(|otherwise| format!(" ELSE {}", self.text(otherwise)));
+        let branches = case
+            .when_then_expr
+            .iter()
+            .map(|(when, then)| format!(" WHEN {} THEN {}", self.text(when), self.text(then)));
+        let otherwise =
+            case.else_expr.iter().map(|otherwise| format!(" ELSE {}", self.text(otherwise)));
         format!("CASE{} END", of.chain(branches).chain(otherwise).collect::<String>())
     }
 }

@@ -1,4 +1,5 @@
-//! Where a condition goes: into a block, and from there as far into a derived item as it keeps its meaning.
+//! Where a condition goes: into a block, and from there as far into a derived item as it keeps its
+//! meaning.
 //!
 //! No condition passes a limit, and so none passes the fence around rows that a policy hides.
 
@@ -21,25 +22,33 @@ impl Lowering<'_> {
                     self.semi_join(&mut block, query.relation.into_block())?;
                 }
                 Expr::InSubquery(within) if !within.negated => {
-                    let (value, Query { relation, outputs }) = (self.expr(&within.expr)?, self.subquery(&within.subquery.subquery)?);
+                    let (value, Query { relation, outputs }) =
+                        (self.expr(&within.expr)?, self.subquery(&within.subquery.subquery)?);
                     let mut inner = relation.into_block();
-                    inner.conditions.extend(outputs.into_iter().map(|element| element.eq(value.clone())));
+                    inner
+                        .conditions
+                        .extend(outputs.into_iter().map(|element| element.eq(value.clone())));
                     self.semi_join(&mut block, inner)?;
                 }
                 other => {
                     let translated = self.expr(other)?;
-                    split_conjunction(&translated).into_iter().try_for_each(|part| self.restrict(&mut block, part.clone()))?;
+                    split_conjunction(&translated)
+                        .into_iter()
+                        .try_for_each(|part| self.restrict(&mut block, part.clone()))?;
                 }
             }
         }
         Ok(Relation::Join(block))
     }
 
-    /// Keeps the rows for which `inner` has one. Where equalities tie the two together, either may be read first.
+    /// Keeps the rows for which `inner` has one. Where equalities tie the two together, either may
+    /// be read first.
     fn semi_join(&mut self, block: &mut Block, inner: Block) -> Result<()> {
         let made = self.made_by(&inner);
-        let (mut alone, mut tied) =
-            (Block { items: inner.items.clone(), conditions: Vec::new() }, Block { items: inner.items, conditions: Vec::new() });
+        let (mut alone, mut tied) = (
+            Block { items: inner.items.clone(), conditions: Vec::new() },
+            Block { items: inner.items, conditions: Vec::new() },
+        );
         let (mut keys, mut equalities) = (Vec::new(), Vec::new());
         for condition in inner.conditions {
             match self.tie(&condition, &made) {
@@ -57,7 +66,11 @@ impl Lowering<'_> {
         if keys.is_empty() {
             block.conditions.push(exists);
         } else {
-            let keys = Relation::Aggregate { input: Box::new(Relation::Join(alone)), keys, calls: Vec::new() };
+            let keys = Relation::Aggregate {
+                input: Box::new(Relation::Join(alone)),
+                keys,
+                calls: Vec::new(),
+            };
             block.items.push(Item::Semi { exists, keys, equalities });
         }
         Ok(())
@@ -65,10 +78,15 @@ impl Lowering<'_> {
 
     /// The sides of an equality between a value of these slots and one of others.
     fn tie<'e>(&self, condition: &'e Expr, made: &SlotSet) -> Option<(&'e Expr, &'e Expr)> {
-        let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return None };
+        let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else {
+            return None;
+        };
         [(left, right), (right, left)].into_iter().find_map(|(own, outer)| {
             let (own_needs, outer_needs) = (self.symbols.needs(own), self.symbols.needs(outer));
-            let is_tie = !own_needs.is_empty() && own_needs.is_subset(made) && !outer_needs.is_empty() && outer_needs.is_disjoint(made);
+            let is_tie = !own_needs.is_empty()
+                && own_needs.is_subset(made)
+                && !outer_needs.is_empty()
+                && outer_needs.is_disjoint(made);
             is_tie.then_some((own.as_ref(), outer.as_ref()))
         })
     }
@@ -82,13 +100,16 @@ impl Lowering<'_> {
         if condition == lit(true) {
             return Ok(());
         }
-        if block.items.iter().all(|item| matches!(item, Item::Table(_) | Item::System(_))) || self.symbols.has_subquery(&condition) {
+        if block.items.iter().all(|item| matches!(item, Item::Table(_) | Item::System(_)))
+            || self.symbols.has_subquery(&condition)
+        {
             block.conditions.push(condition);
             return Ok(());
         }
         rejected_nulls(&condition).into_iter().for_each(|slot| self.make_inner(block, slot));
         let slots = slots_in(&condition);
-        let is_named = |item: &&mut Item| !Usage::of_item(&self.symbols, item).made.is_disjoint(&slots);
+        let is_named =
+            |item: &&mut Item| !Usage::of_item(&self.symbols, item).made.is_disjoint(&slots);
         let mut named: Vec<&mut Item> = block.items.iter_mut().filter(is_named).collect();
         let is_taken = match named.as_mut_slice() {
             [Item::Derived(relation)] => self.push(relation, &condition)?,
@@ -102,7 +123,10 @@ impl Lowering<'_> {
 
     /// An outer join whose row of NULLs is not wanted is an inner join.
     fn make_inner(&self, block: &mut Block, slot: Slot) {
-        let is_it = |item: &Item| matches!(item, Item::Left(Relation::Join(_))) && Usage::of_item(&self.symbols, item).made.contains(&slot);
+        let is_it = |item: &Item| {
+            matches!(item, Item::Left(Relation::Join(_)))
+                && Usage::of_item(&self.symbols, item).made.contains(&slot)
+        };
         while let Some(at) = block.items.iter().position(is_it) {
             if let Item::Left(Relation::Join(inner)) = block.items.remove(at) {
                 block.items.splice(at..at, inner.items);
@@ -129,14 +153,18 @@ impl Lowering<'_> {
                 into(input, substituted(condition, keys)?)
             }
             Relation::Number { input, partition, slot: number, .. } => {
-                let (slots, made) = (slots_in(condition), Usage::of_relation(&self.symbols, input).made);
+                let (slots, made) =
+                    (slots_in(condition), Usage::of_relation(&self.symbols, input).made);
                 let is_key = |slot: &Slot| partition.contains(&column(*slot));
-                let is_of_keys = slots.iter().all(|slot| is_key(slot) || (!made.contains(slot) && slot != number));
+                let is_of_keys = slots
+                    .iter()
+                    .all(|slot| is_key(slot) || (!made.contains(slot) && slot != number));
                 if is_of_keys { into(input, condition.clone()) } else { Ok(false) }
             }
             Relation::Union { branches, slots } => {
                 for Query { relation, outputs } in branches {
-                    let values: Vec<(Slot, Expr)> = slots.iter().copied().zip(outputs.iter().cloned()).collect();
+                    let values: Vec<(Slot, Expr)> =
+                        slots.iter().copied().zip(outputs.iter().cloned()).collect();
                     into(relation, substituted(condition, &values)?)?;
                 }
                 Ok(true)
@@ -150,11 +178,15 @@ impl Lowering<'_> {
 fn rejected_nulls(condition: &Expr) -> Vec<Slot> {
     use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
     let operands: Vec<&Expr> = match condition {
-        Expr::BinaryExpr(BinaryExpr { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }) => vec![left, right],
+        Expr::BinaryExpr(BinaryExpr { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }) => {
+            vec![left, right]
+        }
         Expr::InList(list) if !list.negated => vec![&list.expr],
         Expr::IsNotNull(operand) => vec![operand],
         _ => Vec::new(),
     };
-    let bare = |operand: &Expr| if let Expr::Cast(cast) = operand { slot_of(&cast.expr) } else { slot_of(operand) };
+    let bare = |operand: &Expr| {
+        if let Expr::Cast(cast) = operand { slot_of(&cast.expr) } else { slot_of(operand) }
+    };
     operands.into_iter().filter_map(bare).collect()
 }

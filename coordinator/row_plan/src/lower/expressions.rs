@@ -28,7 +28,10 @@ impl Lowering<'_> {
         if waits(expr) || has_call(expr) || checks_by_routines(expr) {
             return not_covered("a function that waits or runs statements");
         }
-        Ok(expr.clone().transform_up(|part| self.part(part, may_be_volatile).map(Transformed::yes))?.data)
+        Ok(expr
+            .clone()
+            .transform_up(|part| self.part(part, may_be_volatile).map(Transformed::yes))?
+            .data)
     }
 
     /// A part whose operands are translated.
@@ -46,29 +49,51 @@ impl Lowering<'_> {
                 Ok(if exists.negated { !found } else { found })
             }
             Expr::InSubquery(within) => self.in_subquery(within),
-            Expr::ScalarFunction(ref call) if call.func.signature().volatility == Volatility::Volatile && !may_be_volatile => {
+            Expr::ScalarFunction(ref call)
+                if call.func.signature().volatility == Volatility::Volatile && !may_be_volatile =>
+            {
                 not_covered("a volatile function")
             }
-            Expr::Placeholder(ref placeholder) if placeholder.field.is_none() => not_covered("a parameter without a type"),
+            Expr::Placeholder(ref placeholder) if placeholder.field.is_none() => {
+                not_covered("a parameter without a type")
+            }
             // DataFusion would compute the elements once and for all.
-            Expr::InList(ref list) if list.list.iter().any(|element| element.as_literal().is_none()) => not_covered("a computed list"),
-            Expr::SetComparison(_) | Expr::GroupingSet(_) | Expr::Unnest(_) => not_covered("this expression"),
+            Expr::InList(ref list)
+                if list.list.iter().any(|element| element.as_literal().is_none()) =>
+            {
+                not_covered("a computed list")
+            }
+            Expr::SetComparison(_) | Expr::GroupingSet(_) | Expr::Unnest(_) => {
+                not_covered("this expression")
+            }
             other => folded(other, self.props),
         }
     }
 
     fn value_of(&mut self, name: &Column) -> Result<Expr> {
-        let found = self.scopes.iter().rev().find_map(|scope| scope.values.get(scope.schema.maybe_index_of_column(name)?));
+        let found = self
+            .scopes
+            .iter()
+            .rev()
+            .find_map(|scope| scope.values.get(scope.schema.maybe_index_of_column(name)?));
         let Some(value) = found else { return not_covered("a column of no scope") };
         value.apply(|_| {
             self.copied += 1;
             Ok(TreeNodeRecursion::Continue)
         })?;
-        if self.copied > COPIED_MAX { not_covered("so large an expression") } else { Ok(value.clone()) }
+        if self.copied > COPIED_MAX {
+            not_covered("so large an expression")
+        } else {
+            Ok(value.clone())
+        }
     }
 
     pub(super) fn subquery(&mut self, plan: &LogicalPlan) -> Result<Query> {
-        if self.has_effects { not_covered("a subquery over volatile values") } else { self.query(plan) }
+        if self.has_effects {
+            not_covered("a subquery over volatile values")
+        } else {
+            self.query(plan)
+        }
     }
 
     /// The slot for the value of a query.
@@ -85,9 +110,15 @@ impl Lowering<'_> {
     }
 
     /// The binder leaves IN a subquery only where NULL counts as FALSE.
-    fn in_subquery(&mut self, InSubquery { expr: value, subquery, negated }: InSubquery) -> Result<Expr> {
+    fn in_subquery(
+        &mut self,
+        InSubquery { expr: value, subquery, negated }: InSubquery,
+    ) -> Result<Expr> {
         let Query { relation, outputs } = self.subquery(&subquery.subquery)?;
-        let ([element], false) = (outputs.as_slice(), has_part(&value, Expr::is_volatile_node)) else { return not_covered("this IN") };
+        let ([element], false) = (outputs.as_slice(), has_part(&value, Expr::is_volatile_node))
+        else {
+            return not_covered("this IN");
+        };
         let mut any = |condition: Option<Expr>| -> Result<Expr> {
             let mut block = relation.clone().into_block();
             condition.into_iter().try_for_each(|condition| self.restrict(&mut block, condition))?;
@@ -97,6 +128,8 @@ impl Lowering<'_> {
         if !negated {
             return Ok(found);
         }
-        Ok((!found).and(!any(Some(element.clone().is_null()))?).and(value.is_not_null().or(!any(None)?)))
+        Ok((!found)
+            .and(!any(Some(element.clone().is_null()))?)
+            .and(value.is_not_null().or(!any(None)?)))
     }
 }

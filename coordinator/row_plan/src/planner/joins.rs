@@ -1,7 +1,8 @@
 //! The order of a block's items.
 //!
-//! Each item that can come first, by each of its accesses, begins one order, which goes on with whatever gives the fewest rows next. The cheapest order is
-//! the plan, and the others are its variations.
+//! Each item that can come first, by each of its accesses, begins one order, which goes on with
+//! whatever gives the fewest rows next. The cheapest order is the plan, and the others are its
+//! variations.
 
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
@@ -39,9 +40,12 @@ struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Of an item that is no table: about how many rows it gives, and whether these depend on other rows.
+    /// Of an item that is no table: about how many rows it gives, and whether these depend on other
+    /// rows.
     fn guess(&self, available: &SlotSet) -> (f64, bool) {
-        self.probes.as_ref().map_or((self.rows, !self.needs.is_empty()), |probes| probes.guess(available))
+        self.probes
+            .as_ref()
+            .map_or((self.rows, !self.needs.is_empty()), |probes| probes.guess(available))
     }
 }
 
@@ -74,11 +78,16 @@ impl<'t> Search<'t> {
     /// The items that have no place yet.
     fn open(&self, sequence: &Sequence<'t>) -> Vec<usize> {
         let is_placed = |at: usize| sequence.moves.iter().any(|placed| placed.entry == at);
-        let is_replaced = |entry: &Entry<'_>| entry.instead.is_some_and(|at| self.conditions.needs[at].is_subset(&sequence.available));
-        (0..self.entries.len()).filter(|at| !is_placed(*at) && !is_replaced(&self.entries[*at])).collect()
+        let is_replaced = |entry: &Entry<'_>| {
+            entry.instead.is_some_and(|at| self.conditions.needs[at].is_subset(&sequence.available))
+        };
+        (0..self.entries.len())
+            .filter(|at| !is_placed(*at) && !is_replaced(&self.entries[*at]))
+            .collect()
     }
 
-    /// What may come next. An outer join takes no rows away, so it waits while there is anything else.
+    /// What may come next. An outer join takes no rows away, so it waits while there is anything
+    /// else.
     fn moves(&self, sequence: &Sequence<'t>) -> Vec<Move<'t>> {
         let mut ready = self.open(sequence);
         ready.retain(|at| self.entries[*at].needs.is_subset(&sequence.available));
@@ -91,20 +100,31 @@ impl<'t> Search<'t> {
         let wanted = if sequence.is_single { self.wanted } else { Wanted::default() };
         let of_entry = |entry: usize| match &self.entries[entry].paths {
             Some(paths) => {
-                let accesses = paths.accesses(&sequence.available, wanted, sequence.moves.is_empty());
-                accesses.into_iter().map(|access| Move { entry, cost: access.cost, access: Some(access) }).collect()
+                let accesses =
+                    paths.accesses(&sequence.available, wanted, sequence.moves.is_empty());
+                accesses
+                    .into_iter()
+                    .map(|access| Move { entry, cost: access.cost, access: Some(access) })
+                    .collect()
             }
-            None => vec![Move { entry, access: None, cost: self.entries[entry].guess(&sequence.available).0 }],
+            None => vec![Move {
+                entry,
+                access: None,
+                cost: self.entries[entry].guess(&sequence.available).0,
+            }],
         };
         ready.into_iter().flat_map(of_entry).collect()
     }
 
     fn with(&self, mut sequence: Sequence<'t>, next: Move<'t>) -> Sequence<'t> {
         let entry = &self.entries[next.entry];
-        let (rows, is_correlated) =
-            next.access.as_ref().map_or_else(|| entry.guess(&sequence.available), |access| (access.rows, access.is_correlated()));
+        let (rows, is_correlated) = next.access.as_ref().map_or_else(
+            || entry.guess(&sequence.available),
+            |access| (access.rows, access.is_correlated()),
+        );
         sequence.cost += next.cost * if is_correlated { sequence.rows } else { 1.0 };
-        sequence.rows *= if is_correlated || sequence.is_single { rows } else { rows.min(FEW_ROWS) };
+        sequence.rows *=
+            if is_correlated || sequence.is_single { rows } else { rows.min(FEW_ROWS) };
         sequence.is_single &= next.access.as_ref().is_some_and(|access| access.is_unique);
         sequence.available.extend(&entry.makes);
         sequence.moves.push(next);
@@ -114,7 +134,10 @@ impl<'t> Search<'t> {
     /// The sequence to its end, if all items find a place.
     fn completed(&self, mut sequence: Sequence<'t>) -> Option<Sequence<'t>> {
         while !self.open(&sequence).is_empty() {
-            let next = self.moves(&sequence).into_iter().min_by(|left, right| left.cost.total_cmp(&right.cost))?;
+            let next = self
+                .moves(&sequence)
+                .into_iter()
+                .min_by(|left, right| left.cost.total_cmp(&right.cost))?;
             sequence = self.with(sequence, next);
         }
         Some(sequence)
@@ -122,20 +145,32 @@ impl<'t> Search<'t> {
 
     /// The cheapest first. There is no choice to be made among items of one row.
     fn sequences(&self, available: &SlotSet) -> Vec<Sequence<'t>> {
-        let mut start = Sequence { moves: Vec::new(), available: available.clone(), is_single: true, rows: 1.0, cost: 0.0 };
+        let mut start = Sequence {
+            moves: Vec::new(),
+            available: available.clone(),
+            is_single: true,
+            rows: 1.0,
+            cost: 0.0,
+        };
         loop {
             if self.open(&start).is_empty() {
                 return vec![start];
             }
             let mut firsts = self.moves(&start);
             firsts.sort_by(|left, right| left.cost.total_cmp(&right.cost));
-            let is_certain = |access: &Access<'_>| access.is_unique && access.ways[0].guards.is_empty();
-            if let Some(at) = firsts.iter().position(|first| first.access.as_ref().is_some_and(is_certain)) {
+            let is_certain =
+                |access: &Access<'_>| access.is_unique && access.ways[0].guards.is_empty();
+            if let Some(at) =
+                firsts.iter().position(|first| first.access.as_ref().is_some_and(is_certain))
+            {
                 start = self.with(start, firsts.swap_remove(at));
                 continue;
             }
             firsts.truncate(2 * CHOICES_MAX);
-            let mut all: Vec<_> = firsts.into_iter().filter_map(|first| self.completed(self.with(start.clone(), first))).collect();
+            let mut all: Vec<_> = firsts
+                .into_iter()
+                .filter_map(|first| self.completed(self.with(start.clone(), first)))
+                .collect();
             all.sort_by(|left, right| left.cost.total_cmp(&right.cost));
             all.truncate(CHOICES_MAX);
             return all;
@@ -161,7 +196,12 @@ impl<'a> Planner<'a> {
         Conditions { needs: exprs.iter().map(|expr| self.symbols.needs(expr)).collect(), exprs }
     }
 
-    fn entries<'b>(&self, block: &'b Block, conditions: &'b Conditions<'b>, alone: bool) -> Result<Vec<Entry<'b>>>
+    fn entries<'b>(
+        &self,
+        block: &'b Block,
+        conditions: &'b Conditions<'b>,
+        alone: bool,
+    ) -> Result<Vec<Entry<'b>>>
     where
         'a: 'b,
     {
@@ -171,7 +211,12 @@ impl<'a> Planner<'a> {
             let rows = match item {
                 Item::Table(table) => {
                     let context = (self.symbols, self.catalog, self.props);
-                    paths = Some(TablePaths::new(table, (&conditions.exprs, &conditions.needs), context, self.options.uses_indexes)?);
+                    paths = Some(TablePaths::new(
+                        table,
+                        (&conditions.exprs, &conditions.needs),
+                        context,
+                        self.options.uses_indexes,
+                    )?);
                     TABLE_ROWS
                 }
                 Item::System(system) => {
@@ -199,38 +244,70 @@ impl<'a> Planner<'a> {
                 let conditions = self.conditions(block);
                 let entries = self.entries(block, &conditions, false)?;
                 let rows = |entry: &Entry<'_>| {
-                    let best = entry.paths.as_ref().and_then(|paths| paths.accesses(outer, Wanted::default(), false).into_iter().next());
+                    let best = entry.paths.as_ref().and_then(|paths| {
+                        paths.accesses(outer, Wanted::default(), false).into_iter().next()
+                    });
                     best.map_or_else(|| entry.guess(outer).0, |access| access.rows)
                 };
-                entries.iter().filter(|entry| !matches!(entry.item, Item::Left(_))).map(rows).reduce(f64::min).unwrap_or(1.0)
+                entries
+                    .iter()
+                    .filter(|entry| !matches!(entry.item, Item::Left(_)))
+                    .map(rows)
+                    .reduce(f64::min)
+                    .unwrap_or(1.0)
             }
             Relation::Aggregate { keys, .. } if keys.is_empty() => 1.0,
             Relation::Compute { input, .. }
             | Relation::Aggregate { input, .. }
             | Relation::Sort { input, .. }
             | Relation::Number { input, .. } => self.guess(input, outer)?,
-            Relation::Union { branches, .. } => branches.iter().map(|branch| self.guess(&branch.relation, outer)).sum::<Result<f64>>()?,
-            Relation::Limit { .. } | Relation::Values { .. } | Relation::Given { .. } | Relation::Recursion { .. } => FEW_ROWS,
+            Relation::Union { branches, .. } => branches
+                .iter()
+                .map(|branch| self.guess(&branch.relation, outer))
+                .sum::<Result<f64>>()?,
+            Relation::Limit { .. }
+            | Relation::Values { .. }
+            | Relation::Given { .. }
+            | Relation::Recursion { .. } => FEW_ROWS,
         })
     }
 
-    pub(super) fn block(&mut self, block: &Block, line: &mut Line, wanted: Wanted<'_>) -> Result<Sorted> {
-        if let ([Item::Derived(relation)], []) = (block.items.as_slice(), block.conditions.as_slice()) {
+    pub(super) fn block(
+        &mut self,
+        block: &Block,
+        line: &mut Line,
+        wanted: Wanted<'_>,
+    ) -> Result<Sorted> {
+        if let ([Item::Derived(relation)], []) =
+            (block.items.as_slice(), block.conditions.as_slice())
+        {
             return self.relation(relation, line, wanted);
         }
         let conditions = self.conditions(block);
         let entries = self.entries(block, &conditions, block.items.len() == 1)?;
-        let sequences = Search { entries: &entries, conditions: &conditions, wanted }.sequences(&line.available);
-        let Some(best) = sequences.first() else { return not_covered("items that wait for each other") };
-        let name = entries.iter().filter_map(|entry| entry.makes.first()).min().copied().unwrap_or_default();
+        let sequences = Search { entries: &entries, conditions: &conditions, wanted }
+            .sequences(&line.available);
+        let Some(best) = sequences.first() else {
+            return not_covered("items that wait for each other");
+        };
+        let name = entries
+            .iter()
+            .filter_map(|entry| entry.makes.first())
+            .min()
+            .copied()
+            .unwrap_or_default();
         for (choice, other) in sequences.iter().enumerate().skip(1) {
             let variation = Variation { block: name, choice };
             if self.variations.iter().all(|(known, _)| *known != variation) {
                 self.variations.push((variation, other.cost / best.cost));
             }
         }
-        let chosen = self.variation.filter(|variation| variation.block == name).and_then(|variation| sequences.get(variation.choice));
-        let mut joined = Joined { conditions: &conditions, holds: vec![false; conditions.exprs.len()] };
+        let chosen = self
+            .variation
+            .filter(|variation| variation.block == name)
+            .and_then(|variation| sequences.get(variation.choice));
+        let mut joined =
+            Joined { conditions: &conditions, holds: vec![false; conditions.exprs.len()] };
         // `None` while there is one row at most.
         let mut sorted = None;
         self.filter(line, &mut joined)?;
@@ -251,7 +328,8 @@ impl<'a> Planner<'a> {
         Ok(sorted.unwrap_or(Sorted::Wholly))
     }
 
-    /// Asks the conditions that can be asked by now: first those that cannot fail, last those with subqueries.
+    /// Asks the conditions that can be asked by now: first those that cannot fail, last those with
+    /// subqueries.
     fn filter(&mut self, line: &mut Line, joined: &mut Joined<'_>) -> Result<()> {
         let (mut safe, mut others) = (Vec::new(), Vec::new());
         for (at, expr) in joined.conditions.exprs.iter().enumerate() {
@@ -273,9 +351,18 @@ impl<'a> Planner<'a> {
     }
 
     /// Adds an item; answers whether by a hash join.
-    fn join(&mut self, line: &mut Line, entry: &Entry<'_>, access: Option<&Access<'_>>, joined: &mut Joined<'_>) -> Result<bool> {
-        let is_independent = !entry.guess(&line.available).1 && access.is_none_or(|access| !access.is_correlated() && !access.is_unique);
-        let may_hash = is_independent && self.options.uses_hash_joins && !matches!(entry.item, Item::Left(_) | Item::Unnest { .. });
+    fn join(
+        &mut self,
+        line: &mut Line,
+        entry: &Entry<'_>,
+        access: Option<&Access<'_>>,
+        joined: &mut Joined<'_>,
+    ) -> Result<bool> {
+        let is_independent = !entry.guess(&line.available).1
+            && access.is_none_or(|access| !access.is_correlated() && !access.is_unique);
+        let may_hash = is_independent
+            && self.options.uses_hash_joins
+            && !matches!(entry.item, Item::Left(_) | Item::Unnest { .. });
         let ties = if may_hash { self.ties(line, entry, joined) } else { Vec::new() };
         if ties.is_empty() {
             self.item(line, entry, access, joined)?;
@@ -284,41 +371,69 @@ impl<'a> Planner<'a> {
         let mut body = Line::default();
         self.item(&mut body, entry, access.map(Access::whole).as_ref(), joined)?;
         self.filter(&mut body, joined)?;
-        let keys =
-            ties.into_iter().map(|(outer, own)| Ok((self.value(line, outer)?, self.value(&mut body, own)?))).collect::<Result<_>>()?;
+        let keys = ties
+            .into_iter()
+            .map(|(outer, own)| Ok((self.value(line, outer)?, self.value(&mut body, own)?)))
+            .collect::<Result<_>>()?;
         self.apply(line, ApplyKind::Hash(keys), body, &entry.makes);
         Ok(true)
     }
 
     /// The sides of the equalities between the rows so far and an item, which then count as asked.
-    fn ties<'c>(&self, line: &Line, entry: &Entry<'_>, joined: &mut Joined<'c>) -> Vec<(&'c Expr, &'c Expr)> {
-        let is_within =
-            |expr: &Expr, slots: &SlotSet| Some(self.symbols.needs(expr)).is_some_and(|needs| !needs.is_empty() && needs.is_subset(slots));
+    fn ties<'c>(
+        &self,
+        line: &Line,
+        entry: &Entry<'_>,
+        joined: &mut Joined<'c>,
+    ) -> Vec<(&'c Expr, &'c Expr)> {
+        let is_within = |expr: &Expr, slots: &SlotSet| {
+            Some(self.symbols.needs(expr))
+                .is_some_and(|needs| !needs.is_empty() && needs.is_subset(slots))
+        };
         let mut ties = Vec::new();
-        for (condition, holds) in joined.conditions.exprs.iter().zip(&mut joined.holds).filter(|(_, holds)| !**holds) {
-            let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { continue };
+        for (condition, holds) in
+            joined.conditions.exprs.iter().zip(&mut joined.holds).filter(|(_, holds)| !**holds)
+        {
+            let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else {
+                continue;
+            };
             let sides = [(left.as_ref(), right.as_ref()), (right.as_ref(), left.as_ref())];
-            let tie = sides.into_iter().find(|(outer, own)| is_within(outer, &line.available) && is_within(own, &entry.makes));
+            let tie = sides.into_iter().find(|(outer, own)| {
+                is_within(outer, &line.available) && is_within(own, &entry.makes)
+            });
             *holds = tie.is_some();
             ties.extend(tie);
         }
         ties
     }
 
-    fn item(&mut self, line: &mut Line, entry: &Entry<'_>, access: Option<&Access<'_>>, joined: &mut Joined<'_>) -> Result<()> {
+    fn item(
+        &mut self,
+        line: &mut Line,
+        entry: &Entry<'_>,
+        access: Option<&Access<'_>>,
+        joined: &mut Joined<'_>,
+    ) -> Result<()> {
         let (relation, kind) = match (entry.item, access) {
             (Item::Table(table), Some(access)) => {
                 access.exact.iter().for_each(|at| joined.holds[*at] = true);
                 return self.read(line, table, access, &joined.conditions.exprs);
             }
-            (Item::System(system), _) if let Some(probes) = &entry.probes => return self.system_read(line, system, probes),
-            (Item::Table(_) | Item::System(_), _) => return not_covered("a table without an access"),
+            (Item::System(system), _) if let Some(probes) = &entry.probes => {
+                return self.system_read(line, system, probes);
+            }
+            (Item::Table(_) | Item::System(_), _) => {
+                return not_covered("a table without an access");
+            }
             (Item::Unnest { lists, keeps_empty, .. }, _) => {
-                let step = Step::Unnest { lists: self.named(line, lists)?, keeps_empty: *keeps_empty };
+                let step =
+                    Step::Unnest { lists: self.named(line, lists)?, keeps_empty: *keeps_empty };
                 self.push(line, step);
                 return Ok(());
             }
-            (Item::Derived(relation) | Item::Semi { keys: relation, .. }, _) => (relation, ApplyKind::Inner),
+            (Item::Derived(relation) | Item::Semi { keys: relation, .. }, _) => {
+                (relation, ApplyKind::Inner)
+            }
             (Item::Left(relation), _) => (relation, ApplyKind::Left),
         };
         let mut body = line.within();

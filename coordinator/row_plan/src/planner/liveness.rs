@@ -1,4 +1,5 @@
-//! Which slots are used behind each step. Reads decode no others, and values and subqueries that nobody uses are not computed.
+//! Which slots are used behind each step. Reads decode no others, and values and subqueries that
+//! nobody uses are not computed.
 
 use super::Options;
 use crate::access::structures::is_lossless;
@@ -36,7 +37,8 @@ fn prune(pipeline: &mut Pipeline, mut live: SlotSet, options: &Options) -> SlotS
     live
 }
 
-/// Turns the slots that are live behind a step into those before it; answers whether the step is needed.
+/// Turns the slots that are live behind a step into those before it; answers whether the step is
+/// needed.
 fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
     match step {
         Step::Read(read) => self::read(read, live, options),
@@ -116,20 +118,32 @@ fn read(read: &mut Read, live: &mut SlotSet, options: &Options) {
 /// Where the entries of a read's index have the values that it gives, if they have all.
 fn covered(read: &Read) -> Option<Vec<InEntry>> {
     let [path] = read.paths.as_slice() else { return None };
-    let index = path.structure.index.as_ref().filter(|index| !index.is_asynchronous() && path.structure.searched.is_none())?;
+    let index = path
+        .structure
+        .index
+        .as_ref()
+        .filter(|index| !index.is_asynchronous() && path.structure.searched.is_none())?;
     let partitioning = &read.table().partitioning;
     // A key is decoded from its beginning.
     let in_key = |attnum: i16, attnums: &mut dyn Iterator<Item = i16>| {
         attnums
-            .take_while(|other| read.table().column(*other).is_some_and(|column| is_lossless(column.ty)))
+            .take_while(|other| {
+                read.table().column(*other).is_some_and(|column| is_lossless(column.ty))
+            })
             .position(|other| other == attnum)
     };
     let place = |slot: &Slot| {
         let attnum = read.table().columns[*read.item.places.get(slot - read.item.first)?].attnum;
-        let included = index.include.iter().position(|other| *other == attnum).map(InEntry::Included);
+        let included =
+            index.include.iter().position(|other| *other == attnum).map(InEntry::Included);
         included
-            .or_else(|| in_key(attnum, &mut index.columns.iter().map(|column| column.attnum)).map(InEntry::Key))
-            .or_else(|| in_key(attnum, &mut partitioning.key_columns.iter().copied()).map(InEntry::TableKey))
+            .or_else(|| {
+                in_key(attnum, &mut index.columns.iter().map(|column| column.attnum))
+                    .map(InEntry::Key)
+            })
+            .or_else(|| {
+                in_key(attnum, &mut partitioning.key_columns.iter().copied()).map(InEntry::TableKey)
+            })
     };
     read.gives.iter().map(place).collect()
 }

@@ -17,15 +17,27 @@ use crate::slots::parameter_of;
 use crate::steps::{Operand, Path, Read, Step, SystemRead};
 
 impl Planner<'_> {
-    pub(super) fn read(&mut self, line: &mut Line, item: &TableItem, access: &Access<'_>, conditions: &[&Expr]) -> Result<()> {
-        let paths: Vec<Path> = access.ways.iter().map(|way| self.path(line, way)).collect::<Result<_>>()?;
-        let mut used: Vec<usize> =
-            access.ways.iter().flat_map(|way| way.alternatives.iter().flat_map(Bounds::all)).map(|term| term.condition).collect();
+    pub(super) fn read(
+        &mut self,
+        line: &mut Line,
+        item: &TableItem,
+        access: &Access<'_>,
+        conditions: &[&Expr],
+    ) -> Result<()> {
+        let paths: Vec<Path> =
+            access.ways.iter().map(|way| self.path(line, way)).collect::<Result<_>>()?;
+        let mut used: Vec<usize> = access
+            .ways
+            .iter()
+            .flat_map(|way| way.alternatives.iter().flat_map(Bounds::all))
+            .map(|term| term.condition)
+            .collect();
         used.sort_unstable();
         used.dedup();
         let stops_early = access.stops_early && !access.is_unique;
         self.tables.push((item.table.storage, access.is_scan() && !stops_early));
-        self.calls += paths.iter().map(|path| 1 + usize::from(path.structure.is_global())).sum::<usize>();
+        self.calls +=
+            paths.iter().map(|path| 1 + usize::from(path.structure.is_global())).sum::<usize>();
         let read = Read {
             item: item.clone(),
             row_types: item.table.row_types().into(),
@@ -42,11 +54,23 @@ impl Planner<'_> {
         Ok(())
     }
 
-    pub(super) fn system_read(&mut self, line: &mut Line, item: &SystemItem, probes: &Probes<'_>) -> Result<()> {
-        let (usable, mut read) = (line.available.clone(), SystemRead { item: item.clone(), probes: Vec::new(), conditions: Vec::new() });
+    pub(super) fn system_read(
+        &mut self,
+        line: &mut Line,
+        item: &SystemItem,
+        probes: &Probes<'_>,
+    ) -> Result<()> {
+        let (usable, mut read) = (
+            line.available.clone(),
+            SystemRead { item: item.clone(), probes: Vec::new(), conditions: Vec::new() },
+        );
         for probe in probes.usable(&usable) {
             let compiled = |equality: &Equality<&Expr>| {
-                Ok(Equality { column: equality.column, value: self.value(line, equality.value)?, ty: equality.ty })
+                Ok(Equality {
+                    column: equality.column,
+                    value: self.value(line, equality.value)?,
+                    ty: equality.ty,
+                })
             };
             read.probes.push(probe.equalities.iter().map(compiled).collect::<Result<_>>()?);
             read.conditions.push(probe.condition.clone());
@@ -64,16 +88,31 @@ impl Planner<'_> {
                 operands.push(self.operand(line, value, ty)?);
                 Ok(operands.len() - 1)
             };
-            terms.iter().map(|term| term.test.try_map(|value| place(value, term.value_type))).collect::<Result<Vec<_>>>()
+            terms
+                .iter()
+                .map(|term| term.test.try_map(|value| place(value, term.value_type)))
+                .collect::<Result<Vec<_>>>()
         };
-        let mut placed = |bounds: &Bounds<&Term>| Ok(Bounds { equal: tests(&bounds.equal)?, range: tests(&bounds.range)? });
-        let alternatives: Vec<_> = way.alternatives.iter().map(&mut placed).collect::<Result<_>>()?;
+        let mut placed = |bounds: &Bounds<&Term>| {
+            Ok(Bounds { equal: tests(&bounds.equal)?, range: tests(&bounds.range)? })
+        };
+        let alternatives: Vec<_> =
+            way.alternatives.iter().map(&mut placed).collect::<Result<_>>()?;
         let partitions = way.partitions.as_ref().map(placed).transpose()?;
         let structure = Arc::clone(way.structure);
         Ok(Path {
-            is_by_key: structure.index.is_none() && alternatives.iter().all(|bounds| bounds.equal.len() == structure.key.columns.len()),
-            is_correlated: operands.iter().any(|operand| matches!(operand, Operand::Computed(value, _) if !value.slots.is_empty())),
-            guards: way.guards.iter().map(|guard| self.condition(line, guard)).collect::<Result<_>>()?,
+            is_by_key: structure.index.is_none()
+                && alternatives
+                    .iter()
+                    .all(|bounds| bounds.equal.len() == structure.key.columns.len()),
+            is_correlated: operands.iter().any(
+                |operand| matches!(operand, Operand::Computed(value, _) if !value.slots.is_empty()),
+            ),
+            guards: way
+                .guards
+                .iter()
+                .map(|guard| self.condition(line, guard))
+                .collect::<Result<_>>()?,
             structure,
             alternatives,
             partitions,
@@ -84,7 +123,10 @@ impl Planner<'_> {
     fn operand(&mut self, line: &mut Line, mut value: &Expr, ty: SqlType) -> Result<Operand> {
         // An integer is fitted to the column as it is.
         while let Expr::Cast(cast) = value
-            && matches!(cast.field.data_type(), DataType::Int32 | DataType::Int64 | DataType::Decimal128(..))
+            && matches!(
+                cast.field.data_type(),
+                DataType::Int32 | DataType::Int64 | DataType::Decimal128(..)
+            )
         {
             value = &cast.expr;
         }

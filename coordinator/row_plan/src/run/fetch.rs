@@ -1,4 +1,5 @@
-//! Lookups go to their groups: one call to each, all at once. The entries of a global index take a second round for their rows.
+//! Lookups go to their groups: one call to each, all at once. The entries of a global index take a
+//! second round for their rows.
 
 use std::collections::BTreeMap;
 use telemetry::tally::{self, Use};
@@ -52,19 +53,35 @@ fn failed(report: Report) -> Stop {
 }
 
 impl Run<'_> {
-    pub(super) async fn fetch(&mut self, read: &Read, path: &Path, lookups: Vec<Lookup>, limit: Option<usize>) -> Result<Vec<Found>, Stop> {
+    pub(super) async fn fetch(
+        &mut self,
+        read: &Read,
+        path: &Path,
+        lookups: Vec<Lookup>,
+        limit: Option<usize>,
+    ) -> Result<Vec<Found>, Stop> {
         let structure = &path.structure;
         let source = match &structure.index {
-            Some(index) if !structure.is_global() && read.covered.is_some() => ReadSource::Entries(index.storage),
+            Some(index) if !structure.is_global() && read.covered.is_some() => {
+                ReadSource::Entries(index.storage)
+            }
             Some(index) if !structure.is_global() => ReadSource::Rows(index.storage),
             _ => ReadSource::Relation,
         };
-        let ignored = if read.order.columns > 0 && structure.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 };
-        let order = ReadOrder { ignored: u8::try_from(ignored).unwrap_or(0), reverse: read.order.reverse };
+        let ignored = if read.order.columns > 0 && structure.key.hash_columns > 0 {
+            HASH_PREFIX_LEN
+        } else {
+            0
+        };
+        let order =
+            ReadOrder { ignored: u8::try_from(ignored).unwrap_or(0), reverse: read.order.reverse };
         let asked = Asked { relation: structure.cut_by, source, order, limit };
         if let Some(index) = structure.index.as_ref().filter(|index| index.is_asynchronous()) {
             let mut groups: BTreeMap<GroupId, Vec<Span>> = BTreeMap::new();
-            lookups.iter().flatten().for_each(|(group, span)| groups.entry(*group).or_default().push(span.clone()));
+            lookups
+                .iter()
+                .flatten()
+                .for_each(|(group, span)| groups.entry(*group).or_default().push(span.clone()));
             let groups = groups.into_iter().map(|(group, spans)| (group, Some(spans))).collect();
             if !Box::pin(self.execution.reader.is_fresh(index, groups)).await.map_err(failed)? {
                 self.refused_index = Some(index.oid);
@@ -73,12 +90,27 @@ impl Run<'_> {
         }
         let (times, is_alone) = (lookups.len(), lookups.len() == 1 && limit.is_none());
         let mut found = self.call_groups(asked, lookups).await.inspect_err(|stop| {
-            self.refused_index = structure.index.as_ref().filter(|_| is_alone && matches!(stop, Stop::TooLarge)).map(|index| index.oid);
+            self.refused_index = structure
+                .index
+                .as_ref()
+                .filter(|_| is_alone && matches!(stop, Stop::TooLarge))
+                .map(|index| index.oid);
         })?;
-        let is_scan = read.order.columns == 0 && path.alternatives.iter().all(|bounds| bounds.is_empty());
-        let kind = structure.index.as_ref().map_or(if is_scan { Use::Scan } else { Use::Key }, |index| Use::Index(index.oid.0));
-        tally::count(read.table().oid.0, kind, times, found.iter().map(|found| found.hits.len()).sum());
-        for found in found.iter_mut().filter(|found| found.is_cut && read.order.sorted == Sorted::Partly) {
+        let is_scan =
+            read.order.columns == 0 && path.alternatives.iter().all(|bounds| bounds.is_empty());
+        let kind = structure
+            .index
+            .as_ref()
+            .map_or(if is_scan { Use::Scan } else { Use::Key }, |index| Use::Index(index.oid.0));
+        tally::count(
+            read.table().oid.0,
+            kind,
+            times,
+            found.iter().map(|found| found.hits.len()).sum(),
+        );
+        for found in
+            found.iter_mut().filter(|found| found.is_cut && read.order.sorted == Sorted::Partly)
+        {
             drop_last_ties(&mut found.hits, &structure.key, read.order.columns, order);
         }
         if structure.is_global() && read.covered.is_none() {
@@ -87,20 +119,38 @@ impl Run<'_> {
         Ok(found)
     }
 
-    /// Leaves each lookup in an inverted index the spans of one token: that with the fewest entries.
-    pub(super) async fn keep_rarest_tokens(&mut self, relation: RelationId, index: RelationId, lookups: &mut [Lookup]) -> Result<(), Stop> {
+    /// Leaves each lookup in an inverted index the spans of one token: that with the fewest
+    /// entries.
+    pub(super) async fn keep_rarest_tokens(
+        &mut self,
+        relation: RelationId,
+        index: RelationId,
+        lookups: &mut [Lookup],
+    ) -> Result<(), Stop> {
         let mut limit = PROBED_ENTRIES;
         loop {
             let mut tokens: BTreeMap<(usize, Bytes), Lookup> = BTreeMap::new();
-            for (at, lookup) in lookups.iter().enumerate().filter(|(_, lookup)| lookup.iter().any(|(_, span)| span.lo != lookup[0].1.lo)) {
-                lookup.iter().for_each(|part| tokens.entry((at, part.1.lo.clone())).or_default().push(part.clone()));
+            for (at, lookup) in lookups
+                .iter()
+                .enumerate()
+                .filter(|(_, lookup)| lookup.iter().any(|(_, span)| span.lo != lookup[0].1.lo))
+            {
+                lookup.iter().for_each(|part| {
+                    tokens.entry((at, part.1.lo.clone())).or_default().push(part.clone())
+                });
             }
             if tokens.is_empty() {
                 return Ok(());
             }
-            let asked = Asked { relation, source: ReadSource::Entries(index), order: ReadOrder::default(), limit: Some(limit) };
+            let asked = Asked {
+                relation,
+                source: ReadSource::Entries(index),
+                order: ReadOrder::default(),
+                limit: Some(limit),
+            };
             let found = self.call_groups(asked, tokens.values().cloned().collect()).await?;
-            let mut whole: Vec<_> = tokens.into_iter().zip(found).filter(|(_, found)| !found.is_cut).collect();
+            let mut whole: Vec<_> =
+                tokens.into_iter().zip(found).filter(|(_, found)| !found.is_cut).collect();
             // The rarest is the last to be assigned.
             whole.sort_by_key(|(_, found)| std::cmp::Reverse(found.hits.len()));
             whole.into_iter().for_each(|(((at, _), spans), _)| lookups[at] = spans);
@@ -108,21 +158,38 @@ impl Run<'_> {
         }
     }
 
-    /// Puts the rows in the place of a global index's entries. Those of an asynchronous index may be gone.
+    /// Puts the rows in the place of a global index's entries. Those of an asynchronous index may
+    /// be gone.
     async fn follow(&mut self, table: RelationId, found: &mut [Found]) -> Result<(), Stop> {
         let catalog = self.execution.reader.catalog;
-        let (map, bounds) = catalog.partition_map(table).zip(catalog.bounds(table)).ok_or(Stop::Unsuited)?;
+        let (map, bounds) =
+            catalog.partition_map(table).zip(catalog.bounds(table)).ok_or(Stop::Unsuited)?;
         let lookup = |entry: &Hit| {
-            let Some(Field::Bytea(key)) = RowReader::new(&entry.value)?.next_field(Scalar::Bytea.into())? else {
+            let Some(Field::Bytea(key)) =
+                RowReader::new(&entry.value)?.next_field(Scalar::Bytea.into())?
+            else {
                 return Err(Stop::Unsuited);
             };
             let partition = &map.partitions[bounds.route(key)];
-            Ok(vec![(partition.group, Span { partition: partition_ref(partition), lo: entry.value.slice_ref(key), end: SpanEnd::Key })])
+            Ok(vec![(
+                partition.group,
+                Span {
+                    partition: partition_ref(partition),
+                    lo: entry.value.slice_ref(key),
+                    end: SpanEnd::Key,
+                },
+            )])
         };
-        let lookups: Vec<Lookup> = found.iter().flat_map(|found| &found.hits).map(lookup).collect::<Result<_, Stop>>()?;
+        let lookups: Vec<Lookup> =
+            found.iter().flat_map(|found| &found.hits).map(lookup).collect::<Result<_, Stop>>()?;
         // A row and its entry count as one.
         self.rows_left += lookups.len();
-        let asked = Asked { relation: table, source: ReadSource::Relation, order: ReadOrder::default(), limit: None };
+        let asked = Asked {
+            relation: table,
+            source: ReadSource::Relation,
+            order: ReadOrder::default(),
+            limit: None,
+        };
         let mut rows = self.call_groups(asked, lookups).await?.into_iter();
         for found in found {
             found.hits = rows.by_ref().take(found.hits.len()).flat_map(|row| row.hits).collect();
@@ -130,11 +197,17 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn call_groups(&mut self, asked: Asked, lookups: Vec<Lookup>) -> Result<Vec<Found>, Stop> {
+    async fn call_groups(
+        &mut self,
+        asked: Asked,
+        lookups: Vec<Lookup>,
+    ) -> Result<Vec<Found>, Stop> {
         tally::touch(lookups.iter().flatten().map(|(_, span)| span.partition.id.0));
         let noted = self.execution.reader.reads.map(|_| lookups.clone());
         let mut found = match lookups.as_slice() {
-            [lookup] if let [(group, span @ Span { end: SpanEnd::Key, .. })] = lookup.as_slice() => {
+            [lookup]
+                if let [(group, span @ Span { end: SpanEnd::Key, .. })] = lookup.as_slice() =>
+            {
                 vec![self.get(asked, *group, span).await?]
             }
             _ => self.read_spans(asked, lookups).boxed().await?,
@@ -153,7 +226,11 @@ impl Run<'_> {
     fn begin_calls(&mut self, count: usize) -> Result<(), Stop> {
         let count = count + usize::from(self.has_called);
         self.has_called = count > 0;
-        if count > 1 && self.execution.reader.read.at == ReadAt::Newest { Err(Stop::NeedsSnapshot) } else { Ok(()) }
+        if count > 1 && self.execution.reader.read.at == ReadAt::Newest {
+            Err(Stop::NeedsSnapshot)
+        } else {
+            Ok(())
+        }
     }
 
     async fn get(&mut self, asked: Asked, group: GroupId, span: &Span) -> Result<Found, Stop> {
@@ -165,8 +242,23 @@ impl Run<'_> {
             partition: span.partition,
             keys: vec![span.lo.clone()],
         };
-        let rows = reader.directory.leader(group).map_err(failed)?.get(request).await.map_err(failed)?.into_iter().flatten();
-        let hits = rows.map(|row| Hit { key: span.lo.clone(), row_key: None, version: row.version, value: row.row }).collect();
+        let rows = reader
+            .directory
+            .leader(group)
+            .map_err(failed)?
+            .get(request)
+            .await
+            .map_err(failed)?
+            .into_iter()
+            .flatten();
+        let hits = rows
+            .map(|row| Hit {
+                key: span.lo.clone(),
+                row_key: None,
+                version: row.version,
+                value: row.row,
+            })
+            .collect();
         Ok(Found { hits, is_cut: false })
     }
 
@@ -174,7 +266,11 @@ impl Run<'_> {
         let mut found: Vec<Found> = lookups.iter().map(|_| Found::default()).collect();
         // For each group the lookups that it has a part in, and those parts.
         let mut parts: Vec<(GroupId, Vec<usize>, Vec<Vec<Span>>)> = Vec::new();
-        for (at, (group, span)) in lookups.into_iter().enumerate().flat_map(|(at, lookup)| lookup.into_iter().map(move |span| (at, span))) {
+        for (at, (group, span)) in lookups
+            .into_iter()
+            .enumerate()
+            .flat_map(|(at, lookup)| lookup.into_iter().map(move |span| (at, span)))
+        {
             let known = parts.iter().position(|(known, ..)| *known == group).unwrap_or(parts.len());
             parts.resize_with(parts.len().max(known + 1), || (group, Vec::new(), Vec::new()));
             let (_, places, spans) = &mut parts[known];
@@ -185,8 +281,10 @@ impl Run<'_> {
             spans[places.len() - 1].push(span);
         }
         self.begin_calls(parts.len())?;
-        let (Asked { relation, source, order, limit }, reader, groups) = (asked, &self.execution.reader, parts.len());
-        let (rows_max, bytes_max, scatter) = (place(self.rows_left), place(self.bytes_left()), &Scatter::new(groups));
+        let (Asked { relation, source, order, limit }, reader, groups) =
+            (asked, &self.execution.reader, parts.len());
+        let (rows_max, bytes_max, scatter) =
+            (place(self.rows_left), place(self.bytes_left()), &Scatter::new(groups));
         let calls = parts.into_iter().map(|(group, places, lookups)| async move {
             let request = ReadRequest {
                 context: reader.read.at_group(group),
@@ -205,8 +303,16 @@ impl Run<'_> {
                 Err(error) => Err(failed(error)),
             }
         });
-        for (at, hits) in try_join_all(calls).await?.into_iter().flat_map(|(places, hits)| places.into_iter().zip(hits)) {
-            if found[at].hits.is_empty() { found[at].hits = hits } else { found[at].hits.extend(hits) }
+        for (at, hits) in try_join_all(calls)
+            .await?
+            .into_iter()
+            .flat_map(|(places, hits)| places.into_iter().zip(hits))
+        {
+            if found[at].hits.is_empty() {
+                found[at].hits = hits
+            } else {
+                found[at].hits.extend(hits)
+            }
         }
         for found in found.iter_mut().filter(|_| groups > 1) {
             found.hits.sort_by(|left, right| order.compare(&left.key, &right.key));
@@ -215,12 +321,18 @@ impl Run<'_> {
         Ok(found)
     }
 
-    /// Tells a serializable transaction what it has read: of a lookup that was cut, the keys up to the last one.
+    /// Tells a serializable transaction what it has read: of a lookup that was cut, the keys up to
+    /// the last one.
     fn note(&self, asked: Asked, lookup: Lookup, last: Option<&Hit>) {
         let Some(reads) = self.execution.reader.reads else { return };
         for (group, Span { partition, lo, end }) in lookup {
-            let edge =
-                last.map(|last| [lo.get(..usize::from(asked.order.ignored)).unwrap_or_default(), asked.order.of(&last.key)].concat());
+            let edge = last.map(|last| {
+                [
+                    lo.get(..usize::from(asked.order.ignored)).unwrap_or_default(),
+                    asked.order.of(&last.key),
+                ]
+                .concat()
+            });
             let seen = match edge {
                 Some(edge) if asked.order.reverse => KeyRange { lo: edge.into(), hi: None },
                 Some(edge) => KeyRange { lo: Bytes::new(), hi: KeyRange::point(&edge).hi },
@@ -234,16 +346,22 @@ impl Run<'_> {
             match asked.source {
                 _ if range.is_empty() => {}
                 ReadSource::Relation => reads.add_range(group, partition, asked.relation, range),
-                ReadSource::Entries(index) | ReadSource::Rows(index) => reads.add_entries(group, partition, index, asked.relation, range),
+                ReadSource::Entries(index) | ReadSource::Rows(index) => {
+                    reads.add_entries(group, partition, index, asked.relation, range)
+                }
             }
         }
     }
 }
 
-/// Takes away the rows that are equal to the last one in the first columns of the key: some of their equals may not have been read.
+/// Takes away the rows that are equal to the last one in the first columns of the key: some of
+/// their equals may not have been read.
 fn drop_last_ties(hits: &mut Vec<Hit>, key: &KeySchema, columns: usize, order: ReadOrder) {
     let Some(last) = hits.last().map(|last| last.key.clone()) else { return };
-    let (_, length) = KeySchema { columns: key.columns[..columns].to_vec(), ..key.clone() }.decode(&last);
+    let (_, length) =
+        KeySchema { columns: key.columns[..columns].to_vec(), ..key.clone() }.decode(&last);
     let tied = order.of(&last[..length]);
-    hits.truncate(hits.iter().rposition(|hit| !order.of(&hit.key).starts_with(tied)).map_or(0, |at| at + 1));
+    hits.truncate(
+        hits.iter().rposition(|hit| !order.of(&hit.key).starts_with(tied)).map_or(0, |at| at + 1),
+    );
 }

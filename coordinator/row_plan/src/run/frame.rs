@@ -62,7 +62,8 @@ impl Frame {
 
     /// The rows of a seed.
     pub(super) fn rows_of(&self, seed: u32) -> std::ops::Range<usize> {
-        self.origins.partition_point(|origin| *origin < seed)..self.origins.partition_point(|origin| *origin <= seed)
+        self.origins.partition_point(|origin| *origin < seed)
+            ..self.origins.partition_point(|origin| *origin <= seed)
     }
 }
 
@@ -74,30 +75,60 @@ impl Run<'_> {
         if let Some(column) = rows.frame.own(slot) {
             return Ok(Arc::clone(column));
         }
-        let column = rows.seeds.own(slot).ok_or_else(|| DataFusionError::Internal(format!("slot {slot} of a row plan has no value")))?;
+        let column = rows.seeds.own(slot).ok_or_else(|| {
+            DataFusionError::Internal(format!("slot {slot} of a row plan has no value"))
+        })?;
         self.take(column, &UInt32Array::from(rows.frame.origins.clone()))
     }
 
     /// Some rows of a column, which may be each of them many times.
     pub(super) fn take(&mut self, column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef, Stop> {
-        if rows.len() == column.len() && rows.null_count() == 0 && rows.values().iter().enumerate().all(|(at, row)| at == *row as usize) {
+        if rows.len() == column.len()
+            && rows.null_count() == 0
+            && rows.values().iter().enumerate().all(|(at, row)| at == *row as usize)
+        {
             return Ok(Arc::clone(column));
         }
-        if fixed_width(column.data_type()).is_none() && column_bytes(column, 0..column.len()) > SMALL_COLUMN_BYTES {
-            self.hold(rows.iter().flatten().map(|row| column_bytes(column, row as usize..row as usize + 1)).sum())?;
+        if fixed_width(column.data_type()).is_none()
+            && column_bytes(column, 0..column.len()) > SMALL_COLUMN_BYTES
+        {
+            self.hold(
+                rows.iter()
+                    .flatten()
+                    .map(|row| column_bytes(column, row as usize..row as usize + 1))
+                    .sum(),
+            )?;
         }
         Ok(take(column, rows, None)?)
     }
 
     /// Some rows of a frame, with the columns that are wanted.
-    pub(super) fn select(&mut self, frame: &Frame, rows: Vec<u32>, is_wanted: impl Fn(Slot) -> bool) -> Result<Frame, Stop> {
-        let (origins, rows) = (rows.iter().map(|row| frame.origins[*row as usize]).collect(), UInt32Array::from(rows));
+    pub(super) fn select(
+        &mut self,
+        frame: &Frame,
+        rows: Vec<u32>,
+        is_wanted: impl Fn(Slot) -> bool,
+    ) -> Result<Frame, Stop> {
+        let (origins, rows) = (
+            rows.iter().map(|row| frame.origins[*row as usize]).collect(),
+            UInt32Array::from(rows),
+        );
         let wanted = frame.columns.iter().filter(|(slot, _)| !rows.is_empty() && is_wanted(*slot));
-        Ok(Frame { origins, columns: wanted.map(|(slot, column)| Ok((*slot, self.take(column, &rows)?))).collect::<Result<_, Stop>>()? })
+        Ok(Frame {
+            origins,
+            columns: wanted
+                .map(|(slot, column)| Ok((*slot, self.take(column, &rows)?)))
+                .collect::<Result<_, Stop>>()?,
+        })
     }
 
     /// The same with the columns that are used behind a stage.
-    pub(super) fn kept(&mut self, stage: &Stage, frame: &Frame, rows: Vec<u32>) -> Result<Frame, Stop> {
+    pub(super) fn kept(
+        &mut self,
+        stage: &Stage,
+        frame: &Frame,
+        rows: Vec<u32>,
+    ) -> Result<Frame, Stop> {
         self.select(frame, rows, |slot| stage.live.binary_search(&slot).is_ok())
     }
 
@@ -107,9 +138,13 @@ impl Run<'_> {
         if frames.len() <= 1 {
             return Ok(frames.pop().unwrap_or_default());
         }
-        let mut all = Frame { origins: frames.iter().flat_map(|frame| &frame.origins).copied().collect(), columns: Vec::new() };
+        let mut all = Frame {
+            origins: frames.iter().flat_map(|frame| &frame.origins).copied().collect(),
+            columns: Vec::new(),
+        };
         for (slot, _) in &frames[0].columns {
-            let parts: Vec<&dyn Array> = frames.iter().filter_map(|frame| frame.own(*slot)).map(AsRef::as_ref).collect();
+            let parts: Vec<&dyn Array> =
+                frames.iter().filter_map(|frame| frame.own(*slot)).map(AsRef::as_ref).collect();
             all.columns.push((*slot, concat(&parts)?));
         }
         let mut order: Vec<u32> = (0..place(all.len())).collect();
@@ -123,7 +158,9 @@ impl Run<'_> {
         if let Some(known) = &self.scalars[at] {
             return Ok(known.clone());
         }
-        Ok(self.scalars[at].insert(scalar_value(value, ty).map_err(|error| raise(error.report()))?).clone())
+        Ok(self.scalars[at]
+            .insert(scalar_value(value, ty).map_err(|error| raise(error.report()))?)
+            .clone())
     }
 
     /// A constant for each of so many rows.
@@ -134,7 +171,11 @@ impl Run<'_> {
         Ok(value.to_array_of_size(count)?)
     }
 
-    pub(super) fn evaluate(&mut self, expression: &Expression, rows: Rows<'_>) -> Result<ArrayRef, Stop> {
+    pub(super) fn evaluate(
+        &mut self,
+        expression: &Expression,
+        rows: Rows<'_>,
+    ) -> Result<ArrayRef, Stop> {
         let count = rows.frame.len();
         match &expression.kind {
             Kind::Slot(slot) => self.column(*slot, rows),
@@ -150,26 +191,42 @@ impl Run<'_> {
             Kind::Computed(computed) => {
                 self.has_effects |= computed.volatile_calls > 0 && count > 0;
                 if count == 0 || (self.has_effects && self.execution.is_trial) {
-                    return Ok(new_null_array(&expression.source.get_type(&self.plan.slots)?, count));
+                    return Ok(new_null_array(
+                        &expression.source.get_type(&self.plan.slots)?,
+                        count,
+                    ));
                 }
-                let columns = expression.slots.iter().map(|slot| self.column(*slot, rows)).collect::<Result<_, _>>()?;
+                let columns = expression
+                    .slots
+                    .iter()
+                    .map(|slot| self.column(*slot, rows))
+                    .collect::<Result<_, _>>()?;
                 self.computed(computed, columns, count)
             }
         }
     }
 
-    fn computed(&mut self, computed: &Computed, columns: Vec<ArrayRef>, count: usize) -> Result<ArrayRef, Stop> {
+    fn computed(
+        &mut self,
+        computed: &Computed,
+        columns: Vec<ArrayRef>,
+        count: usize,
+    ) -> Result<ArrayRef, Stop> {
         let session = self.execution.session.as_ref();
         let at_once = if computed.may_widen { WIDENING_ROWS } else { count };
         let mut parts = Vec::new();
         for from in (0..count).step_by(at_once) {
             let length = at_once.min(count - from);
-            let value = computed.evaluate(&columns, from..from + length, |at| self.scalar(at), session)?;
+            let value =
+                computed.evaluate(&columns, from..from + length, |at| self.scalar(at), session)?;
             let part = match value {
                 ColumnarValue::Scalar(value) => self.repeated(&value, length)?,
                 ColumnarValue::Array(part) if part.len() == length => part,
                 ColumnarValue::Array(_) => {
-                    return Err(DataFusionError::Internal("an expression gives other rows than it got".into()).into());
+                    return Err(DataFusionError::Internal(
+                        "an expression gives other rows than it got".into(),
+                    )
+                    .into());
                 }
             };
             if computed.may_widen {
@@ -190,7 +247,11 @@ impl Run<'_> {
     }
 
     /// The same as a value of a type.
-    pub(super) fn value_once(&mut self, expression: &Expression, ty: SqlType) -> Result<Datum, Stop> {
+    pub(super) fn value_once(
+        &mut self,
+        expression: &Expression,
+        ty: SqlType,
+    ) -> Result<Datum, Stop> {
         let session = self.execution.session.as_ref();
         match &expression.kind {
             Kind::Computed(computed) if computed.volatile_calls == 0 => {
@@ -201,21 +262,36 @@ impl Run<'_> {
     }
 
     /// The rows for which a condition holds.
-    pub(super) fn holding(&mut self, condition: &Expression, rows: Rows<'_>) -> Result<Vec<u32>, Stop> {
+    pub(super) fn holding(
+        &mut self,
+        condition: &Expression,
+        rows: Rows<'_>,
+    ) -> Result<Vec<u32>, Stop> {
         let truths = self.evaluate(condition, rows)?;
         let truths = truths.as_boolean_opt().into_iter().flatten().enumerate();
         Ok(truths.filter(|(_, truth)| *truth == Some(true)).map(|(row, _)| place(row)).collect())
     }
 
-    pub(super) fn filter(&mut self, stage: &Stage, condition: &Expression, rows: Rows<'_>) -> Result<Frame, Stop> {
+    pub(super) fn filter(
+        &mut self,
+        stage: &Stage,
+        condition: &Expression,
+        rows: Rows<'_>,
+    ) -> Result<Frame, Stop> {
         let holding = self.holding(condition, rows)?;
         self.kept(stage, rows.frame, holding)
     }
 
-    pub(super) fn compute(&mut self, values: &[(Slot, Expression)], rows: Rows<'_>) -> Result<Frame, Stop> {
+    pub(super) fn compute(
+        &mut self,
+        values: &[(Slot, Expression)],
+        rows: Rows<'_>,
+    ) -> Result<Frame, Stop> {
         let mut frame = rows.frame.clone();
         // Several volatile calls take turns, row by row.
-        if frame.len() == 1 || values.iter().map(|(_, value)| value.volatile_calls()).sum::<usize>() <= 1 {
+        if frame.len() == 1
+            || values.iter().map(|(_, value)| value.volatile_calls()).sum::<usize>() <= 1
+        {
             for (slot, value) in values {
                 frame.columns.push((*slot, self.evaluate(value, rows)?));
             }
@@ -223,14 +299,18 @@ impl Run<'_> {
         }
         let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::with_capacity(frame.len()); values.len()];
         for row in 0..frame.len() {
-            let columns = frame.columns.iter().map(|(slot, column)| (*slot, column.slice(row, 1))).collect();
+            let columns =
+                frame.columns.iter().map(|(slot, column)| (*slot, column.slice(row, 1))).collect();
             let one = Frame { origins: vec![frame.origins[row]], columns };
             for ((_, value), cells) in values.iter().zip(&mut cells) {
                 cells.push(self.evaluate(value, Rows { frame: &one, seeds: rows.seeds })?);
             }
         }
         for ((slot, _), cells) in values.iter().zip(cells) {
-            frame.columns.push((*slot, concat(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?));
+            frame.columns.push((
+                *slot,
+                concat(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?,
+            ));
         }
         Ok(frame)
     }
@@ -240,6 +320,10 @@ impl<'a> Run<'a> {
     pub(super) fn parameter(&self, at: usize) -> Result<(&'a Datum, SqlType), DataFusionError> {
         let execution = self.execution;
         let found = execution.parameters.get(at).zip(execution.types.get(at).copied());
-        found.ok_or_else(|| raise(common::error::Report::unsupported("a row plan without the values of its parameters")))
+        found.ok_or_else(|| {
+            raise(common::error::Report::unsupported(
+                "a row plan without the values of its parameters",
+            ))
+        })
     }
 }

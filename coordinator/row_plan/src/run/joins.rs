@@ -4,7 +4,9 @@ use datafusion::common::ScalarValue;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array,
+};
 use arrow::compute::{concat, interleave};
 use arrow::row::{RowConverter, SortField};
 use common::error::Report;
@@ -32,19 +34,37 @@ pub(super) fn encoded(columns: &[ArrayRef]) -> Result<arrow::row::Rows, Stop> {
 }
 
 impl Run<'_> {
-    pub(super) async fn apply(&mut self, stage: &Stage, apply: &Apply, rows: Rows<'_>) -> Result<Frame, Stop> {
+    pub(super) async fn apply(
+        &mut self,
+        stage: &Stage,
+        apply: &Apply,
+        rows: Rows<'_>,
+    ) -> Result<Frame, Stop> {
         let (seeds, seed_of) = self.seeds(&apply.uses, rows)?;
         let body = self.pipeline(&apply.body, &seeds, None).await?;
-        let (found, inner) = (seed_of.iter().map(|seed| body.rows_of(*seed)), Rows { frame: &body, seeds: &seeds });
+        let (found, inner) =
+            (seed_of.iter().map(|seed| body.rows_of(*seed)), Rows { frame: &body, seeds: &seeds });
         let (slot, column): (Slot, ArrayRef) = match &apply.kind {
-            ApplyKind::Exists(slot) => (*slot, Arc::new(found.map(|found| Some(!found.is_empty())).collect::<BooleanArray>())),
+            ApplyKind::Exists(slot) => (
+                *slot,
+                Arc::new(found.map(|found| Some(!found.is_empty())).collect::<BooleanArray>()),
+            ),
             ApplyKind::Value(slot, value) => {
                 if body.origins.windows(2).any(|pair| pair[0] == pair[1]) {
                     let message = "more than one row returned by a subquery used as an expression";
-                    return Err(Stop::Computing(Box::new(Report::new(SqlState::CARDINALITY_VIOLATION, message))));
+                    return Err(Stop::Computing(Box::new(Report::new(
+                        SqlState::CARDINALITY_VIOLATION,
+                        message,
+                    ))));
                 }
                 let values = self.evaluate(value, inner)?;
-                (*slot, self.take_or_null(&values, &found.map(|mut found| found.next().map(place)).collect())?)
+                (
+                    *slot,
+                    self.take_or_null(
+                        &values,
+                        &found.map(|mut found| found.next().map(place)).collect(),
+                    )?,
+                )
             }
             ApplyKind::Hash(keys) => {
                 let pairs = self.matches(keys, rows, inner)?;
@@ -54,7 +74,10 @@ impl Run<'_> {
                 let mut pairs = Vec::with_capacity(seed_of.len());
                 for (row, found) in found.enumerate() {
                     self.spend(found.len().saturating_sub(1))?;
-                    pairs.extend((found.is_empty() && matches!(apply.kind, ApplyKind::Left)).then_some((place(row), None)));
+                    pairs.extend(
+                        (found.is_empty() && matches!(apply.kind, ApplyKind::Left))
+                            .then_some((place(row), None)),
+                    );
                     pairs.extend(found.map(|other| (place(row), Some(place(other)))));
                 }
                 return self.paired(stage, apply, (rows, inner), pairs);
@@ -71,9 +94,11 @@ impl Run<'_> {
         if uses.is_empty() {
             return Ok((Frame::unit(1), vec![0; count]));
         }
-        let columns: Vec<ArrayRef> = uses.iter().map(|slot| self.column(*slot, rows)).collect::<Result<_, _>>()?;
+        let columns: Vec<ArrayRef> =
+            uses.iter().map(|slot| self.column(*slot, rows)).collect::<Result<_, _>>()?;
         let keys = (count >= DISTINCT_ROWS_MIN).then(|| encoded(&columns)).transpose()?;
-        let all = Frame { columns: uses.iter().copied().zip(columns).collect(), ..Frame::unit(count) };
+        let all =
+            Frame { columns: uses.iter().copied().zip(columns).collect(), ..Frame::unit(count) };
         let Some(keys) = keys else { return Ok((all, Frame::unit(count).origins)) };
         let (mut firsts, mut known) = (Vec::new(), HashMap::with_capacity(count));
         let seed = |row: usize| {
@@ -88,24 +113,42 @@ impl Run<'_> {
     }
 
     fn take_or_null(&mut self, column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef, Stop> {
-        if column.is_empty() { Ok(new_null_array(column.data_type(), rows.len())) } else { self.take(column, rows) }
+        if column.is_empty() {
+            Ok(new_null_array(column.data_type(), rows.len()))
+        } else {
+            self.take(column, rows)
+        }
     }
 
     /// The pairs of rows with equal keys.
-    fn matches(&mut self, keys: &[(Expression, Expression)], outer: Rows<'_>, inner: Rows<'_>) -> Result<Vec<(u32, Option<u32>)>, Stop> {
+    fn matches(
+        &mut self,
+        keys: &[(Expression, Expression)],
+        outer: Rows<'_>,
+        inner: Rows<'_>,
+    ) -> Result<Vec<(u32, Option<u32>)>, Stop> {
         if inner.frame.len() == 0 {
             return Ok(Vec::new());
         }
-        let built: Vec<ArrayRef> = keys.iter().map(|(_, key)| self.evaluate(key, inner)).collect::<Result<_, _>>()?;
-        let asked: Vec<ArrayRef> = keys.iter().map(|(key, _)| self.evaluate(key, outer)).collect::<Result<_, _>>()?;
-        let converter = RowConverter::new(built.iter().map(|column| SortField::new(column.data_type().clone())).collect())?;
-        let (built_keys, asked_keys) = (converter.convert_columns(&built)?, converter.convert_columns(&asked)?);
+        let built: Vec<ArrayRef> =
+            keys.iter().map(|(_, key)| self.evaluate(key, inner)).collect::<Result<_, _>>()?;
+        let asked: Vec<ArrayRef> =
+            keys.iter().map(|(key, _)| self.evaluate(key, outer)).collect::<Result<_, _>>()?;
+        let converter = RowConverter::new(
+            built.iter().map(|column| SortField::new(column.data_type().clone())).collect(),
+        )?;
+        let (built_keys, asked_keys) =
+            (converter.convert_columns(&built)?, converter.convert_columns(&asked)?);
         let mut table: HashMap<_, Vec<u32>> = HashMap::with_capacity(inner.frame.len());
-        for row in (0..inner.frame.len()).filter(|row| built.iter().all(|column| column.is_valid(*row))) {
+        for row in
+            (0..inner.frame.len()).filter(|row| built.iter().all(|column| column.is_valid(*row)))
+        {
             table.entry(built_keys.row(row)).or_default().push(place(row));
         }
         let mut pairs = Vec::new();
-        for (row, found) in asked_keys.iter().enumerate().filter_map(|(row, key)| Some((row, table.get(&key)?))) {
+        for (row, found) in
+            asked_keys.iter().enumerate().filter_map(|(row, key)| Some((row, table.get(&key)?)))
+        {
             self.spend(found.len() - 1)?;
             pairs.extend(found.iter().map(|other| (place(row), Some(*other))));
         }
@@ -120,7 +163,8 @@ impl Run<'_> {
         pairs: Vec<(u32, Option<u32>)>,
     ) -> Result<Frame, Stop> {
         let others: UInt32Array = pairs.iter().map(|(_, other)| *other).collect();
-        let mut frame = self.kept(stage, outer.frame, pairs.into_iter().map(|(row, _)| row).collect())?;
+        let mut frame =
+            self.kept(stage, outer.frame, pairs.into_iter().map(|(row, _)| row).collect())?;
         for slot in &apply.gives {
             let column = self.column(*slot, inner)?;
             frame.columns.push((*slot, self.take_or_null(&column, &others)?));
@@ -131,30 +175,50 @@ impl Run<'_> {
     /// Each row so many times.
     fn repeat(&mut self, stage: &Stage, frame: &Frame, times: usize) -> Result<Frame, Stop> {
         self.spend((frame.len() - 1).saturating_mul(times))?;
-        self.kept(stage, frame, (0..place(frame.len())).flat_map(|row| std::iter::repeat_n(row, times)).collect())
+        self.kept(
+            stage,
+            frame,
+            (0..place(frame.len())).flat_map(|row| std::iter::repeat_n(row, times)).collect(),
+        )
     }
 
-    pub(super) fn values(&mut self, stage: &Stage, values: &[Vec<Expression>], slots: &[Slot], rows: Rows<'_>) -> Result<Frame, Stop> {
+    pub(super) fn values(
+        &mut self,
+        stage: &Stage,
+        values: &[Vec<Expression>],
+        slots: &[Slot],
+        rows: Rows<'_>,
+    ) -> Result<Frame, Stop> {
         let mut frame = self.repeat(stage, rows.frame, values.len())?;
         let mut whole = Vec::with_capacity(slots.len());
-        let has_one_call = values.iter().flatten().map(Expression::volatile_calls).sum::<usize>() <= values.len();
+        let has_one_call =
+            values.iter().flatten().map(Expression::volatile_calls).sum::<usize>() <= values.len();
         for at in 0..slots.len() {
             whole.push(self.whole_column(values, at, has_one_call, (rows, &frame))?);
         }
         let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::new(); slots.len()];
-        for (value, at) in values.iter().flat_map(|row| row.iter().zip(0..slots.len())).filter(|(_, at)| whole[*at].is_none()) {
+        for (value, at) in values
+            .iter()
+            .flat_map(|row| row.iter().zip(0..slots.len()))
+            .filter(|(_, at)| whole[*at].is_none())
+        {
             cells[at].push(self.evaluate(value, rows)?);
         }
-        let order: Vec<(usize, usize)> = (0..rows.frame.len()).flat_map(|row| (0..values.len()).map(move |at| (at, row))).collect();
+        let order: Vec<(usize, usize)> = (0..rows.frame.len())
+            .flat_map(|row| (0..values.len()).map(move |at| (at, row)))
+            .collect();
         for ((slot, whole), cells) in slots.iter().zip(whole).zip(cells) {
-            let of_cells = || interleave(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &order);
+            let of_cells = || {
+                interleave(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &order)
+            };
             frame.columns.push((*slot, whole.map_or_else(of_cells, Ok)?));
         }
         Ok(frame)
     }
 
-    /// A column of VALUES that need not be computed cell by cell: constants, or one expression in all rows, as a default is. `has_one_call`: the rows have
-    /// no more volatile calls than one each.
+    /// A column of VALUES that need not be computed cell by cell: constants, or one expression in
+    /// all rows, as a default is. `has_one_call`: the rows have no more volatile calls than one
+    /// each.
     fn whole_column(
         &mut self,
         values: &[Vec<Expression>],
@@ -163,39 +227,82 @@ impl Run<'_> {
         (rows, repeated): (Rows<'_>, &Frame),
     ) -> Result<Option<ArrayRef>, Stop> {
         let mut cells = values.iter().map(|row| &row[at]);
-        let Some(first) = cells.clone().next().filter(|_| values.len() > 1 && rows.frame.len() == 1) else { return Ok(None) };
-        let is_plain = |cell: &Expression| cell.as_constant().is_some_and(|value| !value.data_type().is_nested());
+        let Some(first) =
+            cells.clone().next().filter(|_| values.len() > 1 && rows.frame.len() == 1)
+        else {
+            return Ok(None);
+        };
+        let is_plain = |cell: &Expression| {
+            cell.as_constant().is_some_and(|value| !value.data_type().is_nested())
+        };
         if cells.clone().all(is_plain) {
-            return Ok(ScalarValue::iter_to_array(cells.filter_map(Expression::as_constant).cloned()).ok());
+            return Ok(ScalarValue::iter_to_array(
+                cells.filter_map(Expression::as_constant).cloned(),
+            )
+            .ok());
         }
-        let is_shared = first.slots.is_empty() && (has_one_call || !first.is_volatile()) && cells.all(|cell| cell.source == first.source);
-        is_shared.then(|| self.evaluate(first, Rows { frame: repeated, seeds: rows.seeds })).transpose()
+        let is_shared = first.slots.is_empty()
+            && (has_one_call || !first.is_volatile())
+            && cells.all(|cell| cell.source == first.source);
+        is_shared
+            .then(|| self.evaluate(first, Rows { frame: repeated, seeds: rows.seeds }))
+            .transpose()
     }
 
-    pub(super) fn given(&mut self, stage: &Stage, name: &TableReference, slots: &[Slot], rows: Rows<'_>) -> Result<Frame, Stop> {
+    pub(super) fn given(
+        &mut self,
+        stage: &Stage,
+        name: &TableReference,
+        slots: &[Slot],
+        rows: Rows<'_>,
+    ) -> Result<Frame, Stop> {
         let batches = given_batches(self.execution.bound, name).ok_or(Stop::Unsuited)?;
         let count = batches.iter().map(RecordBatch::num_rows).sum();
         self.spend(count)?;
         let mut frame = self.repeat(stage, rows.frame, count)?;
         let order: UInt32Array = (0..rows.frame.len()).flat_map(|_| 0..place(count)).collect();
-        for (at, slot) in slots.iter().enumerate().filter(|(_, slot)| count > 0 && stage.live.contains(slot)) {
-            let parts: Vec<&dyn Array> = batches.iter().map(|batch| batch.column(at).as_ref()).collect();
-            self.hold(parts.iter().map(|part| query::memory::batch_sizes::column_bytes(*part, 0..part.len())).sum())?;
+        for (at, slot) in
+            slots.iter().enumerate().filter(|(_, slot)| count > 0 && stage.live.contains(slot))
+        {
+            let parts: Vec<&dyn Array> =
+                batches.iter().map(|batch| batch.column(at).as_ref()).collect();
+            self.hold(
+                parts
+                    .iter()
+                    .map(|part| query::memory::batch_sizes::column_bytes(*part, 0..part.len()))
+                    .sum(),
+            )?;
             frame.columns.push((*slot, self.take(&concat(&parts)?, &order)?));
         }
         Ok(frame)
     }
 
-    pub(super) fn unnest(&mut self, stage: &Stage, lists: &[(Slot, Expression)], keeps_empty: bool, rows: Rows<'_>) -> Result<Frame, Stop> {
-        let columns: Vec<ArrayRef> = lists.iter().map(|(_, list)| self.evaluate(list, rows)).collect::<Result<_, _>>()?;
-        let columns: Vec<_> = columns.iter().map(|column| column.as_list_opt::<i32>()).collect::<Option<_>>().ok_or(Stop::Unsuited)?;
+    pub(super) fn unnest(
+        &mut self,
+        stage: &Stage,
+        lists: &[(Slot, Expression)],
+        keeps_empty: bool,
+        rows: Rows<'_>,
+    ) -> Result<Frame, Stop> {
+        let columns: Vec<ArrayRef> =
+            lists.iter().map(|(_, list)| self.evaluate(list, rows)).collect::<Result<_, _>>()?;
+        let columns: Vec<_> = columns
+            .iter()
+            .map(|column| column.as_list_opt::<i32>())
+            .collect::<Option<_>>()
+            .ok_or(Stop::Unsuited)?;
         let (mut outer, mut elements) = (Vec::new(), vec![Vec::new(); lists.len()]);
         for row in 0..rows.frame.len() {
             let span = |list: &arrow::array::ListArray| {
                 let [from, to] = [row, row + 1].map(|at| list.value_offsets()[at].cast_unsigned());
                 from..if list.is_valid(row) { to } else { from }
             };
-            let longest = columns.iter().map(|list| span(list).len()).max().unwrap_or(0).max(usize::from(keeps_empty));
+            let longest = columns
+                .iter()
+                .map(|list| span(list).len())
+                .max()
+                .unwrap_or(0)
+                .max(usize::from(keeps_empty));
             self.spend(longest)?;
             outer.extend(std::iter::repeat_n(place(row), longest));
             for (list, elements) in columns.iter().zip(&mut elements) {
@@ -204,20 +311,34 @@ impl Run<'_> {
         }
         let mut frame = self.kept(stage, rows.frame, outer)?;
         for (((slot, _), list), elements) in lists.iter().zip(columns).zip(elements) {
-            frame.columns.push((*slot, self.take_or_null(list.values(), &UInt32Array::from(elements))?));
+            frame
+                .columns
+                .push((*slot, self.take_or_null(list.values(), &UInt32Array::from(elements))?));
         }
         Ok(frame)
     }
 
     /// The rows of a branch, with its columns in these slots.
-    async fn branch(&mut self, branch: &Branch, slots: &[Slot], seeds: &Frame) -> Result<Frame, Stop> {
+    async fn branch(
+        &mut self,
+        branch: &Branch,
+        slots: &[Slot],
+        seeds: &Frame,
+    ) -> Result<Frame, Stop> {
         let frame = self.pipeline(&branch.body, seeds, None).await?;
-        let column = |(slot, output): (&Slot, &Expression)| Ok((*slot, self.evaluate(output, Rows { frame: &frame, seeds })?));
+        let column = |(slot, output): (&Slot, &Expression)| {
+            Ok((*slot, self.evaluate(output, Rows { frame: &frame, seeds })?))
+        };
         let columns = slots.iter().zip(&branch.outputs).map(column).collect::<Result<_, Stop>>()?;
         Ok(Frame { origins: frame.origins, columns })
     }
 
-    pub(super) async fn union(&mut self, branches: &[Branch], slots: &[Slot], seeds: &Frame) -> Result<Frame, Stop> {
+    pub(super) async fn union(
+        &mut self,
+        branches: &[Branch],
+        slots: &[Slot],
+        seeds: &Frame,
+    ) -> Result<Frame, Stop> {
         let mut frames = Vec::with_capacity(branches.len());
         for branch in branches {
             frames.push(self.branch(branch, slots, seeds).await?);
@@ -225,15 +346,25 @@ impl Run<'_> {
         self.merged(frames)
     }
 
-    pub(super) async fn recursion(&mut self, recursion: &Recursion, seeds: &Frame) -> Result<Frame, Stop> {
+    pub(super) async fn recursion(
+        &mut self,
+        recursion: &Recursion,
+        seeds: &Frame,
+    ) -> Result<Frame, Stop> {
         let (mut frames, mut seen) = (Vec::new(), HashSet::new());
         let mut new = self.branch(&recursion.start, &recursion.slots, seeds).await?;
         loop {
             if recursion.is_distinct && new.len() > 0 {
-                let keys: Vec<ArrayRef> = new.columns[new.columns.len() / 2..].iter().map(|(_, column)| Arc::clone(column)).collect();
-                let keys = if keys.is_empty() { return Err(Stop::Unsuited) } else { encoded(&keys)? };
+                let keys: Vec<ArrayRef> = new.columns[new.columns.len() / 2..]
+                    .iter()
+                    .map(|(_, column)| Arc::clone(column))
+                    .collect();
+                let keys =
+                    if keys.is_empty() { return Err(Stop::Unsuited) } else { encoded(&keys)? };
                 self.hold(keys.size())?;
-                let unseen = (0..new.len()).filter(|row| seen.insert((new.origins[*row], keys.row(*row).as_ref().to_vec())));
+                let unseen = (0..new.len()).filter(|row| {
+                    seen.insert((new.origins[*row], keys.row(*row).as_ref().to_vec()))
+                });
                 new = self.select(&new, unseen.map(place).collect(), |_| true)?;
             }
             if new.len() == 0 {
@@ -259,7 +390,11 @@ fn given_batches(plan: &LogicalPlan, name: &TableReference) -> Option<Vec<Record
         found = source_as_provider(&scan.source).ok().filter(|_| scan.table_name == *name);
         Ok(if found.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
-    let parts =
-        found?.downcast_ref::<MemTable>()?.batches.iter().map(|part| Some(part.try_read().ok()?.clone())).collect::<Option<Vec<_>>>()?;
+    let parts = found?
+        .downcast_ref::<MemTable>()?
+        .batches
+        .iter()
+        .map(|part| Some(part.try_read().ok()?.clone()))
+        .collect::<Option<Vec<_>>>()?;
     Some(parts.concat())
 }

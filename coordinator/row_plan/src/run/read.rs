@@ -51,10 +51,17 @@ fn row_key(hit: &Hit) -> &Bytes {
     hit.row_key.as_ref().unwrap_or(&hit.key)
 }
 
-/// The rows of all paths for one row that asks, each once. An asynchronous index may have a row under its old values too, and an inverted one has it under each token.
-fn hits_of<'h>(read: &Read, answers: &'h [Answers], row: usize) -> impl Iterator<Item = &'h Hit> + use<'h> {
-    let mut seen =
-        (answers.len() > 1 || read.paths[0].structure.is_asynchronous() || read.paths[0].structure.searched.is_some()).then(HashSet::new);
+/// The rows of all paths for one row that asks, each once. An asynchronous index may have a row
+/// under its old values too, and an inverted one has it under each token.
+fn hits_of<'h>(
+    read: &Read,
+    answers: &'h [Answers],
+    row: usize,
+) -> impl Iterator<Item = &'h Hit> + use<'h> {
+    let mut seen = (answers.len() > 1
+        || read.paths[0].structure.is_asynchronous()
+        || read.paths[0].structure.searched.is_some())
+    .then(HashSet::new);
     answers
         .iter()
         .flat_map(move |answers| &answers.of(row).hits)
@@ -62,11 +69,19 @@ fn hits_of<'h>(read: &Read, answers: &'h [Answers], row: usize) -> impl Iterator
 }
 
 impl<'a> Run<'a> {
-    pub(super) async fn read(&mut self, stage: &Stage, read: &Read, rows: Rows<'_>, early: Option<&mut Early>) -> Result<Frame, Stop> {
-        let answers = self.answers(stage, read, rows, early.as_ref().map(|early| early.rows)).await?;
+    pub(super) async fn read(
+        &mut self,
+        stage: &Stage,
+        read: &Read,
+        rows: Rows<'_>,
+        early: Option<&mut Early>,
+    ) -> Result<Frame, Stop> {
+        let answers =
+            self.answers(stage, read, rows, early.as_ref().map(|early| early.rows)).await?;
         let (mut outer, mut hits) = (Vec::new(), Vec::new());
         // Each row that was found has been paid for once.
-        let paid: usize = answers.iter().flat_map(|answers| &answers.found).map(|found| found.hits.len()).sum();
+        let paid: usize =
+            answers.iter().flat_map(|answers| &answers.found).map(|found| found.hits.len()).sum();
         for row in 0..rows.frame.len() {
             hits.extend(hits_of(read, &answers, row));
             outer.resize(hits.len(), place(row));
@@ -76,7 +91,14 @@ impl<'a> Run<'a> {
         }
         self.spend(hits.len().saturating_sub(paid + rows.frame.len()))?;
         if let Some(early) = early {
-            early.cut.extend(rows.frame.origins.iter().enumerate().filter(|(row, _)| answers[0].of(*row).is_cut).map(|(_, origin)| origin));
+            early.cut.extend(
+                rows.frame
+                    .origins
+                    .iter()
+                    .enumerate()
+                    .filter(|(row, _)| answers[0].of(*row).is_cut)
+                    .map(|(_, origin)| origin),
+            );
         }
         let mut frame = self.kept(stage, rows.frame, outer)?;
         if !hits.is_empty() && !read.gives.is_empty() {
@@ -99,27 +121,51 @@ impl<'a> Run<'a> {
         seed: &Frame,
     ) -> Result<Vec<Bytes>, Stop> {
         let limit = end.filter(|_| read.stops_early);
-        let answers = if end == Some(0) { Vec::new() } else { self.answers(stage, read, Rows { frame: seed, seeds: seed }, limit).await? };
-        let rows: Vec<Bytes> = hits_of(read, &answers, 0).take(end.unwrap_or(usize::MAX)).skip(skip).map(|hit| hit.value.clone()).collect();
-        if answers.iter().any(|answers| answers.of(0).is_cut && Some(answers.of(0).hits.len()) < limit) {
+        let answers = if end == Some(0) {
+            Vec::new()
+        } else {
+            self.answers(stage, read, Rows { frame: seed, seeds: seed }, limit).await?
+        };
+        let rows: Vec<Bytes> = hits_of(read, &answers, 0)
+            .take(end.unwrap_or(usize::MAX))
+            .skip(skip)
+            .map(|hit| hit.value.clone())
+            .collect();
+        if answers
+            .iter()
+            .any(|answers| answers.of(0).is_cut && Some(answers.of(0).hits.len()) < limit)
+        {
             return Err(Stop::Unsuited);
         }
         self.traced(stage, answers.iter().map(|answers| answers.of(0).hits.len()).sum());
         Ok(rows)
     }
 
-    async fn answers(&mut self, stage: &Stage, read: &Read, rows: Rows<'_>, limit: Option<usize>) -> Result<Vec<Answers>, Stop> {
+    async fn answers(
+        &mut self,
+        stage: &Stage,
+        read: &Read,
+        rows: Rows<'_>,
+        limit: Option<usize>,
+    ) -> Result<Vec<Answers>, Stop> {
         let mut answers = Vec::with_capacity(read.paths.len());
         for (at, path) in read.paths.iter().enumerate() {
             let mut needs_all = path.structure.searched.is_some() && path.alternatives.len() == 1;
             let (mut lookups, of_row) = self.lookups(read, path, rows, &mut needs_all)?;
             if let Some(index) = path.structure.index.as_ref().filter(|_| needs_all) {
-                Box::pin(self.keep_rarest_tokens(path.structure.cut_by, index.storage, &mut lookups)).await?;
+                Box::pin(self.keep_rarest_tokens(
+                    path.structure.cut_by,
+                    index.storage,
+                    &mut lookups,
+                ))
+                .await?;
             }
             if let Some(trace) = &mut self.trace {
                 let partitions = &mut trace[stage.number].partitions;
                 partitions.resize(read.paths.len(), Default::default());
-                partitions[at].extend(lookups.iter().flatten().map(|(group, span)| (*group, span.partition.id)));
+                partitions[at].extend(
+                    lookups.iter().flatten().map(|(group, span)| (*group, span.partition.id)),
+                );
             }
             answers.push(Answers { found: self.fetch(read, path, lookups, limit).await?, of_row });
         }
@@ -127,14 +173,25 @@ impl<'a> Run<'a> {
     }
 
     /// The distinct lookups of the rows, and for each row its own.
-    fn lookups(&mut self, read: &Read, path: &Path, rows: Rows<'_>, needs_all: &mut bool) -> Result<(Vec<Lookup>, Vec<usize>), Stop> {
+    fn lookups(
+        &mut self,
+        read: &Read,
+        path: &Path,
+        rows: Rows<'_>,
+        needs_all: &mut bool,
+    ) -> Result<(Vec<Lookup>, Vec<usize>), Stop> {
         let (reader, unit) = (&self.execution.reader, Frame::default());
         let is_too_new = |index: &Arc<_>| reader.is_older_than(index, read.table());
-        if path.structure.index.as_ref().is_some_and(is_too_new) || reader.is_before_repartition(read.table()) {
+        if path.structure.index.as_ref().is_some_and(is_too_new)
+            || reader.is_before_repartition(read.table())
+        {
             return Err(Stop::Unsuited);
         }
-        let cut =
-            reader.catalog.partition_map(path.structure.cut_by).zip(reader.catalog.bounds(path.structure.cut_by)).ok_or(Stop::Unsuited)?;
+        let cut = reader
+            .catalog
+            .partition_map(path.structure.cut_by)
+            .zip(reader.catalog.bounds(path.structure.cut_by))
+            .ok_or(Stop::Unsuited)?;
         for guard in &path.guards {
             if self.holding(guard, Rows { frame: &Frame::unit(1), seeds: &unit })?.is_empty() {
                 return Err(Stop::Unsuited);
@@ -145,7 +202,9 @@ impl<'a> Run<'a> {
             values.push(match operand {
                 Operand::Constant(value) => Cow::Borrowed(value),
                 Operand::Parameter(at) => Cow::Borrowed(self.parameter(*at)?.0),
-                Operand::Computed(value, ty) if value.slots.is_empty() => Cow::Owned(self.value_once(value, *ty)?),
+                Operand::Computed(value, ty) if value.slots.is_empty() => {
+                    Cow::Owned(self.value_once(value, *ty)?)
+                }
                 Operand::Computed(value, ty) => {
                     columns.push((at, self.evaluate(value, rows)?, *ty));
                     Cow::Owned(Datum::Null)
@@ -155,7 +214,8 @@ impl<'a> Run<'a> {
         if !path.is_correlated {
             return Ok((vec![self.lookup(read, path, &values, &cut, needs_all)?], Vec::new()));
         }
-        let (mut known, mut of_row) = (HashMap::<Lookup, usize>::new(), Vec::with_capacity(rows.frame.len()));
+        let (mut known, mut of_row) =
+            (HashMap::<Lookup, usize>::new(), Vec::with_capacity(rows.frame.len()));
         for row in 0..rows.frame.len() {
             for (at, column, ty) in &columns {
                 values[*at] = Cow::Owned(cell(column, row, *ty)?);
@@ -171,7 +231,8 @@ impl<'a> Run<'a> {
         Ok((lookups, of_row))
     }
 
-    /// The spans for one row's values. Clears `needs_all` if a matching row may lack some of the tokens of an inverted index.
+    /// The spans for one row's values. Clears `needs_all` if a matching row may lack some of the
+    /// tokens of an inverted index.
     fn lookup(
         &mut self,
         read: &Read,
@@ -181,56 +242,94 @@ impl<'a> Run<'a> {
         needs_all: &mut bool,
     ) -> Result<Lookup, Stop> {
         let count_max = 2 * self.rows_left + 1;
-        let ranges = Ranges { key: &path.structure.key, values, zone: self.execution.zone, count_max };
-        let span = |partition: &Partition, lo, end| (partition.group, Span { partition: partition_ref(partition), lo, end });
-        let of_range = |partition, range: KeyRange| span(partition, range.lo, range.hi.map_or(SpanEnd::Open, SpanEnd::Before));
+        let ranges =
+            Ranges { key: &path.structure.key, values, zone: self.execution.zone, count_max };
+        let span = |partition: &Partition, lo, end| {
+            (partition.group, Span { partition: partition_ref(partition), lo, end })
+        };
+        let of_range = |partition, range: KeyRange| {
+            span(partition, range.lo, range.hi.map_or(SpanEnd::Open, SpanEnd::Before))
+        };
         let mut lookup = Lookup::new();
         if path.is_by_key {
             for alternative in &path.alternatives {
                 let keys = ranges.prefixes(&alternative.equal)?.into_iter();
-                lookup.extend(keys.map(|key| span(&map.partitions[bounds.route(&key)], key.into(), SpanEnd::Key)));
+                lookup.extend(keys.map(|key| {
+                    span(&map.partitions[bounds.route(&key)], key.into(), SpanEnd::Key)
+                }));
             }
             lookup.sort_unstable_by(|(_, left), (_, right)| left.lo.cmp(&right.lo));
             lookup.dedup();
         } else {
             let mut all = Vec::new();
-            path.alternatives.iter().try_for_each(|alternative| match &path.structure.searched {
-                Some((column, ..)) => ranges.add_tokens(*column, &alternative.range, &mut all).map(|of_all| *needs_all &= of_all),
-                None => ranges.add(alternative, read.order.columns > 0, &mut all),
+            path.alternatives.iter().try_for_each(|alternative| {
+                match &path.structure.searched {
+                    Some((column, ..)) => ranges
+                        .add_tokens(*column, &alternative.range, &mut all)
+                        .map(|of_all| *needs_all &= of_all),
+                    None => ranges.add(alternative, read.order.columns > 0, &mut all),
+                }
             })?;
             let all = normalise(all);
             if path.structure.routing.is_some() {
                 for range in &all {
-                    lookup.extend(bounds.overlapping(range).map(|at| of_range(&map.partitions[at], bounds.range(at).intersect(range))));
+                    lookup.extend(bounds.overlapping(range).map(|at| {
+                        of_range(&map.partitions[at], bounds.range(at).intersect(range))
+                    }));
                 }
             } else {
-                let partitions = wanted_partitions(path, Ranges { key: &read.table().partitioning.key, ..ranges }, bounds)?;
+                let partitions = wanted_partitions(
+                    path,
+                    Ranges { key: &read.table().partitioning.key, ..ranges },
+                    bounds,
+                )?;
                 if partitions.len().saturating_mul(all.len()) > count_max {
                     return Err(Stop::TooLarge);
                 }
-                lookup.extend(
-                    partitions.into_iter().flat_map(|at| all.iter().map(move |range| of_range(&map.partitions[at], range.clone()))),
-                );
+                lookup.extend(partitions.into_iter().flat_map(|at| {
+                    all.iter().map(move |range| of_range(&map.partitions[at], range.clone()))
+                }));
             }
         }
         self.spend(lookup.len() / 2)?;
         Ok(lookup)
     }
 
-    fn row_columns(&self, read: &Read, hits: &[&Hit], columns: &mut Vec<(Slot, ArrayRef)>) -> Result<(), Stop> {
-        let (item, stored) = (&read.item, &read.gives[..read.gives.partition_point(|slot| *slot < read.item.key_slot())]);
+    fn row_columns(
+        &self,
+        read: &Read,
+        hits: &[&Hit],
+        columns: &mut Vec<(Slot, ArrayRef)>,
+    ) -> Result<(), Stop> {
+        let (item, stored) = (
+            &read.item,
+            &read.gives[..read.gives.partition_point(|slot| *slot < read.item.key_slot())],
+        );
         if !stored.is_empty() {
-            let places: Vec<usize> = stored.iter().map(|slot| item.places[slot - item.first]).collect();
-            let fields: Vec<Arc<Field>> = stored.iter().map(|slot| Arc::clone(self.plan.slots.field(*slot))).collect();
-            let mut builder = BatchBuilder::new((&read.row_types, &read.missing), &places, Arc::new(Schema::new(fields)), hits.len());
+            let places: Vec<usize> =
+                stored.iter().map(|slot| item.places[slot - item.first]).collect();
+            let fields: Vec<Arc<Field>> =
+                stored.iter().map(|slot| Arc::clone(self.plan.slots.field(*slot))).collect();
+            let mut builder = BatchBuilder::new(
+                (&read.row_types, &read.missing),
+                &places,
+                Arc::new(Schema::new(fields)),
+                hits.len(),
+            );
             hits.iter().try_for_each(|hit| builder.append(&hit.value))?;
             columns.extend(stored.iter().copied().zip(builder.finish()?.into_parts().1));
         }
         if read.gives.contains(&item.key_slot()) {
-            columns.push((item.key_slot(), Arc::new(BinaryArray::from_iter_values(hits.iter().map(|hit| row_key(hit))))));
+            columns.push((
+                item.key_slot(),
+                Arc::new(BinaryArray::from_iter_values(hits.iter().map(|hit| row_key(hit)))),
+            ));
         }
         if read.gives.contains(&item.version_slot()) {
-            columns.push((item.version_slot(), Arc::new(UInt64Array::from_iter_values(hits.iter().map(|hit| hit.version.0)))));
+            columns.push((
+                item.version_slot(),
+                Arc::new(UInt64Array::from_iter_values(hits.iter().map(|hit| hit.version.0))),
+            ));
         }
         if read.gives.contains(&item.xmin_slot()) {
             let xmins = hits.iter().map(|hit| common::row::xmin(&hit.value, hit.version.0));
@@ -241,7 +340,11 @@ impl<'a> Run<'a> {
 }
 
 /// The places of the table's partitions in which a local index is read.
-fn wanted_partitions(path: &Path, ranges: Ranges<'_>, bounds: &Bounds) -> Result<Vec<usize>, NoRanges> {
+fn wanted_partitions(
+    path: &Path,
+    ranges: Ranges<'_>,
+    bounds: &Bounds,
+) -> Result<Vec<usize>, NoRanges> {
     let Some(keys) = &path.partitions else { return Ok((0..bounds.len()).collect()) };
     let mut all = Vec::new();
     ranges.add(keys, false, &mut all)?;
@@ -252,10 +355,19 @@ fn wanted_partitions(path: &Path, ranges: Ranges<'_>, bounds: &Bounds) -> Result
 }
 
 /// The columns that index entries have.
-fn entry_columns(read: &Read, places: &[InEntry], hits: &[&Hit], columns: &mut Vec<(Slot, ArrayRef)>) -> Result<(), Stop> {
+fn entry_columns(
+    read: &Read,
+    places: &[InEntry],
+    hits: &[&Hit],
+    columns: &mut Vec<(Slot, ArrayRef)>,
+) -> Result<(), Stop> {
     let (structure, table) = (&read.paths[0].structure, read.table());
-    let included =
-        structure.index.iter().flat_map(|index| &index.include).filter_map(|attnum| table.column(*attnum)).map(|column| column.ty);
+    let included = structure
+        .index
+        .iter()
+        .flat_map(|index| &index.include)
+        .filter_map(|attnum| table.column(*attnum))
+        .map(|column| column.ty);
     let entry_types: Vec<SqlType> = std::iter::once(Scalar::Bytea.into()).chain(included).collect();
     let mut values: Vec<Vec<Datum>> = vec![Vec::with_capacity(hits.len()); places.len()];
     for hit in hits {
@@ -265,18 +377,23 @@ fn entry_columns(read: &Read, places: &[InEntry], hits: &[&Hit], columns: &mut V
                 entry = Some(decode_row(&entry_types, &[], &hit.value)?);
             }
             let value = match (*place, entry.as_deref_mut()) {
-                (InEntry::Key(at), _) => key.get_or_insert_with(|| structure.key.decode(&hit.key).0).get_mut(at),
-                (InEntry::Included(at), Some(entry)) => entry.get_mut(at + 1),
-                (InEntry::TableKey(at), Some([Datum::Bytea(bytes), ..])) => {
-                    table_key.get_or_insert_with(|| table.partitioning.key.decode(bytes).0).get_mut(at)
+                (InEntry::Key(at), _) => {
+                    key.get_or_insert_with(|| structure.key.decode(&hit.key).0).get_mut(at)
                 }
+                (InEntry::Included(at), Some(entry)) => entry.get_mut(at + 1),
+                (InEntry::TableKey(at), Some([Datum::Bytea(bytes), ..])) => table_key
+                    .get_or_insert_with(|| table.partitioning.key.decode(bytes).0)
+                    .get_mut(at),
                 _ => None,
             };
             values.push(std::mem::replace(value.ok_or(Stop::Unsuited)?, Datum::Null));
         }
     }
     for (slot, values) in read.gives.iter().zip(values) {
-        columns.push((*slot, array_from(read.row_types[read.item.places[slot - read.item.first]], &values)?));
+        columns.push((
+            *slot,
+            array_from(read.row_types[read.item.places[slot - read.item.first]], &values)?,
+        ));
     }
     Ok(())
 }

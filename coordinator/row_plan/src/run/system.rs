@@ -1,4 +1,5 @@
-//! A read of a system relation. Each row that asks takes the probe that finds the fewest rows for it.
+//! A read of a system relation. Each row that asks takes the probe that finds the fewest rows for
+//! it.
 
 use arrow::array::UInt32Array;
 use common::columns::cell;
@@ -19,37 +20,57 @@ type Evaluated = Equality<Vec<Datum>>;
 
 /// The values that a column is compared with.
 fn elements(value: &Datum) -> impl Iterator<Item = &Datum> {
-    let all: &[Datum] = if let Datum::Array(array) = value { array } else { std::slice::from_ref(value) };
+    let all: &[Datum] =
+        if let Datum::Array(array) = value { array } else { std::slice::from_ref(value) };
     all.iter().filter(|value| !value.is_null())
 }
 
 /// The lists of rows that a probe finds for a row that asks.
-fn lists<'r>(probe: &'r [Evaluated], row: usize, all: &'r SystemRows) -> impl Iterator<Item = impl ExactSizeIterator<Item = u32>> {
+fn lists<'r>(
+    probe: &'r [Evaluated],
+    row: usize,
+    all: &'r SystemRows,
+) -> impl Iterator<Item = impl ExactSizeIterator<Item = u32>> {
     probe.iter().flat_map(move |equality| {
-        elements(equality.value.get(row).unwrap_or(&equality.value[0])).map(move |value| all.find(equality.column, value))
+        elements(equality.value.get(row).unwrap_or(&equality.value[0]))
+            .map(move |value| all.find(equality.column, value))
     })
 }
 
 /// What a probe of one column asks for, for all rows.
 fn sought(probe: &[Evaluated]) -> Option<Sought<'_>> {
     let column = probe.first()?.column;
-    let mut values: Vec<&Datum> = probe.iter().flat_map(|equality| &equality.value).flat_map(elements).collect();
+    let mut values: Vec<&Datum> =
+        probe.iter().flat_map(|equality| &equality.value).flat_map(elements).collect();
     values.dedup();
     probe.iter().all(|equality| equality.column == column).then_some(Sought { column, values })
 }
 
 impl Run<'_> {
-    pub(super) async fn system(&mut self, stage: &Stage, read: &SystemRead, rows: Rows<'_>) -> Result<Frame, Stop> {
+    pub(super) async fn system(
+        &mut self,
+        stage: &Stage,
+        read: &SystemRead,
+        rows: Rows<'_>,
+    ) -> Result<Frame, Stop> {
         let statement = self.execution.statement.ok_or(Stop::Unsuited)?;
         let mut probes = Vec::with_capacity(read.probes.len());
         for probe in &read.probes {
-            probes.push(probe.iter().map(|equality| self.evaluated(equality, rows)).collect::<Result<Vec<_>, _>>()?);
+            probes.push(
+                probe
+                    .iter()
+                    .map(|equality| self.evaluated(equality, rows))
+                    .collect::<Result<Vec<_>, _>>()?,
+            );
         }
         let sought: Vec<Sought<'_>> = probes.iter().filter_map(|probe| sought(probe)).collect();
         let all = read.item.table.source.rows(statement, &sought).await?;
         let (mut outer, mut found, mut own) = (Vec::new(), Vec::new(), Vec::new());
         for row in 0..rows.frame.len() {
-            match probes.iter().min_by_key(|probe| lists(probe, row, &all).map(|list| list.len()).sum::<usize>()) {
+            match probes
+                .iter()
+                .min_by_key(|probe| lists(probe, row, &all).map(|list| list.len()).sum::<usize>())
+            {
                 Some(probe) => own.extend(lists(probe, row, &all).flatten()),
                 None => own.extend(0..place(all.batch.num_rows())),
             }
@@ -63,16 +84,29 @@ impl Run<'_> {
         }
         self.spend(found.len() / ROWS_PER_LOOKUP)?;
         let (mut frame, found) = (self.kept(stage, rows.frame, outer)?, UInt32Array::from(found));
-        for slot in stage.live.iter().filter(|slot| !found.is_empty() && read.item.slots.contains(slot)) {
-            frame.columns.push((*slot, self.take(all.batch.column(slot - read.item.slots.start), &found)?));
+        for slot in
+            stage.live.iter().filter(|slot| !found.is_empty() && read.item.slots.contains(slot))
+        {
+            frame
+                .columns
+                .push((*slot, self.take(all.batch.column(slot - read.item.slots.start), &found)?));
         }
         Ok(frame)
     }
 
-    fn evaluated(&mut self, equality: &Equality<Expression>, rows: Rows<'_>) -> Result<Evaluated, Stop> {
+    fn evaluated(
+        &mut self,
+        equality: &Equality<Expression>,
+        rows: Rows<'_>,
+    ) -> Result<Evaluated, Stop> {
         let Equality { column, value, ty } = equality;
-        let values = if value.slots.is_empty() { self.evaluate_once(value)? } else { self.evaluate(value, rows)? };
-        let value = (0..values.len()).map(|row| cell(&values, row, *ty)).collect::<Result<_, _>>()?;
+        let values = if value.slots.is_empty() {
+            self.evaluate_once(value)?
+        } else {
+            self.evaluate(value, rows)?
+        };
+        let value =
+            (0..values.len()).map(|row| cell(&values, row, *ty)).collect::<Result<_, _>>()?;
         Ok(Equality { column: *column, value, ty: *ty })
     }
 }

@@ -16,7 +16,11 @@ pub struct SystemSchema {
 /// The system's schemas, with PostgreSQL's oids where it has them.
 pub const SCHEMAS: &[SystemSchema] = &[
     SystemSchema { oid: PG_CATALOG, name: "pg_catalog", list: include_str!("pg_catalog.txt") },
-    SystemSchema { oid: INFORMATION_SCHEMA, name: "information_schema", list: include_str!("information_schema.txt") },
+    SystemSchema {
+        oid: INFORMATION_SCHEMA,
+        name: "information_schema",
+        list: include_str!("information_schema.txt"),
+    },
     SystemSchema { oid: Oid(9900), name: "partita", list: include_str!("partita.txt") },
 ];
 
@@ -100,11 +104,18 @@ fn column(text: &'static str) -> SystemColumn {
     let (name, ty) = text.split_once(' ').expect(WELL_FORMED);
     let (ty, not_null) = ty.strip_suffix('!').map_or((ty, false), |ty| (ty, true));
     let (ty, listed_as) = ty.split_once('=').map_or((ty, None), |(ty, listed)| (ty, Some(listed)));
-    let (ty, typmod) = ty.split_once(':').map_or((ty, -1), |(ty, typmod)| (ty, typmod.parse().expect(WELL_FORMED)));
+    let (ty, typmod) = ty
+        .split_once(':')
+        .map_or((ty, -1), |(ty, typmod)| (ty, typmod.parse().expect(WELL_FORMED)));
     if let Some(ty) = SqlType::vector_named(ty) {
         return SystemColumn { name, ty, not_null, listed_as };
     }
     let (base, is_array) = ty.strip_suffix("[]").map_or((ty, false), |base| (base, true));
     let scalar = SCALARS.iter().find(|row| row.3 == base).expect(WELL_FORMED).0;
-    SystemColumn { name, ty: SqlType { is_array, ..SqlType::with_typmod(scalar, typmod) }, not_null, listed_as }
+    SystemColumn {
+        name,
+        ty: SqlType { is_array, ..SqlType::with_typmod(scalar, typmod) },
+        not_null,
+        listed_as,
+    }
 }

@@ -39,7 +39,10 @@ pub static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
         let called = match f.kind {
             "a" => is_aggregate(f.name),
             "w" => is_window(f.name),
-            _ => function_exists(f.name, Extensions::default()) || f.name.starts_with("tsvector_update_trigger"),
+            _ => {
+                function_exists(f.name, Extensions::default())
+                    || f.name.starts_with("tsvector_update_trigger")
+            }
         };
         called || of_types.contains(&f.oid.0)
     };
@@ -55,20 +58,39 @@ pub static OF_EXTENSIONS: LazyLock<Vec<(Extension, Function)>> = LazyLock::new(|
             Volatility::Stable => "s",
             Volatility::Volatile => "v",
         };
-        let (result, arguments) = (f.result.oid().0, f.arguments.iter().map(|ty| ty.oid().0).collect());
+        let (result, arguments) =
+            (f.result.oid().0, f.arguments.iter().map(|ty| ty.oid().0).collect());
         let (name, strict, returns_set) = (f.name, f.is_strict, f.returns_set);
-        (f.extension, Function { oid: Oid(oid), name, kind: "f", volatility, strict, returns_set, variadic: 0, result, arguments })
+        (
+            f.extension,
+            Function {
+                oid: Oid(oid),
+                name,
+                kind: "f",
+                volatility,
+                strict,
+                returns_set,
+                variadic: 0,
+                result,
+                arguments,
+            },
+        )
     };
     registry::extension_functions().into_iter().zip(FIRST..).map(function).collect()
 });
 
-/// Functions over a state of type internal: CREATE AGGREGATE can name them, but nobody can call them.
+/// Functions over a state of type internal: CREATE AGGREGATE can name them, but nobody can call
+/// them.
 static AGGREGATE_STEPS: LazyLock<Vec<Function>> = LazyLock::new(|| {
     const INTERNAL: u32 = 2281;
-    lines(include_str!("pg_proc.txt")).map(read).filter(|f| f.arguments.first() == Some(&INTERNAL)).collect()
+    lines(include_str!("pg_proc.txt"))
+        .map(read)
+        .filter(|f| f.arguments.first() == Some(&INTERNAL))
+        .collect()
 });
 
-static BY_OID: LazyLock<HashMap<Oid, usize>> = LazyLock::new(|| FUNCTIONS.iter().enumerate().map(|(at, f)| (f.oid, at)).collect());
+static BY_OID: LazyLock<HashMap<Oid, usize>> =
+    LazyLock::new(|| FUNCTIONS.iter().enumerate().map(|(at, f)| (f.oid, at)).collect());
 
 /// The words of each line of a list, without its comment lines.
 pub fn lines(list: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
@@ -81,7 +103,10 @@ pub fn number(word: &str) -> u32 {
 }
 
 fn read(words: Vec<&'static str>) -> Function {
-    let [oid, name, kind, volatility, strict, returns_set, variadic, result, arguments] = words[..] else { unreachable!("{WELL_FORMED}") };
+    let [oid, name, kind, volatility, strict, returns_set, variadic, result, arguments] = words[..]
+    else {
+        unreachable!("{WELL_FORMED}")
+    };
     Function {
         oid: Oid(number(oid)),
         name,
@@ -91,13 +116,20 @@ fn read(words: Vec<&'static str>) -> Function {
         returns_set: returns_set == "t",
         variadic: number(variadic),
         result: number(result),
-        arguments: if arguments == "-" { Vec::new() } else { arguments.split(',').map(number).collect() },
+        arguments: if arguments == "-" {
+            Vec::new()
+        } else {
+            arguments.split(',').map(number).collect()
+        },
     }
 }
 
 /// The function with this oid.
 pub fn function(oid: Oid) -> Option<&'static Function> {
-    BY_OID.get(&oid).map(|at| &FUNCTIONS[*at]).or_else(|| OF_EXTENSIONS.iter().map(|(_, f)| f).find(|f| f.oid == oid))
+    BY_OID
+        .get(&oid)
+        .map(|at| &FUNCTIONS[*at])
+        .or_else(|| OF_EXTENSIONS.iter().map(|(_, f)| f).find(|f| f.oid == oid))
 }
 
 /// A function's name.
@@ -114,7 +146,8 @@ pub fn aggregate_step(name: &str) -> Option<Oid> {
 /// A function's name, and the types that it takes with commas between them.
 pub(crate) fn called_signature(oid: Oid) -> Option<(&'static str, String)> {
     let found = function(oid)?;
-    let types = found.arguments.iter().map(|ty| pg_type::by_oid(Oid(*ty)).map_or("any", |ty| ty.name));
+    let types =
+        found.arguments.iter().map(|ty| pg_type::by_oid(Oid(*ty)).map_or("any", |ty| ty.name));
     Some((found.name, types.collect::<Vec<_>>().join(",")))
 }
 
@@ -133,8 +166,14 @@ pub fn any_function_named(name: &str) -> Option<Oid> {
 
 /// The function of that name for arguments of just these types.
 pub fn built_in_function(name: &str, types: &[u32]) -> Option<BuiltIn> {
-    let found = FUNCTIONS.iter().find(|f| f.name == name && f.kind == "f" && f.arguments == types)?;
-    Some(BuiltIn { oid: found.oid, result: found.result, returns_set: found.returns_set, is_strict: found.strict })
+    let found =
+        FUNCTIONS.iter().find(|f| f.name == name && f.kind == "f" && f.arguments == types)?;
+    Some(BuiltIn {
+        oid: found.oid,
+        result: found.result,
+        returns_set: found.returns_set,
+        is_strict: found.strict,
+    })
 }
 
 /// The function of that name; 42725 when there are several.
@@ -147,7 +186,10 @@ pub fn by_name(text: &str) -> Result<Option<Oid>, Report> {
     };
     let mut found = FUNCTIONS.iter().filter(|f| f.name == name);
     match (found.next(), found.next()) {
-        (Some(_), Some(_)) => Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("more than one function named \"{text}\""))),
+        (Some(_), Some(_)) => Err(Report::new(
+            SqlState::AMBIGUOUS_FUNCTION,
+            format!("more than one function named \"{text}\""),
+        )),
         (first, _) => Ok(first.map(|f| f.oid)),
     }
 }
@@ -195,8 +237,9 @@ pub fn type_name(oid: Oid) -> String {
 }
 
 /// The operators of `pg_operator.txt` that exist here, each as the words of its line.
-pub static OPERATORS: LazyLock<Vec<Vec<&'static str>>> =
-    LazyLock::new(|| lines(include_str!("pg_operator.txt")).filter(|words| operator_exists(words[1])).collect());
+pub static OPERATORS: LazyLock<Vec<Vec<&'static str>>> = LazyLock::new(|| {
+    lines(include_str!("pg_operator.txt")).filter(|words| operator_exists(words[1])).collect()
+});
 
 /// An operator with the types of its operands: 0 for the left one of a prefix operator.
 pub struct Operator {
@@ -224,7 +267,10 @@ pub fn is_operator(oid: u32) -> bool {
 
 /// Whether an operator of the server's own has that symbol and these operands.
 pub fn is_built_in_operator(symbol: &str, left: Option<Oid>, right: Oid) -> bool {
-    operators().any(|operator| (operator.symbol, operator.left, operator.right) == (symbol, left.map_or(0, |oid| oid.0), right.0))
+    operators().any(|operator| {
+        (operator.symbol, operator.left, operator.right)
+            == (symbol, left.map_or(0, |oid| oid.0), right.0)
+    })
 }
 
 /// The operator by which a B-tree compares two types for equality.
@@ -237,7 +283,9 @@ pub fn equality(left: SqlType, right: SqlType) -> Option<Oid> {
         scalar => scalar.oid().0,
     };
     let (left, right) = (operand(left), operand(right));
-    let found = OPERATORS.iter().find(|words| words[1] == "=" && number(words[5]) == left && number(words[6]) == right);
+    let found = OPERATORS
+        .iter()
+        .find(|words| words[1] == "=" && number(words[5]) == left && number(words[6]) == right);
     found.map(|words| Oid(number(words[0])))
 }
 
@@ -246,7 +294,9 @@ pub const CASTS: &str = include_str!("pg_cast.txt");
 
 /// The types of a cast of the server's own.
 pub fn cast_types(oid: Oid) -> Option<(u32, u32)> {
-    lines(CASTS).find(|words| number(words[0]) == oid.0).map(|words| (number(words[1]), number(words[2])))
+    lines(CASTS)
+        .find(|words| number(words[0]) == oid.0)
+        .map(|words| (number(words[1]), number(words[2])))
 }
 
 /// Whether pg_cast has a cast of the server's own between two types.

@@ -1,4 +1,5 @@
-//! Objects that the system has besides those of the catalog, by name and by oid: for statements that name them.
+//! Objects that the system has besides those of the catalog, by name and by oid: for statements
+//! that name them.
 
 use catalog::state::CatalogState;
 use common::composites::row_type_oids;
@@ -106,10 +107,19 @@ pub fn name_of(state: &CatalogState, oid: Oid) -> Option<(String, String)> {
 /// Number and name of each column of a system relation or a sequence.
 pub fn column_names(state: &CatalogState, oid: Oid) -> Vec<(i16, String)> {
     if let Some(relation) = definitions::by_oid(oid) {
-        return relation.columns.iter().zip(1..).map(|(c, attnum)| (attnum, c.name.to_owned())).collect();
+        return relation
+            .columns
+            .iter()
+            .zip(1..)
+            .map(|(c, attnum)| (attnum, c.name.to_owned()))
+            .collect();
     }
     if state.sequence(oid).is_some() {
-        return objects::SEQUENCE_COLUMNS.iter().zip(1..).map(|((name, _), attnum)| (attnum, (*name).to_owned())).collect();
+        return objects::SEQUENCE_COLUMNS
+            .iter()
+            .zip(1..)
+            .map(|((name, _), attnum)| (attnum, (*name).to_owned()))
+            .collect();
     }
     Vec::new()
 }
@@ -119,9 +129,14 @@ pub fn oid_of(state: &CatalogState, schema: &str, name: &str) -> Option<Oid> {
     if let Some(relation) = definitions::named(schema, name) {
         return Some(relation.oid);
     }
-    if let Some(composite) = state.user_types().named(schema, name).filter(|ty| ty.rows().is_some()) {
+    if let Some(composite) = state.user_types().named(schema, name).filter(|ty| ty.rows().is_some())
+    {
         return Some(row_type_oids(composite.oid).0);
     }
     let schema = state.schema_named(schema)?.oid;
-    state.tables_with_constraint(schema, name).flat_map(|table| objects::keys_of(table)).find(|key| key.name == name).map(|key| key.oid)
+    state
+        .tables_with_constraint(schema, name)
+        .flat_map(|table| objects::keys_of(table))
+        .find(|key| key.name == name)
+        .map(|key| key.oid)
 }

@@ -1,8 +1,12 @@
 //! The relations of a catalog state as PostgreSQL would list them.
 //!
-//! A table's own key is an index to PostgreSQL and none here: it is listed as one, under the name and the oid of its constraint.
+//! A table's own key is an index to PostgreSQL and none here: it is listed as one, under the name
+//! and the oid of its constraint.
 
-use catalog::objects::{Column, Enforcement, Generated, Index, IndexColumn, IndexState, Sequence, Table, UniqueConstraint, View};
+use catalog::objects::{
+    Column, Enforcement, Generated, Index, IndexColumn, IndexState, Sequence, Table,
+    UniqueConstraint, View,
+};
 use catalog::state::CatalogState;
 use common::collations::Collation;
 use common::composites::{relation_of_row_type, row_type_oids};
@@ -13,7 +17,8 @@ use common::user_types::UserType;
 use super::definitions::{self, SystemRelation};
 use crate::storage_parameters::shown;
 
-/// A table's own key is a constraint and an index with one oid. The constraint's comment is stored as that of this column.
+/// A table's own key is a constraint and an index with one oid. The constraint's comment is stored
+/// as that of this column.
 pub const KEY_CONSTRAINT: i16 = -1;
 
 /// An index, or a table's own key.
@@ -42,7 +47,8 @@ impl ListedIndex<'_> {
 
     /// Name and type of each column: the indexed, then the included ones.
     pub fn named_columns(&self) -> impl Iterator<Item = (String, SqlType)> + '_ {
-        let of_table = |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
+        let of_table =
+            |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
         let indexed = self.columns.iter().filter_map(move |column| match &column.expression {
             Some(expression) => Some((expression.name.clone(), expression.ty)),
             None => of_table(column.attnum),
@@ -156,23 +162,39 @@ pub fn all(state: &CatalogState) -> Vec<Listed<'_>> {
 }
 
 /// A table's indexes, its own key first.
-pub fn indexes_of<'a>(state: &'a CatalogState, table: &'a Table) -> impl Iterator<Item = ListedIndex<'a>> {
+pub fn indexes_of<'a>(
+    state: &'a CatalogState,
+    table: &'a Table,
+) -> impl Iterator<Item = ListedIndex<'a>> {
     let key = keys_of(table);
     key.chain(state.indexes_of(table).map(|index| listed_index(table, index)))
 }
 
-/// The index of the partitioned table that one of a partition belongs to: of several that are alike each has its own.
+/// The index of the partitioned table that one of a partition belongs to: of several that are alike
+/// each has its own.
 pub fn whole_of(state: &CatalogState, index: &ListedIndex<'_>) -> Option<Oid> {
     index.table.partition_bound.as_ref()?;
     let whole = state.table(*index.table.parents.first()?)?;
     let shape = |index: &ListedIndex<'_>| {
         let names: Vec<String> = index.named_columns().map(|(name, _)| name).collect();
-        let predicate = index.index.and_then(|index| index.predicate.as_ref()).map(|predicate| predicate.text.clone());
-        (names, predicate, index.unique, index.constraint.map(|constraint| constraint.is_primary), index.method().to_owned())
+        let predicate = index
+            .index
+            .and_then(|index| index.predicate.as_ref())
+            .map(|predicate| predicate.text.clone());
+        (
+            names,
+            predicate,
+            index.unique,
+            index.constraint.map(|constraint| constraint.is_primary),
+            index.method().to_owned(),
+        )
     };
     let wanted = shape(index);
     let alike = |table: &Table| -> Vec<Oid> {
-        let mut alike: Vec<Oid> = indexes_of(state, table).filter(|other| shape(other) == wanted).map(|other| other.oid).collect();
+        let mut alike: Vec<Oid> = indexes_of(state, table)
+            .filter(|other| shape(other) == wanted)
+            .map(|other| other.oid)
+            .collect();
         alike.sort_unstable();
         alike
     };
@@ -192,8 +214,16 @@ pub fn key(state: &CatalogState, oid: Oid) -> Option<ListedIndex<'_>> {
 
 /// One of [`all`] by its oid.
 pub fn listed(state: &CatalogState, oid: Oid) -> Option<Listed<'_>> {
-    let index = || state.index_ref(oid).and_then(|index| Some(listed_index(state.table_ref(index.table)?, index)));
-    let composite = || relation_of_row_type(oid).and_then(|ty| state.user_type(ty)).filter(|ty| ty.rows().is_some());
+    let index = || {
+        state
+            .index_ref(oid)
+            .and_then(|index| Some(listed_index(state.table_ref(index.table)?, index)))
+    };
+    let composite = || {
+        relation_of_row_type(oid)
+            .and_then(|ty| state.user_type(ty))
+            .filter(|ty| ty.rows().is_some())
+    };
     (state.table_ref(oid).map(Listed::Table))
         .or_else(|| index().map(Listed::Index))
         .or_else(|| state.view_ref(oid).map(Listed::View))
@@ -210,12 +240,25 @@ pub fn by_oid(state: &CatalogState, oid: Oid) -> Option<(String, Oid)> {
 
 /// The relations of a name, in all schemas.
 pub fn named(state: &CatalogState, name: &str) -> Vec<Oid> {
-    let mut oids: Vec<Oid> = definitions::SCHEMAS.iter().filter_map(|schema| Some(definitions::named(schema.name, name)?.oid)).collect();
+    let mut oids: Vec<Oid> = definitions::SCHEMAS
+        .iter()
+        .filter_map(|schema| Some(definitions::named(schema.name, name)?.oid))
+        .collect();
     for schema in state.schemas() {
         let keys = state.tables_with_constraint(schema.oid, name).flat_map(|table| keys_of(table));
-        oids.extend(state.relation_named(&schema.name, name).into_iter().chain(keys.filter(|key| key.name == name).map(|key| key.oid)));
+        oids.extend(
+            state
+                .relation_named(&schema.name, name)
+                .into_iter()
+                .chain(keys.filter(|key| key.name == name).map(|key| key.oid)),
+        );
     }
-    oids.extend(state.all_user_types().filter(|ty| ty.name == name && ty.rows().is_some()).map(|ty| row_type_oids(ty.oid).0));
+    oids.extend(
+        state
+            .all_user_types()
+            .filter(|ty| ty.name == name && ty.rows().is_some())
+            .map(|ty| row_type_oids(ty.oid).0),
+    );
     oids
 }
 
@@ -231,7 +274,8 @@ pub fn schema_oid(state: &CatalogState, name: &str) -> Option<Oid> {
     system.or_else(|| state.schema_named(name).map(|s| s.oid))
 }
 
-/// The oid of a default's entry in pg_attrdef: none is stored, so it is made of the column's place, above all oids that the catalog gives.
+/// The oid of a default's entry in pg_attrdef: none is stored, so it is made of the column's place,
+/// above all oids that the catalog gives.
 pub fn default_oid(relation: Oid, attnum: i16) -> Oid {
     let place = relation.0.wrapping_mul(1_600).wrapping_add(u32::from(attnum.unsigned_abs()));
     Oid(place | 1 << 31)
@@ -254,7 +298,8 @@ pub struct ListedColumn<'a> {
 }
 
 /// The columns of every sequence.
-pub const SEQUENCE_COLUMNS: &[(&str, Scalar)] = &[("last_value", Scalar::Int8), ("log_cnt", Scalar::Int8), ("is_called", Scalar::Bool)];
+pub const SEQUENCE_COLUMNS: &[(&str, Scalar)] =
+    &[("last_value", Scalar::Int8), ("log_cnt", Scalar::Int8), ("is_called", Scalar::Bool)];
 
 /// The columns of a table or a system relation that a `*` shows; none of an index.
 pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
@@ -266,7 +311,10 @@ pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
                 ty: c.ty,
                 not_null: c.not_null,
                 // An identity column has no default to PostgreSQL.
-                default: c.default.as_deref().filter(|_| !c.generated.is_some_and(Generated::is_identity)),
+                default: c
+                    .default
+                    .as_deref()
+                    .filter(|_| !c.generated.is_some_and(Generated::is_identity)),
                 generated: c.generated,
                 collation: c.collation,
             };
@@ -294,7 +342,9 @@ pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
                     name,
                     ty: *ty,
                     not_null: false,
-                    default: view.default_of(usize::from(attnum.unsigned_abs()) - 1).map(String::as_str),
+                    default: view
+                        .default_of(usize::from(attnum.unsigned_abs()) - 1)
+                        .map(String::as_str),
                     generated: None,
                     collation: None,
                 })
@@ -317,21 +367,24 @@ pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
     }
 }
 
-/// The unique constraints that a table's own key enforces, as the indexes that PostgreSQL would have for them.
+/// The unique constraints that a table's own key enforces, as the indexes that PostgreSQL would
+/// have for them.
 pub fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
-    table.uniques.iter().filter(|unique| unique.enforced_by == Enforcement::TableKey).map(|unique| ListedIndex {
-        oid: unique.oid,
-        name: &unique.name,
-        schema: table.schema,
-        table,
-        columns: unique.columns.iter().map(|attnum| IndexColumn::plain(*attnum)).collect(),
-        include: &[],
-        unique: true,
-        ready: true,
-        constraint: Some(unique),
-        storage: None,
-        index: None,
-    })
+    table.uniques.iter().filter(|unique| unique.enforced_by == Enforcement::TableKey).map(
+        |unique| ListedIndex {
+            oid: unique.oid,
+            name: &unique.name,
+            schema: table.schema,
+            table,
+            columns: unique.columns.iter().map(|attnum| IndexColumn::plain(*attnum)).collect(),
+            include: &[],
+            unique: true,
+            ready: true,
+            constraint: Some(unique),
+            storage: None,
+            index: None,
+        },
+    )
 }
 
 fn listed_index<'a>(table: &'a Table, index: &'a Index) -> ListedIndex<'a> {
@@ -342,7 +395,8 @@ fn listed_index<'a>(table: &'a Table, index: &'a Index) -> ListedIndex<'a> {
         table,
         columns: index.columns.clone(),
         include: &index.include,
-        unique: index.unique || table.keys().any(|u| u.enforced_by == Enforcement::Index(index.oid)),
+        unique: index.unique
+            || table.keys().any(|u| u.enforced_by == Enforcement::Index(index.oid)),
         ready: index.state == IndexState::Ready,
         constraint: table.uniques.iter().find(|u| u.enforced_by == Enforcement::Index(index.oid)),
         storage: Some(index.storage),

@@ -34,9 +34,11 @@ impl PgType {
     }
 }
 
-static TYPES: LazyLock<Vec<PgType>> =
-    LazyLock::new(|| include_str!("pg_type.txt").lines().filter(|l| !l.starts_with('#')).map(read).collect());
-static BY_OID: LazyLock<HashMap<Oid, usize>> = LazyLock::new(|| TYPES.iter().enumerate().map(|(at, ty)| (ty.oid, at)).collect());
+static TYPES: LazyLock<Vec<PgType>> = LazyLock::new(|| {
+    include_str!("pg_type.txt").lines().filter(|l| !l.starts_with('#')).map(read).collect()
+});
+static BY_OID: LazyLock<HashMap<Oid, usize>> =
+    LazyLock::new(|| TYPES.iter().enumerate().map(|(at, ty)| (ty.oid, at)).collect());
 
 /// All types, by oid.
 pub fn all() -> &'static [PgType] {
@@ -50,11 +52,15 @@ pub fn by_oid(oid: Oid) -> Option<&'static PgType> {
 
 fn read(line: &'static str) -> PgType {
     let words: Vec<&'static str> = line.split(' ').collect();
-    let number = |at: usize| words[at].parse().expect("the list of types is a part of the program, and a test reads it");
+    let number = |at: usize| {
+        words[at].parse().expect("the list of types is a part of the program, and a test reads it")
+    };
     PgType {
         oid: Oid(number(0)),
         name: words[1],
-        len: words[2].parse().expect("the list of types is a part of the program, and a test reads it"),
+        len: words[2]
+            .parse()
+            .expect("the list of types is a part of the program, and a test reads it"),
         by_value: words[3] == "t",
         kind: words[4],
         category: words[5],
@@ -78,6 +84,8 @@ pub fn pseudo_type_name(oid: Oid) -> Option<&'static str> {
 pub fn type_oid(ty: &RoutineType) -> Oid {
     match ty {
         RoutineType::Value(ty) => ty.oid(),
-        RoutineType::Pseudo(name) => all().iter().find(|ty| ty.name == name).map_or(Oid(0), |ty| ty.oid),
+        RoutineType::Pseudo(name) => {
+            all().iter().find(|ty| ty.name == name).map_or(Oid(0), |ty| ty.oid)
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The settings of the whole cluster. The catalog keeps them, ALTER SYSTEM changes them, and sessions only show them.
+//! The settings of the whole cluster. The catalog keeps them, ALTER SYSTEM changes them, and
+//! sessions only show them.
 
 use catalog::objects::{ClusterSettings, RebalanceMode};
 use catalog::rebalance::policies::parse_size;
@@ -17,12 +18,18 @@ const REBALANCE_RATE: &str = "partita.rebalance_rate";
 const VERIFY_INTERVAL: &str = "partita.verify_interval";
 /// A session may override this one.
 pub(super) const LOG_MIN_DURATION: &str = "log_min_duration_statement";
-const MODES: [(&str, RebalanceMode); 3] =
-    [("approve", RebalanceMode::Approve), ("auto", RebalanceMode::Auto), ("manual", RebalanceMode::Manual)];
+const MODES: [(&str, RebalanceMode); 3] = [
+    ("approve", RebalanceMode::Approve),
+    ("auto", RebalanceMode::Auto),
+    ("manual", RebalanceMode::Manual),
+];
 
 /// Whether the setting with this listed name is one of the cluster's.
 pub(super) fn has(name: &str) -> bool {
-    matches!(name, REPLICAS | PREFERRED_ZONE | DEAD_AFTER | REBALANCE | REBALANCE_RATE | VERIFY_INTERVAL)
+    matches!(
+        name,
+        REPLICAS | PREFERRED_ZONE | DEAD_AFTER | REBALANCE | REBALANCE_RATE | VERIFY_INTERVAL
+    )
 }
 
 /// What SHOW prints for the setting with this listed name, if it is one of the cluster's.
@@ -30,26 +37,55 @@ pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
     match name {
         REPLICAS => Some(cluster.replicas.to_string()),
         PREFERRED_ZONE => Some(cluster.preferred_zone.clone()),
-        DEAD_AFTER => Some(print_integer(i64::try_from(cluster.dead_after_ms).unwrap_or(i64::MAX), "ms")),
-        REBALANCE => MODES.iter().find(|(_, mode)| *mode == cluster.rebalance).map(|(word, _)| (*word).to_owned()),
-        REBALANCE_RATE => Some(print_integer(i64::try_from(cluster.rebalance_rate_kb).unwrap_or(i64::MAX), "kB")),
-        VERIFY_INTERVAL => Some(print_integer(i64::try_from(cluster.verify_interval_ms).unwrap_or(i64::MAX), "ms")),
-        LOG_MIN_DURATION => cluster.log_min_duration_ms.map(|millis| print_integer(i64::try_from(millis).unwrap_or(i64::MAX), "ms")),
+        DEAD_AFTER => {
+            Some(print_integer(i64::try_from(cluster.dead_after_ms).unwrap_or(i64::MAX), "ms"))
+        }
+        REBALANCE => MODES
+            .iter()
+            .find(|(_, mode)| *mode == cluster.rebalance)
+            .map(|(word, _)| (*word).to_owned()),
+        REBALANCE_RATE => {
+            Some(print_integer(i64::try_from(cluster.rebalance_rate_kb).unwrap_or(i64::MAX), "kB"))
+        }
+        VERIFY_INTERVAL => {
+            Some(print_integer(i64::try_from(cluster.verify_interval_ms).unwrap_or(i64::MAX), "ms"))
+        }
+        LOG_MIN_DURATION => cluster
+            .log_min_duration_ms
+            .map(|millis| print_integer(i64::try_from(millis).unwrap_or(i64::MAX), "ms")),
         _ => None,
     }
 }
 
 /// The cluster's settings with one of them changed; without a value, to its default.
-pub fn changed(mut cluster: ClusterSettings, name: &str, value: Option<&str>) -> Result<ClusterSettings, Report> {
+pub fn changed(
+    mut cluster: ClusterSettings,
+    name: &str,
+    value: Option<&str>,
+) -> Result<ClusterSettings, Report> {
     let known = definition(name).ok_or_else(|| unknown(name))?;
     let value = check(known, name, value.unwrap_or(&known.default), &FormatSettings::default())?;
     match known.name {
         REPLICAS => cluster.replicas = value.parse().map_err(|_| invalid(name, &value))?,
         PREFERRED_ZONE => cluster.preferred_zone = value,
-        DEAD_AFTER => cluster.dead_after_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?,
-        REBALANCE => cluster.rebalance = MODES.iter().find(|(word, _)| *word == value).ok_or_else(|| invalid(name, &value))?.1,
-        REBALANCE_RATE => cluster.rebalance_rate_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10,
-        VERIFY_INTERVAL => cluster.verify_interval_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?,
+        DEAD_AFTER => {
+            cluster.dead_after_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?
+        }
+        REBALANCE => {
+            cluster.rebalance = MODES
+                .iter()
+                .find(|(word, _)| *word == value)
+                .ok_or_else(|| invalid(name, &value))?
+                .1
+        }
+        REBALANCE_RATE => {
+            cluster.rebalance_rate_kb =
+                parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10
+        }
+        VERIFY_INTERVAL => {
+            cluster.verify_interval_ms =
+                parse_duration(&value).ok_or_else(|| invalid(name, &value))?
+        }
         LOG_MIN_DURATION => cluster.log_min_duration_ms = parse_duration(&value),
         other => {
             let report = Report::unsupported(format!("ALTER SYSTEM for parameter \"{other}\""));
@@ -66,7 +102,8 @@ mod tests {
     #[test]
     fn the_registry_agrees_with_the_catalog() {
         let reset = |cluster, name| changed(cluster, name, None).unwrap();
-        let new = ClusterSettings { replicas: ClusterSettings::REPLICAS, ..ClusterSettings::default() };
+        let new =
+            ClusterSettings { replicas: ClusterSettings::REPLICAS, ..ClusterSettings::default() };
         let other = ClusterSettings {
             replicas: 5,
             preferred_zone: "a".to_owned(),
@@ -78,12 +115,22 @@ mod tests {
             revision: 0,
         };
         assert_eq!(
-            [REPLICAS, PREFERRED_ZONE, DEAD_AFTER, REBALANCE, REBALANCE_RATE, VERIFY_INTERVAL, LOG_MIN_DURATION]
-                .into_iter()
-                .fold(other, reset),
+            [
+                REPLICAS,
+                PREFERRED_ZONE,
+                DEAD_AFTER,
+                REBALANCE,
+                REBALANCE_RATE,
+                VERIFY_INTERVAL,
+                LOG_MIN_DURATION
+            ]
+            .into_iter()
+            .fold(other, reset),
             new
         );
         let accepts = |count: u32| changed(new.clone(), REPLICAS, Some(&count.to_string())).is_ok();
-        assert!(accepts(ClusterSettings::REPLICAS_MAX) && !accepts(ClusterSettings::REPLICAS_MAX + 1));
+        assert!(
+            accepts(ClusterSettings::REPLICAS_MAX) && !accepts(ClusterSettings::REPLICAS_MAX + 1)
+        );
     }
 }

@@ -36,7 +36,11 @@ impl Planning {
 
     /// Those for the joins of the batch executor.
     pub fn joins(self) -> JoinSettings {
-        JoinSettings { merges: !self.hash_joins, reorders: self.reorders_joins, large_rows: self.large_rows }
+        JoinSettings {
+            merges: !self.hash_joins,
+            reorders: self.reorders_joins,
+            large_rows: self.large_rows,
+        }
     }
 
     /// Takes the value of a setting; answers whether it is one of these.
@@ -49,7 +53,9 @@ impl Planning {
             ("enable_indexonlyscan", _) => self.index_only_scans = value == "on",
             ("enable_hashjoin", _) => self.hash_joins = value == "on",
             ("join_collapse_limit", _) => self.reorders_joins = value != "1",
-            ("partita.large_join_rows", _) => self.large_rows = value.parse().unwrap_or(Self::DEFAULT.large_rows),
+            ("partita.large_join_rows", _) => {
+                self.large_rows = value.parse().unwrap_or(Self::DEFAULT.large_rows)
+            }
             _ => return false,
         }
         true

@@ -1,4 +1,5 @@
-//! The settings that there are: a line of `registry.tsv` for each, with the columns of `pg_settings`.
+//! The settings that there are: a line of `registry.tsv` for each, with the columns of
+//! `pg_settings`.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -52,11 +53,16 @@ const REPORTED: [&str; 11] = [
 ];
 
 /// All of them, in order of name without regard to case.
-pub(super) static REGISTRY: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| include_str!("registry.tsv").lines().filter_map(|line| read(&line.split('\t').collect::<Vec<_>>())).collect());
+pub(super) static REGISTRY: LazyLock<Vec<Definition>> = LazyLock::new(|| {
+    include_str!("registry.tsv")
+        .lines()
+        .filter_map(|line| read(&line.split('\t').collect::<Vec<_>>()))
+        .collect()
+});
 
-static BY_NAME: LazyLock<HashMap<String, &'static Definition>> =
-    LazyLock::new(|| REGISTRY.iter().map(|known| (known.name.to_ascii_lowercase(), known)).collect());
+static BY_NAME: LazyLock<HashMap<String, &'static Definition>> = LazyLock::new(|| {
+    REGISTRY.iter().map(|known| (known.name.to_ascii_lowercase(), known)).collect()
+});
 
 /// A setting by its name in any case.
 pub(super) fn definition(name: &str) -> Option<&'static Definition> {
@@ -64,7 +70,10 @@ pub(super) fn definition(name: &str) -> Option<&'static Definition> {
 }
 
 fn read(fields: &[&'static str]) -> Option<Definition> {
-    let &[name, default, unit, ty, low, high, words, context, category, description] = fields else { return None };
+    let &[name, default, unit, ty, low, high, words, context, category, description] = fields
+    else {
+        return None;
+    };
     let kind = match (name, ty) {
         ("DateStyle", _) => Kind::DateStyle,
         ("TimeZone", _) => Kind::TimeZone,

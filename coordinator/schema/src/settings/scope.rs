@@ -1,10 +1,13 @@
-//! Settings that follow their transaction: SET is undone by ROLLBACK, SET LOCAL by any end, both by ROLLBACK TO.
+//! Settings that follow their transaction: SET is undone by ROLLBACK, SET LOCAL by any end, both by
+//! ROLLBACK TO.
 //!
-//! What the settings were at the begin of the block and at each savepoint is kept from the first SET behind it on; a block without SET costs nothing.
+//! What the settings were at the begin of the block and at each savepoint is kept from the first
+//! SET behind it on; a block without SET costs nothing.
 
 use crate::settings::Settings;
 
-/// The settings at one moment, and what they would be after COMMIT when SET LOCAL makes that another thing.
+/// The settings at one moment, and what they would be after COMMIT when SET LOCAL makes that
+/// another thing.
 #[derive(Clone, Debug)]
 struct Saved {
     settings: Settings,
@@ -23,7 +26,8 @@ pub struct SetByFunction {
 /// The settings' history within a block.
 #[derive(Clone, Debug, Default)]
 pub struct SettingsScope {
-    /// The block, then its savepoints; with what was there when the level began, once something was set in it.
+    /// The block, then its savepoints; with what was there when the level began, once something was
+    /// set in it.
     levels: Vec<Option<Saved>>,
     lasting: Option<Settings>,
 }
@@ -39,7 +43,8 @@ impl SettingsScope {
         self.levels.push(None);
     }
 
-    /// What comes now is not what a level that has begun goes back to: functions bring settings along that end with them.
+    /// What comes now is not what a level that has begun goes back to: functions bring settings
+    /// along that end with them.
     pub fn keep(&mut self, settings: &Settings) {
         if self.levels.iter().any(Option::is_none) {
             self.keep_before(&Saved { settings: settings.clone(), lasting: self.lasting.clone() });
@@ -52,7 +57,8 @@ impl SettingsScope {
         }
     }
 
-    /// Changes settings: those that last, or only what is left of the block; then `own` are those that last until now.
+    /// Changes settings: those that last, or only what is left of the block; then `own` are those
+    /// that last until now.
     pub fn change<E>(
         &mut self,
         settings: &mut Settings,

@@ -11,13 +11,24 @@ use super::parse_freshness;
 use super::registry::{Definition, Kind};
 
 /// Units of memory in bytes, and of time in microseconds, from the smallest.
-const MEMORY: [(&str, f64); 5] = [("B", 1.0), ("kB", 1_024.0), ("MB", 1_048_576.0), ("GB", 1_073_741_824.0), ("TB", 1_099_511_627_776.0)];
-const TIME: [(&str, f64); 6] = [("us", 1.0), ("ms", 1e3), ("s", 1e6), ("min", 6e7), ("h", 3.6e9), ("d", 8.64e10)];
+const MEMORY: [(&str, f64); 5] = [
+    ("B", 1.0),
+    ("kB", 1_024.0),
+    ("MB", 1_048_576.0),
+    ("GB", 1_073_741_824.0),
+    ("TB", 1_099_511_627_776.0),
+];
+const TIME: [(&str, f64); 6] =
+    [("us", 1.0), ("ms", 1e3), ("s", 1e6), ("min", 6e7), ("h", 3.6e9), ("d", 8.64e10)];
 
 /// The units that a setting's number may have, with how many of the setting's own each is.
 fn units(unit: &str) -> Vec<(&'static str, f64)> {
-    let of = |family: &[(&'static str, f64)], own: f64| family.iter().map(|(name, size)| (*name, size / own)).collect();
-    let named = |family: &[(&'static str, f64)]| family.iter().find(|(name, _)| *name == unit).map(|(_, size)| of(family, *size));
+    let of = |family: &[(&'static str, f64)], own: f64| {
+        family.iter().map(|(name, size)| (*name, size / own)).collect()
+    };
+    let named = |family: &[(&'static str, f64)]| {
+        family.iter().find(|(name, _)| *name == unit).map(|(_, size)| of(family, *size))
+    };
     match unit {
         "8kB" => of(&MEMORY, 8_192.0),
         _ => named(&MEMORY).or_else(|| named(&TIME)).unwrap_or_default(),
@@ -25,7 +36,10 @@ fn units(unit: &str) -> Vec<(&'static str, f64)> {
 }
 
 pub(super) fn invalid(name: &str, value: &str) -> Report {
-    Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{name}\": \"{value}\""))
+    Report::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        format!("invalid value for parameter \"{name}\": \"{value}\""),
+    )
 }
 
 pub(super) fn fixed(known: &Definition) -> Report {
@@ -34,11 +48,20 @@ pub(super) fn fixed(known: &Definition) -> Report {
         "sighup" => " now",
         _ => "",
     };
-    Report::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{}\" cannot be changed{when}", known.name))
+    Report::new(
+        SqlState::CANT_CHANGE_RUNTIME_PARAM,
+        format!("parameter \"{}\" cannot be changed{when}", known.name),
+    )
 }
 
-/// The value in the form in which SHOW prints it. What it leaves open stays as in `current`. `name` is the setting's as the statement has it.
-pub(super) fn check(known: &Definition, name: &str, value: &str, current: &FormatSettings) -> Result<String, Report> {
+/// The value in the form in which SHOW prints it. What it leaves open stays as in `current`. `name`
+/// is the setting's as the statement has it.
+pub(super) fn check(
+    known: &Definition,
+    name: &str,
+    value: &str,
+    current: &FormatSettings,
+) -> Result<String, Report> {
     let value = normalized(known, name, value, current)?;
     let needs_an_effect = match known.name {
         "default_with_oids" | "ignore_checksum_failure" | "zero_damaged_pages" => value == "on",
@@ -46,23 +69,38 @@ pub(super) fn check(known: &Definition, name: &str, value: &str, current: &Forma
         "session_preload_libraries" | "local_preload_libraries" => !value.is_empty(),
         _ => false,
     };
-    if needs_an_effect { Err(Report::unsupported(format!("the value \"{value}\" of parameter \"{}\"", known.name))) } else { Ok(value) }
+    if needs_an_effect {
+        Err(Report::unsupported(format!("the value \"{value}\" of parameter \"{}\"", known.name)))
+    } else {
+        Ok(value)
+    }
 }
 
-fn normalized(known: &Definition, name: &str, value: &str, current: &FormatSettings) -> Result<String, Report> {
+fn normalized(
+    known: &Definition,
+    name: &str,
+    value: &str,
+    current: &FormatSettings,
+) -> Result<String, Report> {
     match &known.kind {
         Kind::Text if known.name == "timezone_abbreviations" && value != known.default => {
             Err(Report::unsupported(format!("the set of time zone abbreviations \"{value}\"")))
         }
         Kind::Text if known.name == "default_text_search_config" => {
-            let built_in =
-                types::system::object_names::search_objects(Scalar::Regconfig).find(|known| known.name.eq_ignore_ascii_case(value));
-            Ok(built_in.map_or_else(|| value.to_owned(), |known| format!("pg_catalog.{}", known.name)))
+            let built_in = types::system::object_names::search_objects(Scalar::Regconfig)
+                .find(|known| known.name.eq_ignore_ascii_case(value));
+            Ok(built_in
+                .map_or_else(|| value.to_owned(), |known| format!("pg_catalog.{}", known.name)))
         }
         Kind::Text => Ok(value.to_owned()),
-        Kind::Bool => parse_bool(value)
-            .map(|on| if on { "on" } else { "off" }.to_owned())
-            .ok_or_else(|| Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" requires a Boolean value"))),
+        Kind::Bool => {
+            parse_bool(value).map(|on| if on { "on" } else { "off" }.to_owned()).ok_or_else(|| {
+                Report::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("parameter \"{name}\" requires a Boolean value"),
+                )
+            })
+        }
         Kind::Integer(low, high) => {
             let number = number(known, name, value)?.round_ties_even();
             if number.abs() > f64::from(i32::MAX) + 1.0 {
@@ -93,17 +131,26 @@ fn normalized(known: &Definition, name: &str, value: &str, current: &FormatSetti
             let (format, order) = settings_text::parse_date_style(value, current)?;
             Ok(settings_text::print_date_style(format, order))
         }
-        Kind::TimeZone => Ok(settings_text::print_time_zone(settings_text::parse_time_zone(value)?)),
-        Kind::IndexFreshness => parse_freshness(value)
-            .map(|_| value.to_ascii_lowercase())
-            .ok_or_else(|| invalid(name, value).with_hint("Available values: strong, session, any, or a duration such as \"500ms\".")),
-        Kind::Encoding => Ok(Charset::named(value).ok_or_else(|| invalid(known.name, value))??.name().to_owned()),
+        Kind::TimeZone => {
+            Ok(settings_text::print_time_zone(settings_text::parse_time_zone(value)?))
+        }
+        Kind::IndexFreshness => {
+            parse_freshness(value).map(|_| value.to_ascii_lowercase()).ok_or_else(|| {
+                invalid(name, value).with_hint(
+                    "Available values: strong, session, any, or a duration such as \"500ms\".",
+                )
+            })
+        }
+        Kind::Encoding => {
+            Ok(Charset::named(value).ok_or_else(|| invalid(known.name, value))??.name().to_owned())
+        }
     }
 }
 
 fn outside(known: &Definition, name: &str, number: impl std::fmt::Display, range: &str) -> Report {
     let unit = if known.unit.is_empty() { String::new() } else { format!(" {}", known.unit) };
-    let message = format!("{number}{unit} is outside the valid range for parameter \"{name}\" {range}");
+    let message =
+        format!("{number}{unit} is outside the valid range for parameter \"{name}\" {range}");
     Report::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
@@ -129,7 +176,10 @@ fn number(known: &Definition, name: &str, value: &str) -> Result<f64, Report> {
         None => {
             let names: Vec<String> = units.iter().map(|(name, _)| format!("\"{name}\"")).collect();
             let (last, others) = names.split_last().expect("it is not empty");
-            Err(invalid(name, value).with_hint(format!("Valid units for this parameter are {}, and {last}.", others.join(", "))))
+            Err(invalid(name, value).with_hint(format!(
+                "Valid units for this parameter are {}, and {last}.",
+                others.join(", ")
+            )))
         }
     }
 }
@@ -147,10 +197,13 @@ fn leading_number(text: &str) -> Option<(f64, &str)> {
     let end = digits.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(digits.len());
     let exponent = digits[end..].strip_prefix(['e', 'E']).map(|rest| {
         let rest = rest.strip_prefix(['+', '-']).unwrap_or(rest);
-        rest.find(|c: char| !c.is_ascii_digit()).map_or(digits.len(), |length| digits.len() - rest.len() + length)
+        rest.find(|c: char| !c.is_ascii_digit())
+            .map_or(digits.len(), |length| digits.len() - rest.len() + length)
     });
-    let longest = exponent.and_then(|end| digits[..end].parse::<f64>().ok().map(|number| (number, end)));
-    let (number, end) = longest.or_else(|| digits[..end].parse().ok().map(|number| (number, end)))?;
+    let longest =
+        exponent.and_then(|end| digits[..end].parse::<f64>().ok().map(|number| (number, end)));
+    let (number, end) =
+        longest.or_else(|| digits[..end].parse().ok().map(|number| (number, end)))?;
     Some((sign * number, &digits[end..]))
 }
 
@@ -180,7 +233,11 @@ pub(super) fn general(number: f64) -> String {
     if (-4..6).contains(&exponent) {
         let digits = usize::try_from(5 - exponent).unwrap_or(0);
         let text = format!("{number:.digits$}");
-        return if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text };
+        return if text.contains('.') {
+            text.trim_end_matches('0').trim_end_matches('.').to_owned()
+        } else {
+            text
+        };
     }
     let text = format!("{number:.5e}");
     let (mantissa, power) = text.split_once('e').unwrap_or((&text, "0"));
@@ -218,7 +275,11 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 pub(super) fn parse_duration(text: &str) -> Option<u64> {
     let (number, rest) = leading_number(text.trim())?;
     let unit = rest.trim_start();
-    let size = if unit.is_empty() { 1.0 } else { units("ms").into_iter().find(|(name, _)| *name == unit)?.1 };
+    let size = if unit.is_empty() {
+        1.0
+    } else {
+        units("ms").into_iter().find(|(name, _)| *name == unit)?.1
+    };
     let total = (number * size).round();
     (0.0..=f64::from(i32::MAX)).contains(&total).then_some(total as u64)
 }
@@ -229,13 +290,22 @@ mod tests {
 
     #[test]
     fn numbers_are_printed_with_units() {
-        assert_eq!((print_integer(4096, "kB"), print_integer(1536, "kB")), ("4MB".into(), "1536kB".into()));
-        assert_eq!((print_integer(1024, "8kB"), print_integer(0, "ms"), print_integer(-1, "ms")), ("8MB".into(), "0".into(), "-1".into()));
+        assert_eq!(
+            (print_integer(4096, "kB"), print_integer(1536, "kB")),
+            ("4MB".into(), "1536kB".into())
+        );
+        assert_eq!(
+            (print_integer(1024, "8kB"), print_integer(0, "ms"), print_integer(-1, "ms")),
+            ("8MB".into(), "0".into(), "-1".into())
+        );
         assert_eq!(
             (print_real(1.5, "ms"), print_real(40.0, "ms"), print_real(0.005, "")),
             ("1500us".into(), "40ms".into(), "0.005".into())
         );
         assert_eq!((general(1.79769e308), general(1e6)), ("1.79769e+308".into(), "1e+06".into()));
-        assert_eq!((parse_duration("1.5 s"), parse_duration("x"), print_integer(60_000, "ms")), (Some(1500), None, "1min".into()));
+        assert_eq!(
+            (parse_duration("1.5 s"), parse_duration("x"), print_integer(60_000, "ms")),
+            (Some(1500), None, "1min".into())
+        );
     }
 }

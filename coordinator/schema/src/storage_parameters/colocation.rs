@@ -1,10 +1,12 @@
 //! Groups of co-located tables, and their names.
 //!
-//! `colocate_with` names another table, which must exist first. A dump cannot rely on that: it creates tables in the order of their names, and may leave
-//! some out. So each table of a group is shown with its whole partitioning and the group's name; the first one restored founds the group and the others join it.
+//! `colocate_with` names another table, which must exist first. A dump cannot rely on that: it
+//! creates tables in the order of their names, and may leave some out. So each table of a group is
+//! shown with its whole partitioning and the group's name; the first one restored founds the group
+//! and the others join it.
 //!
-//! The catalog stores no groups, only [`Table::colocated_with`]. A group is the tables whose links lead to the same table, even a dropped one, and that are still
-//! partitioned alike.
+//! The catalog stores no groups, only [`Table::colocated_with`]. A group is the tables whose links
+//! lead to the same table, even a dropped one, and that are still partitioned alike.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -42,10 +44,13 @@ impl ColocationGroups {
         let mut groups = groups(state);
         groups.retain(|group| group.members.len() > 1 || group.given_name().is_some());
         // A name that was given wins over the same one derived.
-        groups.sort_by_key(|group| (group.given_name().is_none(), group.members.first().map(|table| table.oid)));
+        groups.sort_by_key(|group| {
+            (group.given_name().is_none(), group.members.first().map(|table| table.oid))
+        });
         let (mut names, mut taken) = (HashMap::new(), HashSet::new());
         for group in groups {
-            let wanted = group.given_name().map_or_else(|| group.derived_name(state), str::to_owned);
+            let wanted =
+                group.given_name().map_or_else(|| group.derived_name(state), str::to_owned);
             let mut name = wanted.clone();
             for number in 2.. {
                 if taken.insert(name.clone()) {
@@ -75,7 +80,8 @@ impl Group<'_> {
     }
 
     fn derived_name(&self, state: &CatalogState) -> String {
-        let named = |table: &&Table| Some(format!("{}.{}", state.schema(table.schema)?.name, table.name));
+        let named =
+            |table: &&Table| Some(format!("{}.{}", state.schema(table.schema)?.name, table.name));
         self.members.first().and_then(named).unwrap_or_default()
     }
 }
@@ -95,13 +101,15 @@ pub fn root(state: &CatalogState, table: &Table) -> Oid {
 fn groups(state: &CatalogState) -> Vec<Group<'_>> {
     let partners: HashSet<Oid> = state.tables().filter_map(|table| table.colocated_with).collect();
     let is_member = |table: &&Arc<Table>| {
-        let is_linked =
-            table.colocated_with.is_some() || partners.contains(&table.oid) || value(&table.options, COLOCATION_GROUP).is_some();
+        let is_linked = table.colocated_with.is_some()
+            || partners.contains(&table.oid)
+            || value(&table.options, COLOCATION_GROUP).is_some();
         is_linked && !table.is_divided() && !shown::is_temporary(state, table)
     };
     let mut by_root: BTreeMap<Oid, Vec<Group<'_>>> = BTreeMap::new();
     for table in state.tables().filter(is_member) {
-        let (layout, alike) = (layout(state, table), by_root.entry(root(state, table)).or_default());
+        let (layout, alike) =
+            (layout(state, table), by_root.entry(root(state, table)).or_default());
         match alike.iter_mut().find(|group| group.layout == layout) {
             Some(group) => group.members.push(table),
             None => alike.push(Group { layout, members: vec![table.as_ref()] }),
@@ -110,9 +118,14 @@ fn groups(state: &CatalogState) -> Vec<Group<'_>> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (root, alike) in by_root {
         for group in alike {
-            // In format 1 a link may lead to a table that was itself linked to an older one. Once it is dropped, only the layout shows the connection.
+            // In format 1 a link may lead to a table that was itself linked to an older one. Once
+            // it is dropped, only the layout shows the connection.
             let is_detached = state.table(root).is_none() && group.given_name().is_none();
-            match groups.iter_mut().filter(|_| is_detached).rfind(|older| older.layout == group.layout) {
+            match groups
+                .iter_mut()
+                .filter(|_| is_detached)
+                .rfind(|older| older.layout == group.layout)
+            {
                 Some(older) => older.members.extend(group.members),
                 None => groups.push(group),
             }
@@ -127,7 +140,13 @@ fn layout(state: &CatalogState, table: &Table) -> Layout {
     let partitions = map.as_ref().map_or(&[][..], |map| map.partitions.as_slice());
     Layout {
         method: partitioning.method.clone(),
-        types: partitioning.key.columns.iter().take(partitioning.columns.len()).map(|column| column.ty.without_typmod()).collect(),
+        types: partitioning
+            .key
+            .columns
+            .iter()
+            .take(partitioning.columns.len())
+            .map(|column| column.ty.without_typmod())
+            .collect(),
         buckets: partitioning.key.hash_buckets,
         splits: shown::table_splits(state, table).0,
         groups: partitions.iter().map(|partition| partition.group).collect(),

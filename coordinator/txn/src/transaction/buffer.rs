@@ -1,7 +1,8 @@
 //! Writes that wait at the coordinator, and travel with the commit.
 //!
-//! A row gets here only after [`rpc::worker_api::WorkerApi::lock_to_write`] has locked it, and only if its owner has nothing more to check. The owner does
-//! not have it, so whoever reads for the transaction must either look here or [flush](super::Transaction::flush) first.
+//! A row gets here only after [`rpc::worker_api::WorkerApi::lock_to_write`] has locked it, and only
+//! if its owner has nothing more to check. The owner does not have it, so whoever reads for the
+//! transaction must either look here or [flush](super::Transaction::flush) first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +31,8 @@ impl Buffered {
     }
 }
 
-/// The buffered writes of a transaction, one for each row. A clone is cheap, and does not change with the original.
+/// The buffered writes of a transaction, one for each row. A clone is cheap, and does not change
+/// with the original.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriteBuffer(Option<Arc<Vec<Arc<Buffered>>>>);
 
@@ -53,10 +55,12 @@ impl WriteBuffer {
 
     /// Whether it has room for a write of that size.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.rows().len() < ROWS_MAX && self.rows().iter().map(|row| row.bytes()).sum::<usize>() + bytes <= BYTES_MAX
+        self.rows().len() < ROWS_MAX
+            && self.rows().iter().map(|row| row.bytes()).sum::<usize>() + bytes <= BYTES_MAX
     }
 
-    /// Adds a write. It replaces an earlier one of its row, whose precondition stays: that is about what the owner has.
+    /// Adds a write. It replaces an earlier one of its row, whose precondition stays: that is about
+    /// what the owner has.
     pub(super) fn put(&mut self, mut new: Buffered) {
         let earlier = self.position(new.relation, &new.write.key);
         let rows = Arc::make_mut(self.0.get_or_insert_default());
@@ -69,15 +73,26 @@ impl WriteBuffer {
         }
     }
 
-    /// Takes everything out, as requests carry it, with the newest catalog version among the writes.
+    /// Takes everything out, as requests carry it, with the newest catalog version among the
+    /// writes.
     pub(super) fn take(&mut self) -> (CatalogVersion, BTreeMap<GroupId, Vec<PartitionWrites>>) {
-        let (mut version, mut by_group) = (CatalogVersion(0), BTreeMap::<_, Vec<PartitionWrites>>::new());
+        let (mut version, mut by_group) =
+            (CatalogVersion(0), BTreeMap::<_, Vec<PartitionWrites>>::new());
         for row in std::mem::take(self).rows() {
             version = version.max(row.version);
-            let (parts, relation, partition) = (by_group.entry(row.group).or_default(), row.relation, row.partition);
-            match parts.iter_mut().find(|part| part.relation == relation && part.partition == partition) {
+            let (parts, relation, partition) =
+                (by_group.entry(row.group).or_default(), row.relation, row.partition);
+            match parts
+                .iter_mut()
+                .find(|part| part.relation == relation && part.partition == partition)
+            {
                 Some(part) => part.writes.push(row.write.clone()),
-                None => parts.push(PartitionWrites { relation, partition, writes: vec![row.write.clone()], constraint: None }),
+                None => parts.push(PartitionWrites {
+                    relation,
+                    partition,
+                    writes: vec![row.write.clone()],
+                    constraint: None,
+                }),
             }
         }
         (version, by_group)

@@ -1,12 +1,14 @@
 //! The end of a transaction: one message to one group, or one round of votes.
 //!
-//! A round of votes that has begun is brought to its end whether or not its client is still there. Once the last vote is durable the transaction
-//! is committed, and some of its participants may know; so nobody may abort it any more because of what happens at this side. What may still end it
-//! is a vote that is not made: a client that has gone ends the waits for locks.
+//! A round of votes that has begun is brought to its end whether or not its client is still there.
+//! Once the last vote is durable the transaction is committed, and some of its participants may
+//! know; so nobody may abort it any more because of what happens at this side. What may still end
+//! it is a vote that is not made: a client that has gone ends the waits for locks.
 //!
-//! When an answer is lost, the group is asked what it knows, within limits. After these the outcome is unknown to this node, and 40003 says so.
-//! In a replicated group every commit with an id is in the log, so the next leader can always tell; a transaction that it has not committed fails with a
-//! `retryable` 40001, after which a statement by itself is run again.
+//! When an answer is lost, the group is asked what it knows, within limits. After these the outcome
+//! is unknown to this node, and 40003 says so. In a replicated group every commit with an id is in
+//! the log, so the next leader can always tell; a transaction that it has not committed fails with
+//! a `retryable` 40001, after which a statement by itself is run again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +22,8 @@ use futures::future::join_all;
 use rpc::error::is_lost_answer;
 use rpc::route::LEADER_WAIT;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, Validation, Vote,
+    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareRequest,
+    PrepareResponse, Validation, Vote,
 };
 use schema::write_set::{Refusal, WriteSet};
 use telemetry::metrics::METRICS;
@@ -30,11 +33,13 @@ use crate::commit_phase;
 use crate::coordinator::Coordinator;
 use crate::transaction::{Committed, Transaction};
 
-/// How long a group whose answer was lost is asked before the outcome is called unknown: its only copy may be restarting.
+/// How long a group whose answer was lost is asked before the outcome is called unknown: its only
+/// copy may be restarting.
 const ASK_LIMIT: Duration = Duration::from_secs(15);
 /// Between two attempts. The route to a replicated group waits for its leader by itself.
 const ASK_PAUSE: Duration = Duration::from_millis(50);
-/// Votes that took longer to gather are asked for again: meanwhile a participant may have forbidden one, and have forgotten that it did.
+/// Votes that took longer to gather are asked for again: meanwhile a participant may have forbidden
+/// one, and have forgotten that it did.
 const VOTES_TRUSTED: Duration = Duration::from_secs(3);
 /// How often the waits for locks of a commit are ended whose client has gone.
 const WAITS_PAUSE: Duration = Duration::from_millis(100);
@@ -51,7 +56,12 @@ struct Last {
 
 impl Transaction {
     /// Commits, with the last writes.
-    pub async fn commit(mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Committed, Report> {
+    pub async fn commit(
+        mut self,
+        version: CatalogVersion,
+        writes: &mut WriteSet,
+        wait: LockWait,
+    ) -> Result<Committed, Report> {
         if !writes.is_empty() && self.has_buffered() {
             Box::pin(self.flush(wait)).await?;
         }
@@ -70,13 +80,22 @@ impl Transaction {
             return Ok(Committed::At(Timestamp(self.id.0)));
         }
         let is_admitted = self.has_buffered();
-        let (planned, writes) = if is_admitted { self.buffer.take() } else { (version, writes.take().into_iter().collect()) };
+        let (planned, writes) = if is_admitted {
+            self.buffer.take()
+        } else {
+            (version, writes.take().into_iter().collect())
+        };
         let last = Last { version: version.max(planned), writes, is_admitted, wait, reads };
         commit_phase::begin();
-        if self.participants.len() == 1 { self.end_with(last).await } else { self.end_in_background(last).await }
+        if self.participants.len() == 1 {
+            self.end_with(last).await
+        } else {
+            self.end_in_background(last).await
+        }
     }
 
-    /// Ends a transaction that has written nothing; each group lets go of its locks when it knows this version of the catalog.
+    /// Ends a transaction that has written nothing; each group lets go of its locks when it knows
+    /// this version of the catalog.
     pub async fn release(mut self, version: CatalogVersion) {
         let calls = self.participants.iter().map(|(&group, participant)| {
             let request = CommitRequest {
@@ -126,39 +145,58 @@ impl Transaction {
     }
 
     async fn end_with(mut self, last: Last) -> Result<Committed, Report> {
-        let result = if self.participants.len() == 1 { self.commit_on_one(last).await } else { self.commit_on_several(last).await };
+        let result = if self.participants.len() == 1 {
+            self.commit_on_one(last).await
+        } else {
+            self.commit_on_several(last).await
+        };
         match &result {
             Ok(Committed::At(_)) => self.finish(),
             Ok(Committed::Refused(_)) => self.abort_now().await,
-            // After an unknown outcome the participants decide by themselves; an abort by us could contradict a commit.
+            // After an unknown outcome the participants decide by themselves; an abort by us could
+            // contradict a commit.
             Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => self.finish(),
             Err(_) => self.abort_now().await,
         }
         result
     }
 
-    /// What a serializable transaction has read, by group; each group where it has read takes part in the commit. One that has written nothing
-    /// needs no validation: it stands where its snapshot is.
+    /// What a serializable transaction has read, by group; each group where it has read takes part
+    /// in the commit. One that has written nothing needs no validation: it stands where its
+    /// snapshot is.
     async fn reads_to_validate(
         &mut self,
         version: CatalogVersion,
         writes: &WriteSet,
         wait: LockWait,
     ) -> Result<(CatalogVersion, Option<BTreeMap<GroupId, Validation>>), Report> {
-        let Some(reads) = self.serializable.clone().filter(|_| self.has_written || !writes.is_empty()) else { return Ok((version, None)) };
-        let (routed, mut by_group) = Box::pin(self.follow_reads(reads.log.by_group(), wait)).await?;
+        let Some(reads) =
+            self.serializable.clone().filter(|_| self.has_written || !writes.is_empty())
+        else {
+            return Ok((version, None));
+        };
+        let (routed, mut by_group) =
+            Box::pin(self.follow_reads(reads.log.by_group(), wait)).await?;
         for group in by_group.keys() {
             self.touch(*group);
         }
-        let validation = |group: &GroupId| Validation { snapshot: reads.snapshot, reads: by_group.remove(group).unwrap_or_default() };
+        let validation = |group: &GroupId| Validation {
+            snapshot: reads.snapshot,
+            reads: by_group.remove(group).unwrap_or_default(),
+        };
         let participants: Vec<GroupId> = self.participants.keys().copied().collect();
-        let validations = participants.iter().map(validation).zip(&participants).map(|(validation, group)| (*group, validation));
+        let validations = participants
+            .iter()
+            .map(validation)
+            .zip(&participants)
+            .map(|(validation, group)| (*group, validation));
         Ok((version.max(routed), Some(validations.collect())))
     }
 
     async fn commit_on_one(&self, last: Last) -> Result<Committed, Report> {
         let Last { version, writes, is_admitted, wait, mut reads } = last;
-        let (&group, participant) = self.participants.first_key_value().expect("the caller counted one participant");
+        let (&group, participant) =
+            self.participants.first_key_value().expect("the caller counted one participant");
         let request = CommitRequest {
             catalog_version: version,
             transaction: Some(self.id),
@@ -207,7 +245,9 @@ impl Transaction {
             match answer {
                 Ok(Ok(voted)) => at = at.max(voted),
                 Ok(Err(refused)) => refusal = Some(refused),
-                Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => unknown = Some(error),
+                Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
+                    unknown = Some(error)
+                }
                 Err(error) => failure = Some(error),
             }
         }
@@ -230,12 +270,19 @@ impl Transaction {
     /// Makes sure that all votes still stand.
     async fn confirm_votes(&self) -> Result<(), Report> {
         let late = &Report::new(SqlState::CONNECTION_FAILURE, "this coordinator was too slow");
-        let asked = self.participants.keys().map(|group| async move { self.voted_at(*group, self.ask(*group, late).await?, late) });
+        let asked = self
+            .participants
+            .keys()
+            .map(|group| async move { self.voted_at(*group, self.ask(*group, late).await?, late) });
         join_all(asked).await.into_iter().try_for_each(|vote| vote.map(drop))
     }
 
     /// One participant's vote; when its answer is lost, what it says when asked again.
-    async fn vote(&self, group: GroupId, request: PrepareRequest) -> Result<Result<Timestamp, Refusal>, Report> {
+    async fn vote(
+        &self,
+        group: GroupId,
+        request: PrepareRequest,
+    ) -> Result<Result<Timestamp, Refusal>, Report> {
         let sent = request.writes.clone();
         let answer = self.coordinator.leader(group)?.prepare(request).await;
         fail_point::reached("coordinator.vote");
@@ -243,9 +290,13 @@ impl Transaction {
             Ok(PrepareResponse::Voted(at)) => Ok(Ok(at)),
             Ok(PrepareResponse::Refused(outcome)) => {
                 let refused = Refusal::find(&sent, &outcome)?;
-                refused.map(Err).ok_or_else(|| Report::internal("a worker refused a vote without a reason"))
+                refused
+                    .map(Err)
+                    .ok_or_else(|| Report::internal("a worker refused a vote without a reason"))
             }
-            Err(lost) if is_lost_answer(&lost) => self.voted_at(group, self.ask(group, &lost).await?, &lost).map(Ok),
+            Err(lost) if is_lost_answer(&lost) => {
+                self.voted_at(group, self.ask(group, &lost).await?, &lost).map(Ok)
+            }
             Err(error) => Err(error),
         }
     }
@@ -266,7 +317,8 @@ impl Transaction {
         tokio::time::timeout(limit, asking).await.map_err(|_| unknown_outcome(group, lost))
     }
 
-    /// The commit timestamp (of several votes, the group's own), or the error because of which the transaction has not committed and never will.
+    /// The commit timestamp (of several votes, the group's own), or the error because of which the
+    /// transaction has not committed and never will.
     fn voted_at(&self, group: GroupId, vote: Vote, lost: &Report) -> Result<Timestamp, Report> {
         match vote {
             Vote::Prepared(at) | Vote::Decided(Outcome::Committed(at)) => Ok(at),
@@ -280,17 +332,26 @@ impl Transaction {
 /// 40003: whether the transaction committed is not known here.
 fn unknown_outcome(group: GroupId, lost: &Report) -> Report {
     Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the transaction is unknown")
-        .with_detail(format!("Group {group} stopped answering while the transaction committed: {lost}"))
+        .with_detail(format!(
+            "Group {group} stopped answering while the transaction committed: {lost}"
+        ))
 }
 
 /// A client that hears of a lost connection cannot tell whether it has committed; this one has not.
 fn not_committed(lost: &Report) -> Report {
-    Report::new(SqlState::SERIALIZATION_FAILURE, "could not commit because a worker stopped answering")
-        .with_detail(lost.to_string())
-        .with_hint("The transaction might succeed if retried.")
+    Report::new(
+        SqlState::SERIALIZATION_FAILURE,
+        "could not commit because a worker stopped answering",
+    )
+    .with_detail(lost.to_string())
+    .with_hint("The transaction might succeed if retried.")
 }
 
-async fn commit_at(coordinator: &Coordinator, group: GroupId, request: CommitRequest) -> Result<Committed, Report> {
+async fn commit_at(
+    coordinator: &Coordinator,
+    group: GroupId,
+    request: CommitRequest,
+) -> Result<Committed, Report> {
     let leader = coordinator.leader(group)?;
     // Who is refused must be found again in what was sent; only writes with a precondition can be.
     let sent = request.writes.clone();
@@ -316,7 +377,9 @@ pub async fn commit_statement(
     let mut groups = writes.groups();
     match (groups.next(), groups.next()) {
         (None, _) => Ok(Committed::At(Timestamp::MIN)),
-        (Some(group), None) if !coordinator.runs_raft(group) && !coordinator.may_meet_moves(version, writes) => {
+        (Some(group), None)
+            if !coordinator.runs_raft(group) && !coordinator.may_meet_moves(version, writes) =>
+        {
             drop(groups);
             let writes = writes.take().pop().map(|(_, writes)| writes).unwrap_or_default();
             let request = CommitRequest {

@@ -1,8 +1,10 @@
 //! What a transaction does about partitions that move, split or merge while it runs.
 //!
-//! A partition stays in its group as long as a transaction has used it there. So before it sends writes to a partition that is leaving, a transaction
-//! *claims* it by a request that locks no row. A claim that is refused costs nothing: the writes are routed again. This spares the statement, which may be a
-//! COPY or a COMMIT, the refusal of the writes themselves. While nothing moves, only large writes are claimed.
+//! A partition stays in its group as long as a transaction has used it there. So before it sends
+//! writes to a partition that is leaving, a transaction *claims* it by a request that locks no row.
+//! A claim that is refused costs nothing: the writes are routed again. This spares the statement,
+//! which may be a COPY or a COMMIT, the refusal of the writes themselves. While nothing moves, only
+//! large writes are claimed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,9 @@ use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId};
 use common::sqlstate::SqlState;
 use futures::future::join_all;
-use rpc::worker_api::{LockMode, LockRequest, LockWait, PartitionReads, PartitionRef, PartitionWrites, WriteRequest};
+use rpc::worker_api::{
+    LockMode, LockRequest, LockWait, PartitionReads, PartitionRef, PartitionWrites, WriteRequest,
+};
 use schema::rerouting::{has_moved, rerouted};
 use schema::write_set::WriteSet;
 
@@ -58,44 +62,64 @@ impl WrittenPartitions {
 }
 
 impl Coordinator {
-    /// Refuses a plan of that version for a snapshot that was just taken, if a partition may have moved between the two. Its old owner would refuse
-    /// too, but perhaps only after the client has got rows.
+    /// Refuses a plan of that version for a snapshot that was just taken, if a partition may have
+    /// moved between the two. Its old owner would refuse too, but perhaps only after the client has
+    /// got rows.
     pub async fn require_routes(&self, version: CatalogVersion) -> Result<(), Report> {
         if !self.cache.current().may_have_moved_since(version) {
             return Ok(());
         }
         Box::pin(self.catch_up()).await?;
-        let stale = || Report { retryable: true, ..Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale") };
+        let stale = || Report {
+            retryable: true,
+            ..Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale")
+        };
         if self.cache.current().last_switch().0 > version { Err(stale()) } else { Ok(()) }
     }
 
     /// Whether writes that were routed by that version need [`Transaction::follow_moves`].
     pub(super) fn may_meet_moves(&self, version: CatalogVersion, writes: &WriteSet) -> bool {
         let state = self.cache.current();
-        let is_moving = |(_, relation, partition): Route| state.is_leaving(partition.id) || has_moved(&state, relation, partition);
+        let is_moving = |(_, relation, partition): Route| {
+            state.is_leaving(partition.id) || has_moved(&state, relation, partition)
+        };
         state.may_have_moved_since(version) && writes.partitions().any(is_moving)
     }
 }
 
 impl Transaction {
-    /// Fails if a partition that it has written has moved. That happens only after the old owner has lost or aborted the transaction, and the new
-    /// owner cannot know it: reads there would miss its writes. No write may be on its way.
+    /// Fails if a partition that it has written has moved. That happens only after the old owner
+    /// has lost or aborted the transaction, and the new owner cannot know it: reads there would
+    /// miss its writes. No write may be on its way.
     pub fn require_unmoved(&mut self) -> Result<(), Report> {
         let state = self.coordinator.cache.current();
         let switch = state.last_switch().0;
         if switch <= self.partitions.checked {
             return Ok(());
         }
-        if self.partitions.ordered.iter().any(|&(relation, partition)| has_moved(&state, relation, partition)) {
-            let message = "could not serialize access because the transaction has lost its locks in a partition that has moved";
-            return Err(Report::new(SqlState::SERIALIZATION_FAILURE, message).with_hint("The transaction might succeed if retried."));
+        if self
+            .partitions
+            .ordered
+            .iter()
+            .any(|&(relation, partition)| has_moved(&state, relation, partition))
+        {
+            let message = "could not serialize access because the transaction has lost its locks \
+                           in a partition that has moved";
+            return Err(Report::new(SqlState::SERIALIZATION_FAILURE, message)
+                .with_hint("The transaction might succeed if retried."));
         }
         self.partitions.checked = switch;
         Ok(())
     }
 
-    /// Routes writes to where their partitions are and will stay; answers the version to send them with.
-    pub async fn follow_moves(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<CatalogVersion, Report> {
+    /// Routes writes to where their partitions are and will stay; answers the version to send them
+    /// with.
+    pub async fn follow_moves(
+        &mut self,
+        version: CatalogVersion,
+        writes: &mut WriteSet,
+        wait: LockWait,
+    ) -> Result<CatalogVersion, Report> {
         let is_large = writes.bytes() >= LARGE_BYTES;
         if !is_large && !self.coordinator.may_meet_moves(version, writes) {
             return Ok(version);
@@ -105,24 +129,42 @@ impl Transaction {
             let state = self.coordinator.cache.current();
             writes.reroute(&state);
             let is_at_risk = |route: &Route| is_large || state.is_leaving(route.2.id);
-            let routes = writes.partitions().filter(|route| is_at_risk(route) && !self.claimed.contains(&route.2.id)).collect();
-            let Err(error) = Box::pin(self.claim_writes(state.version().max(version), routes, wait)).await else {
+            let routes = writes
+                .partitions()
+                .filter(|route| is_at_risk(route) && !self.claimed.contains(&route.2.id))
+                .collect();
+            let Err(error) =
+                Box::pin(self.claim_writes(state.version().max(version), routes, wait)).await
+            else {
                 return Ok(state.version().max(version));
             };
-            if attempts.next().is_none() || !Box::pin(self.has_missed_switch(&state, &error)).await {
+            if attempts.next().is_none() || !Box::pin(self.has_missed_switch(&state, &error)).await
+            {
                 return Err(error);
             }
         }
     }
 
     async fn has_missed_switch(&self, state: &CatalogState, error: &Report) -> bool {
-        is_stale(error) && self.coordinator.catch_up().await.is_ok() && self.coordinator.cache.current().last_switch() > state.last_switch()
+        is_stale(error)
+            && self.coordinator.catch_up().await.is_ok()
+            && self.coordinator.cache.current().last_switch() > state.last_switch()
     }
 
-    async fn claim_writes(&mut self, catalog_version: CatalogVersion, routes: Vec<Route>, wait: LockWait) -> Result<(), Report> {
+    async fn claim_writes(
+        &mut self,
+        catalog_version: CatalogVersion,
+        routes: Vec<Route>,
+        wait: LockWait,
+    ) -> Result<(), Report> {
         let mut by_group: BTreeMap<GroupId, Vec<PartitionWrites>> = BTreeMap::new();
         for &(group, relation, partition) in &routes {
-            by_group.entry(group).or_default().push(PartitionWrites { relation, partition, writes: Vec::new(), constraint: None });
+            by_group.entry(group).or_default().push(PartitionWrites {
+                relation,
+                partition,
+                writes: Vec::new(),
+                constraint: None,
+            });
         }
         let claims = by_group.into_iter().map(|(group, partitions)| {
             let (known, leader) = (self.touch(group), self.coordinator.leader(group));
@@ -144,8 +186,9 @@ impl Transaction {
         Ok(())
     }
 
-    /// A serializable transaction's reads by the groups that must validate them, and the version that says so. The new owner of a partition has
-    /// all its versions. `logged` is where they were read.
+    /// A serializable transaction's reads by the groups that must validate them, and the version
+    /// that says so. The new owner of a partition has all its versions. `logged` is where they were
+    /// read.
     pub(super) async fn follow_reads(
         &mut self,
         logged: BTreeMap<GroupId, Vec<PartitionReads>>,
@@ -155,10 +198,14 @@ impl Transaction {
         loop {
             let state = self.coordinator.cache.current();
             let mut by_group: BTreeMap<GroupId, Vec<PartitionReads>> = BTreeMap::new();
-            for (group, part) in logged.iter().flat_map(|(group, parts)| parts.iter().flat_map(|part| rerouted(&state, *group, part))) {
+            for (group, part) in logged.iter().flat_map(|(group, parts)| {
+                parts.iter().flat_map(|part| rerouted(&state, *group, part))
+            }) {
                 by_group.entry(group).or_default().push(part);
             }
-            let Err(error) = self.claim_reads(&state, &by_group, wait).await else { return Ok((state.version(), by_group)) };
+            let Err(error) = self.claim_reads(&state, &by_group, wait).await else {
+                return Ok((state.version(), by_group));
+            };
             if attempts.next().is_none() || !self.has_missed_switch(&state, &error).await {
                 // The validation tells a change of the schema as a conflict.
                 return if is_stale(&error) { Ok((state.version(), by_group)) } else { Err(error) };

@@ -60,38 +60,50 @@ impl Counters {
         self.shard(session).lock().statements.get(&key).is_none_or(|totals| totals.plan.is_none())
     }
 
-    /// Counts a call, and empties its tally. Answers whether the next call should come with its plan.
+    /// Counts a call, and empties its tally. Answers whether the next call should come with its
+    /// plan.
     pub fn record(&self, session: i32, call: Call<'_>, tally: &mut Tally) -> bool {
         let (partitions, shard) = (tally.take_partitions(), &mut *self.shard(session).lock());
         shard.by_route[partitions.min(ROUTES.len() - 1)].observe(call.took);
-        tally.uses.drain(..).for_each(|(used, count)| *shard.uses.entry(used).or_default() += count);
+        tally
+            .uses
+            .drain(..)
+            .for_each(|(used, count)| *shard.uses.entry(used).or_default() += count);
         let Some(rows) = call.rows else { return false };
         if shard.statements.len() >= STATEMENTS_MAX && !shard.statements.contains_key(&call.key) {
             let mut ranked: Vec<_> = shard.statements.drain().collect();
             ranked.sort_unstable_by_key(|(_, totals)| totals.calls);
             shard.statements.extend(ranked.split_off(STATEMENTS_MAX / 2));
         }
-        let totals =
-            shard.statements.entry(call.key).or_insert_with(|| StatementTotals { text: Arc::clone(call.text), ..Default::default() });
+        let totals = shard.statements.entry(call.key).or_insert_with(|| StatementTotals {
+            text: Arc::clone(call.text),
+            ..Default::default()
+        });
         let (time, partitions) = (call.took.as_secs_f64() * 1e3, partitions as u64);
         totals.time_min = if totals.calls == 0 { time } else { totals.time_min.min(time) };
         (totals.time, totals.time_squared, totals.time_max) =
             (totals.time + time, totals.time_squared + time * time, totals.time_max.max(time));
-        (totals.calls, totals.rows, totals.partitions) = (totals.calls + 1, totals.rows + rows, totals.partitions + partitions);
+        (totals.calls, totals.rows, totals.partitions) =
+            (totals.calls + 1, totals.rows + rows, totals.partitions + partitions);
         totals.partitions_max = totals.partitions_max.max(partitions);
         totals.plan = call.plan.or(totals.plan.take());
-        totals.plan.is_none() || (totals.calls > 1 && PLAN_FACTOR.pow(totals.calls.ilog(PLAN_FACTOR)) == totals.calls)
+        totals.plan.is_none()
+            || (totals.calls > 1 && PLAN_FACTOR.pow(totals.calls.ilog(PLAN_FACTOR)) == totals.calls)
     }
 
     /// The durations of all statements, for each of [`ROUTES`].
     pub fn by_route(&self) -> [Latencies; ROUTES.len()] {
         let mut all = [Latencies::default(); ROUTES.len()];
-        self.shards.iter().for_each(|shard| all.iter_mut().zip(&shard.lock().by_route).for_each(|(all, more)| all.add(more)));
+        self.shards.iter().for_each(|shard| {
+            all.iter_mut().zip(&shard.lock().by_route).for_each(|(all, more)| all.add(more))
+        });
         all
     }
 
     /// Forgets the uses of the tables that are not kept.
     pub(super) fn retain_uses(&self, is_kept: impl Fn(Oid) -> bool) {
-        self.shards.iter().for_each(|shard| shard.lock().uses.retain(|(table, _), _| is_kept(Oid(*table))));
+        self.shards
+            .iter()
+            .for_each(|shard| shard.lock().uses.retain(|(table, _), _| is_kept(Oid(*table))));
     }
 }

@@ -1,4 +1,5 @@
-//! The statements that a coordinator runs often. Those that look for rows by the same columns count as one, whatever their constants are.
+//! The statements that a coordinator runs often. Those that look for rows by the same columns count
+//! as one, whatever their constants are.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,28 +35,42 @@ impl FrequentStatements {
             ranked.sort_by_cached_key(|(_, (_, calls))| calls.load(Ordering::Relaxed));
             all.extend(ranked.split_off(STATEMENTS_MAX / 2));
         }
-        Arc::clone(&all.entry((database, role, shape)).or_insert_with(|| (text.chars().take(TEXT_MAX).collect(), Calls::default())).1)
+        Arc::clone(
+            &all.entry((database, role, shape))
+                .or_insert_with(|| (text.chars().take(TEXT_MAX).collect(), Calls::default()))
+                .1,
+        )
     }
 
     pub(crate) fn all(&self) -> Vec<StatementInfo> {
-        let info = |((database, role, shape), (text, calls)): (&Key, &(String, Calls))| StatementInfo {
-            database: *database,
-            role: *role,
-            text: text.clone(),
-            calls: calls.load(Ordering::Relaxed),
-            shape: shape.clone(),
-        };
+        let info =
+            |((database, role, shape), (text, calls)): (&Key, &(String, Calls))| StatementInfo {
+                database: *database,
+                role: *role,
+                text: text.clone(),
+                calls: calls.load(Ordering::Relaxed),
+                shape: shape.clone(),
+            };
         self.0.lock().iter().map(info).collect()
     }
 
     /// The frequent ones among these and those of other coordinators, the most frequent first.
-    pub(super) fn merged_with(&self, others: impl Iterator<Item = StatementInfo>) -> Vec<StatementInfo> {
+    pub(super) fn merged_with(
+        &self,
+        others: impl Iterator<Item = StatementInfo>,
+    ) -> Vec<StatementInfo> {
         let mut merged: HashMap<Key, StatementInfo> = HashMap::new();
         for info in others.chain(self.all()) {
-            merged.entry((info.database, info.role, info.shape.clone())).and_modify(|known| known.calls += info.calls).or_insert(info);
+            merged
+                .entry((info.database, info.role, info.shape.clone()))
+                .and_modify(|known| known.calls += info.calls)
+                .or_insert(info);
         }
-        let mut all: Vec<StatementInfo> = merged.into_values().filter(|info| info.calls >= FREQUENT).collect();
-        all.sort_by(|left, right| right.calls.cmp(&left.calls).then_with(|| left.text.cmp(&right.text)));
+        let mut all: Vec<StatementInfo> =
+            merged.into_values().filter(|info| info.calls >= FREQUENT).collect();
+        all.sort_by(|left, right| {
+            right.calls.cmp(&left.calls).then_with(|| left.text.cmp(&right.text))
+        });
         all
     }
 }

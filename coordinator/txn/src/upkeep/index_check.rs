@@ -1,4 +1,5 @@
-//! Compares indexes with their tables. The groups do the work, a piece at a time, and the catalog keeps the verdict for `partita.health`.
+//! Compares indexes with their tables. The groups do the work, a piece at a time, and the catalog
+//! keeps the verdict for `partita.health`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,10 +27,12 @@ const FAULTS_MAX: usize = 1_000;
 const ATTEMPTS_MAX: u32 = 10;
 /// How long an asynchronous index may take to reach a snapshot.
 const FRESH_WAIT_MS: u32 = 30_000;
-/// The background check reads at most so many bytes a second, and pauses at least so long after each piece.
+/// The background check reads at most so many bytes a second, and pauses at least so long after
+/// each piece.
 const BACKGROUND_RATE: f64 = 2e6;
 const BACKGROUND_PAUSE: Duration = Duration::from_millis(20);
-/// The first background check begins no later than this after the start, so that restarts do not prevent it.
+/// The first background check begins no later than this after the start, so that restarts do not
+/// prevent it.
 const FIRST_CHECK: Duration = Duration::from_secs(3_600);
 /// Between looks at whether one is due.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -59,38 +62,75 @@ impl Coordinator {
         loop {
             self.catch_up().await?;
             let state = self.state();
-            let gone = || Report::new(SqlState::UNDEFINED_OBJECT, format!("index with OID {oid} does not exist, or is not committed"));
+            let gone = || {
+                Report::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("index with OID {oid} does not exist, or is not committed"),
+                )
+            };
             let index = state.index(oid).ok_or_else(gone)?;
             if index.state != IndexState::Ready {
-                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("index \"{}\" is being built", index.name)));
+                return Err(Report::new(
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    format!("index \"{}\" is being built", index.name),
+                ));
             }
             match self.compare(&state, &index, pace).await {
-                Ok(findings) => return self.note_verdict(&index, &findings).await.map(|()| findings),
+                Ok(findings) => {
+                    return self.note_verdict(&index, &findings).await.map(|()| findings);
+                }
                 Err(error) if is_stale(&error) && attempts.next().is_some() => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    async fn compare(&self, state: &CatalogState, index: &Index, pace: Pace) -> Result<Findings, Report> {
+    async fn compare(
+        &self,
+        state: &CatalogState,
+        index: &Index,
+        pace: Pace,
+    ) -> Result<Findings, Report> {
         let mut findings = Findings::default();
-        let Some(table) = state.table(index.table).filter(|_| index.is_searchable() || is_inverted(index)) else { return Ok(findings) };
-        let of_table = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
+        let Some(table) =
+            state.table(index.table).filter(|_| index.is_searchable() || is_inverted(index))
+        else {
+            return Ok(findings);
+        };
+        let of_table = state
+            .partition_map(table.storage)
+            .ok_or_else(|| Report::internal("a table has no partition map"))?;
         let of_index = state.partition_map(index.storage).unwrap_or_else(|| Arc::clone(&of_table));
         let mut snapshot = self.snapshot_with(state, index).await?;
         let sides = of_table.partitions.iter().map(|partition| (partition, false));
-        for (partition, reads_entries) in sides.chain(of_index.partitions.iter().map(|partition| (partition, true))) {
-            let (leader, partition, mut from) = (self.leader(partition.group)?, partition_ref(partition), None);
+        for (partition, reads_entries) in
+            sides.chain(of_index.partitions.iter().map(|partition| (partition, true)))
+        {
+            let (leader, partition, mut from) =
+                (self.leader(partition.group)?, partition_ref(partition), None);
             loop {
-                let request =
-                    VerifyRequest { version: state.version(), at: snapshot.at(), index: index.oid, reads_entries, partition, from };
-                let UpkeepReply::Verified { faults, bytes, next } = leader.upkeep(UpkeepRequest::Verify(request)).await? else {
+                let request = VerifyRequest {
+                    version: state.version(),
+                    at: snapshot.at(),
+                    index: index.oid,
+                    reads_entries,
+                    partition,
+                    from,
+                };
+                let UpkeepReply::Verified { faults, bytes, next } =
+                    leader.upkeep(UpkeepRequest::Verify(request)).await?
+                else {
                     return Err(Report::internal("not an answer to the check of an index"));
                 };
-                *(if reads_entries { &mut findings.surplus } else { &mut findings.missing }) += faults.len() as u64;
+                *(if reads_entries { &mut findings.surplus } else { &mut findings.missing }) +=
+                    faults.len() as u64;
                 findings.faults.extend(faults.into_iter().take(FAULTS_MAX - findings.faults.len()));
                 if pace == Pace::Background {
-                    tokio::time::sleep(BACKGROUND_PAUSE.max(Duration::from_secs_f64(bytes as f64 / BACKGROUND_RATE))).await;
+                    tokio::time::sleep(
+                        BACKGROUND_PAUSE
+                            .max(Duration::from_secs_f64(bytes as f64 / BACKGROUND_RATE)),
+                    )
+                    .await;
                     snapshot = self.snapshot_with(state, index).await?;
                 }
                 from = next;
@@ -103,47 +143,90 @@ impl Coordinator {
     }
 
     /// A new snapshot, once the index has all its commits.
-    async fn snapshot_with(&self, state: &CatalogState, index: &Index) -> Result<Arc<Snapshot>, Report> {
+    async fn snapshot_with(
+        &self,
+        state: &CatalogState,
+        index: &Index,
+    ) -> Result<Arc<Snapshot>, Report> {
         let snapshot = self.snapshots.keep(self.timestamp().await?);
         for group in owners(state, index.is_asynchronous().then_some(index.storage)) {
-            if !self.leader(group)?.index_fresh(state.version(), index.oid, index.storage, snapshot.at(), FRESH_WAIT_MS, None).await? {
+            if !self
+                .leader(group)?
+                .index_fresh(
+                    state.version(),
+                    index.oid,
+                    index.storage,
+                    snapshot.at(),
+                    FRESH_WAIT_MS,
+                    None,
+                )
+                .await?
+            {
                 let message = format!("index \"{}\" has not caught up with its table", index.name);
-                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint("See partita.index_lag."));
+                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("See partita.index_lag."));
             }
         }
         Ok(snapshot)
     }
 
-    async fn note_verdict(&self, checked: &Index, Findings { missing, surplus, .. }: &Findings) -> Result<(), Report> {
-        let damage = (missing + surplus > 0).then_some(Damage { storage: checked.storage, missing: *missing, surplus: *surplus });
+    async fn note_verdict(
+        &self,
+        checked: &Index,
+        Findings { missing, surplus, .. }: &Findings,
+    ) -> Result<(), Report> {
+        let damage = (missing + surplus > 0).then_some(Damage {
+            storage: checked.storage,
+            missing: *missing,
+            surplus: *surplus,
+        });
         let mut attempts = 1..ATTEMPTS_MAX;
         loop {
             let state = self.state();
-            let now = state.index(checked.oid).filter(|now| now.storage == checked.storage && now.known_damage() != damage);
+            let now = state
+                .index(checked.oid)
+                .filter(|now| now.storage == checked.storage && now.known_damage() != damage);
             let Some(now) = now else { return Ok(()) };
-            match self.propose(state.version(), &[Change::AlterIndex(Index { damage, ..Index::clone(&now) })]).await {
-                Err(error) if error.retryable && attempts.next().is_some() => self.await_next_version(state.version(), error).await?,
+            match self
+                .propose(
+                    state.version(),
+                    &[Change::AlterIndex(Index { damage, ..Index::clone(&now) })],
+                )
+                .await
+            {
+                Err(error) if error.retryable && attempts.next().is_some() => {
+                    self.await_next_version(state.version(), error).await?
+                }
                 proposed => return proposed.map(drop),
             }
         }
     }
 }
 
-/// Checks all indexes every `partita.verify_interval`, if that is this coordinator's job, until `stop`.
+/// Checks all indexes every `partita.verify_interval`, if that is this coordinator's job, until
+/// `stop`.
 pub async fn check_indexes(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let (mut since, mut longest) = (Instant::now(), FIRST_CHECK);
     while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
-        let interval = Duration::from_millis(coordinator.cache.current().cluster_settings().verify_interval_ms);
-        if interval.is_zero() || since.elapsed() < interval.min(longest) || !coordinator.is_caretaker() {
+        let interval = Duration::from_millis(
+            coordinator.cache.current().cluster_settings().verify_interval_ms,
+        );
+        if interval.is_zero()
+            || since.elapsed() < interval.min(longest)
+            || !coordinator.is_caretaker()
+        {
             continue;
         }
         let state = coordinator.state();
-        let is_checked = |index: &&Arc<Index>| state.table(index.table).is_some_and(|table| !table.is_mirror());
+        let is_checked =
+            |index: &&Arc<Index>| state.table(index.table).is_some_and(|table| !table.is_mirror());
         let indexes: Vec<Oid> = state.indexes().filter(is_checked).map(|index| index.oid).collect();
         drop(state);
         for index in indexes {
             match stop.run_until_cancelled(coordinator.check_index(index, Pace::Background)).await {
-                Some(Ok(findings)) if !findings.faults.is_empty() => tracing::error!(%index, "an index differs from its table"),
+                Some(Ok(findings)) if !findings.faults.is_empty() => {
+                    tracing::error!(%index, "an index differs from its table")
+                }
                 Some(Err(error)) => tracing::info!(%index, %error, "an index could not be checked"),
                 Some(Ok(_)) => {}
                 None => return,

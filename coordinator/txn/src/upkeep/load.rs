@@ -33,21 +33,31 @@ impl Load {
     /// Reads and writes a second.
     pub fn by_partition(&self) -> HashMap<PartitionId, [f64; 2]> {
         let mut rates: HashMap<PartitionId, [f64; 2]> = HashMap::new();
-        self.0
-            .values()
-            .flatten()
-            .for_each(|sample| rates.entry(sample.partition).or_default()[usize::from(sample.is_write)] += sample.rate);
+        self.0.values().flatten().for_each(|sample| {
+            rates.entry(sample.partition).or_default()[usize::from(sample.is_write)] += sample.rate
+        });
         rates
     }
 
     /// The hot spots of a relation, but for the keys that are salted.
     pub fn hot_keys(&self, cut: &Partitioning, map: &PartitionMap) -> Vec<HotKey<'_>> {
-        let places: HashMap<PartitionId, usize> = map.partitions.iter().enumerate().map(|(at, partition)| (partition.id, at)).collect();
-        let samples = self.of(map.relation).iter().filter_map(|LoadSample { partition, key, is_write, rate, .. }| {
-            Some(Sample { partition: *places.get(partition)?, key, is_write: *is_write, rate: *rate })
-        });
+        let places: HashMap<PartitionId, usize> =
+            map.partitions.iter().enumerate().map(|(at, partition)| (partition.id, at)).collect();
+        let samples = self.of(map.relation).iter().filter_map(
+            |LoadSample { partition, key, is_write, rate, .. }| {
+                Some(Sample {
+                    partition: *places.get(partition)?,
+                    key,
+                    is_write: *is_write,
+                    rate: *rate,
+                })
+            },
+        );
         let mut found = hot_keys::find(&cut.key, cut.columns.len(), &samples.collect::<Vec<_>>());
-        found.retain(|hot| hot.kind == hot_keys::Kind::Row || cut.key.salts.iter().all(|salt| salt.value != hot.value));
+        found.retain(|hot| {
+            hot.kind == hot_keys::Kind::Row
+                || cut.key.salts.iter().all(|salt| salt.value != hot.value)
+        });
         found
     }
 }
@@ -57,23 +67,38 @@ impl Coordinator {
     pub async fn load(&self) -> Load {
         let state = self.cache.current();
         let calls = state.live_groups().map(|group| async move {
-            tokio::time::timeout(ANSWER_WAIT, self.leader(group.id).ok()?.upkeep(UpkeepRequest::Load)).await.ok()?.ok()
+            tokio::time::timeout(
+                ANSWER_WAIT,
+                self.leader(group.id).ok()?.upkeep(UpkeepRequest::Load),
+            )
+            .await
+            .ok()?
+            .ok()
         });
         let mut load = Load::default();
         for reply in join_all(calls).await {
             let Some(UpkeepReply::Load(samples)) = reply else { continue };
-            samples.into_iter().for_each(|sample| load.0.entry(sample.relation).or_default().push(sample));
+            samples
+                .into_iter()
+                .for_each(|sample| load.0.entry(sample.relation).or_default().push(sample));
         }
         load
     }
 
-    /// What gossip says of the nodes, as this one or the first other that answers has heard it; `None` without any such node.
+    /// What gossip says of the nodes, as this one or the first other that answers has heard it;
+    /// `None` without any such node.
     pub async fn rumours(&self) -> Option<Vec<Rumour>> {
         let state = self.cache.current();
         let mut hosts: Vec<_> = state.hosts().filter(|host| !host.address.is_empty()).collect();
-        hosts.sort_by_key(|host| (host.address != self.options.address, host.state != catalog::objects::WorkerState::Up));
-        for host in hosts.into_iter().take(3).filter_map(|host| self.directory.host(&host.address).ok()) {
-            if let Ok(Ok(rumours)) = tokio::time::timeout(ANSWER_WAIT / 4, host.peer(PeerCall::Rumours)).await {
+        hosts.sort_by_key(|host| {
+            (host.address != self.options.address, host.state != catalog::objects::WorkerState::Up)
+        });
+        for host in
+            hosts.into_iter().take(3).filter_map(|host| self.directory.host(&host.address).ok())
+        {
+            if let Ok(Ok(rumours)) =
+                tokio::time::timeout(ANSWER_WAIT / 4, host.peer(PeerCall::Rumours)).await
+            {
                 return Some(rumours);
             }
         }

@@ -1,4 +1,5 @@
-//! A temporary schema that belongs to a task and not to a session. Whatever ends the task, the schema is dropped as that of a session is.
+//! A temporary schema that belongs to a task and not to a session. Whatever ends the task, the
+//! schema is dropped as that of a session is.
 
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ impl SchemaLease {
 
     /// The schema to create.
     pub fn schema(&self, oid: Oid, database: Oid) -> Schema {
-        let owner = SchemaOwner { node: self.coordinator.options.name.clone(), session: self.number };
+        let owner =
+            SchemaOwner { node: self.coordinator.options.name.clone(), session: self.number };
         Schema { oid, name: format!("pg_temp_{}", self.number), owner: Some(owner), database }
     }
 }

@@ -17,13 +17,22 @@ use crate::set_returning::series;
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = Vec::new();
     for name in ["array_append", "||"] {
-        out.push(row(&format!("{name}(anycompatiblearray,anycompatible) anycompatiblearray"), append).nullable());
+        out.push(
+            row(&format!("{name}(anycompatiblearray,anycompatible) anycompatiblearray"), append)
+                .nullable(),
+        );
     }
     for name in ["array_prepend", "||"] {
-        out.push(row(&format!("{name}(anycompatible,anycompatiblearray) anycompatiblearray"), prepend).nullable());
+        out.push(
+            row(&format!("{name}(anycompatible,anycompatiblearray) anycompatiblearray"), prepend)
+                .nullable(),
+        );
     }
     for name in ["array_cat", "||"] {
-        out.push(row(&format!("{name}(anycompatiblearray,anycompatiblearray) anycompatiblearray"), cat).nullable());
+        out.push(
+            row(&format!("{name}(anycompatiblearray,anycompatiblearray) anycompatiblearray"), cat)
+                .nullable(),
+        );
     }
     for name in ["@>", "arraycontains"] {
         out.push(row(&format!("{name}(anyarray,anyarray) bool"), |a| contains(a, 0, 1)));
@@ -35,23 +44,37 @@ pub(crate) fn definitions() -> Vec<Definition> {
         out.push(row(&format!("{name}(anyarray,anyarray) bool"), overlap));
     }
     out.extend([
-        row("array_length(anyarray,int4) int4", |a| Ok(dimension(a)?.map_or(Datum::Null, |d| Datum::Int4(d.length)))),
-        row("array_upper(anyarray,int4) int4", |a| Ok(dimension(a)?.map_or(Datum::Null, |d| Datum::Int4(d.upper())))),
-        row("array_lower(anyarray,int4) int4", |a| Ok(dimension(a)?.map_or(Datum::Null, |d| Datum::Int4(d.lower)))),
+        row("array_length(anyarray,int4) int4", |a| {
+            Ok(dimension(a)?.map_or(Datum::Null, |d| Datum::Int4(d.length)))
+        }),
+        row("array_upper(anyarray,int4) int4", |a| {
+            Ok(dimension(a)?.map_or(Datum::Null, |d| Datum::Int4(d.upper())))
+        }),
+        row("array_lower(anyarray,int4) int4", |a| {
+            Ok(dimension(a)?.map_or(Datum::Null, |d| Datum::Int4(d.lower)))
+        }),
         row("cardinality(anyarray) int4", |a| Ok(Datum::Int4(a.array(0)?.len() as i32))),
         row("array_ndims(anyarray) int4", |a| match a.array(0)?.dimensions().len() {
             0 => Ok(Datum::Null),
             count => Ok(Datum::Int4(count as i32)),
         }),
-        row("array_dims(anyarray) text", |a| Ok(array::dimensions_text(a.array(0)?).map_or(Datum::Null, Datum::Text))),
+        row("array_dims(anyarray) text", |a| {
+            Ok(array::dimensions_text(a.array(0)?).map_or(Datum::Null, Datum::Text))
+        }),
         row("array_position(anycompatiblearray,anycompatible) int4", position).nullable(),
         row("array_position(anycompatiblearray,anycompatible,int4) int4", position).nullable(),
         row("array_positions(anycompatiblearray,anycompatible) int4[]", positions).nullable(),
         row("array_remove(anycompatiblearray,anycompatible) anycompatiblearray", remove).nullable(),
-        row("array_replace(anycompatiblearray,anycompatible,anycompatible) anycompatiblearray", replace).nullable(),
+        row(
+            "array_replace(anycompatiblearray,anycompatible,anycompatible) anycompatiblearray",
+            replace,
+        )
+        .nullable(),
         row("array_fill(anyelement,int4[]) anyarray", fill).nullable(),
         row("array_fill(anyelement,int4[],int4[]) anyarray", fill).nullable(),
-        row("trim_array(anyarray,int4) anyarray", |a| array::trim(a.array(0)?, a.int4(1)?).map(Datum::Array)),
+        row("trim_array(anyarray,int4) anyarray", |a| {
+            array::trim(a.array(0)?, a.int4(1)?).map(Datum::Array)
+        }),
         row("array_larger(anyarray,anyarray) anyarray", |a| extreme(a, true)),
         row("array_smaller(anyarray,anyarray) anyarray", |a| extreme(a, false)),
         row("array_to_json(anyarray) json", |a| to_json(a, false)).stable(),
@@ -64,7 +87,11 @@ pub(crate) fn definitions() -> Vec<Definition> {
 
 /// An array argument; empty for NULL.
 fn present<'a>(args: &Args<'a>, index: usize) -> Result<Cow<'a, Array>, ValueError> {
-    if args.is_null(index) { Ok(Cow::Owned(Array::default())) } else { args.array(index).map(Cow::Borrowed) }
+    if args.is_null(index) {
+        Ok(Cow::Owned(Array::default()))
+    } else {
+        args.array(index).map(Cow::Borrowed)
+    }
 }
 
 fn append(args: &Args<'_>) -> Result<Datum, ValueError> {
@@ -92,7 +119,11 @@ fn dimension(args: &Args<'_>) -> Result<Option<Dimension>, ValueError> {
 /// 0A000 for what only goes through arrays of one dimension.
 fn flat<'a>(args: &Args<'a>, message: &str) -> Result<&'a Array, ValueError> {
     let array = args.array(0)?;
-    if array.dimensions().len() > 1 { fail(SqlState::FEATURE_NOT_SUPPORTED, message) } else { Ok(array) }
+    if array.dimensions().len() > 1 {
+        fail(SqlState::FEATURE_NOT_SUPPORTED, message)
+    } else {
+        Ok(array)
+    }
 }
 
 /// The subscripts of an array of one dimension.
@@ -101,7 +132,12 @@ fn subscripts_of(array: &Array) -> impl Iterator<Item = i32> {
 }
 
 /// Whether two elements are equal, NULLs as well.
-fn same(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) -> Result<bool, ValueError> {
+fn same(
+    a: &Datum,
+    b: &Datum,
+    ty: SqlType,
+    collation: Option<Collation>,
+) -> Result<bool, ValueError> {
     Ok(compare(a, b, ty, collation)?.is_eq())
 }
 
@@ -109,12 +145,16 @@ fn same(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) -> Resu
 fn comparable(args: &Args<'_>, index: usize) -> Result<SqlType, ValueError> {
     let element = args.ty(index).element();
     if crate::operators::keys::check_equality(element).is_err() {
-        return fail(SqlState::UNDEFINED_FUNCTION, format!("could not identify an equality operator for type {element}"));
+        return fail(
+            SqlState::UNDEFINED_FUNCTION,
+            format!("could not identify an equality operator for type {element}"),
+        );
     }
     Ok(element)
 }
 
-/// Whether the elements of the argument `whole` include all of `part`'s. NULLs are equal to nothing.
+/// Whether the elements of the argument `whole` include all of `part`'s. NULLs are equal to
+/// nothing.
 fn contains(args: &Args<'_>, whole: usize, part: usize) -> Result<Datum, ValueError> {
     let ty = comparable(args, whole)?;
     let whole = args.array(whole)?;
@@ -137,7 +177,12 @@ fn overlap(args: &Args<'_>) -> Result<Datum, ValueError> {
     Ok(Datum::Bool(false))
 }
 
-fn includes(elements: &[Datum], wanted: &Datum, ty: SqlType, collation: Option<Collation>) -> Result<bool, ValueError> {
+fn includes(
+    elements: &[Datum],
+    wanted: &Datum,
+    ty: SqlType,
+    collation: Option<Collation>,
+) -> Result<bool, ValueError> {
     if wanted.is_null() {
         return Ok(false);
     }
@@ -157,8 +202,12 @@ fn position(args: &Args<'_>) -> Result<Datum, ValueError> {
     let array = flat(args, "searching for elements in multidimensional arrays is not supported")?;
     let start = match args.len() {
         2 => i32::MIN,
-        _ if array.is_empty() || args.is_null(1) && !array.iter().any(Datum::is_null) => return Ok(Datum::Null),
-        _ if args.is_null(2) => return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "initial position must not be null"),
+        _ if array.is_empty() || args.is_null(1) && !array.iter().any(Datum::is_null) => {
+            return Ok(Datum::Null);
+        }
+        _ if args.is_null(2) => {
+            return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "initial position must not be null");
+        }
         _ => args.int4(2)?,
     };
     for (element, at) in array.iter().zip(subscripts_of(array)) {
@@ -196,7 +245,8 @@ fn remove(args: &Args<'_>) -> Result<Datum, ValueError> {
             out.push(element.clone());
         }
     }
-    let dimensions = array.dimensions().iter().map(|d| Dimension { length: out.len() as i32, ..*d }).collect();
+    let dimensions =
+        array.dimensions().iter().map(|d| Dimension { length: out.len() as i32, ..*d }).collect();
     array::build(dimensions, out).map(Datum::Array)
 }
 
@@ -205,14 +255,22 @@ fn replace(args: &Args<'_>) -> Result<Datum, ValueError> {
         return Ok(Datum::Null);
     }
     let ty = comparable(args, 0)?;
-    let replaced =
-        |element: &Datum| Ok(if same(element, args.value(1), ty, args.call.collation)? { args.value(2).clone() } else { element.clone() });
+    let replaced = |element: &Datum| {
+        Ok(if same(element, args.value(1), ty, args.call.collation)? {
+            args.value(2).clone()
+        } else {
+            element.clone()
+        })
+    };
     args.array(0)?.try_map(replaced).map(Datum::Array)
 }
 
 fn fill(args: &Args<'_>) -> Result<Datum, ValueError> {
     if args.is_null(1) || args.len() > 2 && args.is_null(2) {
-        return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "dimension array or low bound array cannot be null");
+        return fail(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "dimension array or low bound array cannot be null",
+        );
     }
     let dimensions = args.array(1)?;
     let bounds = if args.len() > 2 { Some(args.array(2)?) } else { None };
@@ -233,8 +291,11 @@ fn fill(args: &Args<'_>) -> Result<Datum, ValueError> {
     if bounds.is_some_and(|bounds| bounds.len() != dimensions.len()) {
         return wrong("Low bound array has different size than dimensions array.");
     }
-    let numbers = |array: &Array| array.iter().map(|v| if let Datum::Int4(v) = v { *v } else { 0 }).collect::<Vec<i32>>();
-    array::fill(args.value(0), &numbers(dimensions), bounds.map(numbers).as_deref()).map(Datum::Array)
+    let numbers = |array: &Array| {
+        array.iter().map(|v| if let Datum::Int4(v) = v { *v } else { 0 }).collect::<Vec<i32>>()
+    };
+    array::fill(args.value(0), &numbers(dimensions), bounds.map(numbers).as_deref())
+        .map(Datum::Array)
 }
 
 fn extreme(args: &Args<'_>, larger: bool) -> Result<Datum, ValueError> {
@@ -253,11 +314,18 @@ fn to_json(args: &Args<'_>, line_feeds: bool) -> Result<Datum, ValueError> {
     // Only the outer dimension is broken into lines.
     let rows = match array.dimensions() {
         [] => Vec::new(),
-        [_] => array.iter().map(|element| types::value::to_json::from_datum(element, args.ty(0).element(), format)).collect(),
+        [_] => array
+            .iter()
+            .map(|element| types::value::to_json::from_datum(element, args.ty(0).element(), format))
+            .collect(),
         [outer, inner @ ..] => {
             let rows = array.chunks(array.len() / (outer.length as usize).max(1));
             let row = |row: &[Datum]| {
-                Ok(types::value::to_json::from_datum(&Datum::Array(array::build(inner.to_vec(), row.to_vec())?), args.ty(0), format))
+                Ok(types::value::to_json::from_datum(
+                    &Datum::Array(array::build(inner.to_vec(), row.to_vec())?),
+                    args.ty(0),
+                    format,
+                ))
             };
             rows.map(row).collect::<Result<_, ValueError>>()?
         }
@@ -270,6 +338,7 @@ fn subscripts(args: &Args<'_>, reverse: bool) -> Result<Datum, ValueError> {
     let (mut next, last) = (dimension.lower - 1, dimension.upper());
     series(|| {
         next += 1;
-        Ok((next <= last).then(|| Datum::Int4(if reverse { last - (next - dimension.lower) } else { next })))
+        Ok((next <= last)
+            .then(|| Datum::Int4(if reverse { last - (next - dimension.lower) } else { next })))
     })
 }

@@ -22,8 +22,12 @@ const PREDICATES: [(&str, &str, RowFn); 8] = [
     ("<<", "range_before", |a| Ok(Datum::Bool(range::is_before(&of(a, 0)?, &of(a, 1)?)))),
     (">>", "range_after", |a| Ok(Datum::Bool(range::is_before(&of(a, 1)?, &of(a, 0)?)))),
     ("&<", "range_overleft", |a| Ok(Datum::Bool(range::ends_no_later(&of(a, 0)?, &of(a, 1)?)))),
-    ("&>", "range_overright", |a| Ok(Datum::Bool(range::begins_no_earlier(&of(a, 0)?, &of(a, 1)?)))),
-    ("-|-", "range_adjacent", |a| Ok(Datum::Bool(range::is_adjacent(&of(a, 0)?, &of(a, 1)?, kind(a, 0)?)))),
+    ("&>", "range_overright", |a| {
+        Ok(Datum::Bool(range::begins_no_earlier(&of(a, 0)?, &of(a, 1)?)))
+    }),
+    ("-|-", "range_adjacent", |a| {
+        Ok(Datum::Bool(range::is_adjacent(&of(a, 0)?, &of(a, 1)?, kind(a, 0)?)))
+    }),
 ];
 
 const SETS: [(&str, &str, RowFn); 3] = [
@@ -49,52 +53,86 @@ pub(crate) const CONSTRUCTOR: &str = "range(variadic any) any";
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
         row(CONSTRUCTOR, construct).nullable().hidden(),
-        row("range_merge(anyrange,anyrange) anyrange", |a| datum(&range::union(&of(a, 0)?, &of(a, 1)?, kind(a, 0)?, true)?)),
-        row("lower(anyrange) anyelement", |a| Ok(of(a, 0)?.and_then(|(lower, _)| lower.value).unwrap_or(Datum::Null))),
-        row("upper(anyrange) anyelement", |a| Ok(of(a, 0)?.and_then(|(_, upper)| upper.value).unwrap_or(Datum::Null))),
+        row("range_merge(anyrange,anyrange) anyrange", |a| {
+            datum(&range::union(&of(a, 0)?, &of(a, 1)?, kind(a, 0)?, true)?)
+        }),
+        row("lower(anyrange) anyelement", |a| {
+            Ok(of(a, 0)?.and_then(|(lower, _)| lower.value).unwrap_or(Datum::Null))
+        }),
+        row("upper(anyrange) anyelement", |a| {
+            Ok(of(a, 0)?.and_then(|(_, upper)| upper.value).unwrap_or(Datum::Null))
+        }),
     ];
     for kind in RangeKind::BUILT_IN {
-        let (name, element) = (Scalar::Range(kind).internal_name(), kind.element().scalar.internal_name());
-        out.extend(["", ",text"].map(|flags| row(&format!("{name}({element},{element}{flags}) {name}"), construct).nullable()));
+        let (name, element) =
+            (Scalar::Range(kind).internal_name(), kind.element().scalar.internal_name());
+        out.extend(["", ",text"].map(|flags| {
+            row(&format!("{name}({element},{element}{flags}) {name}"), construct).nullable()
+        }));
         out.push(build(&format!("{name}_subdiff({element},{element}) float8"), distance));
-        out.extend(kind.is_discrete().then(|| row(&format!("{name}_canonical({name}) {name}"), |a| Ok(a.value(0).clone()))));
+        out.extend(
+            kind.is_discrete().then(|| {
+                row(&format!("{name}_canonical({name}) {name}"), |a| Ok(a.value(0).clone()))
+            }),
+        );
     }
     for (symbol, function, body) in PREDICATES {
         out.extend([symbol, function].map(|n| row(&format!("{n}(anyrange,anyrange) bool"), body)));
     }
     for (symbol, function, body) in SETS {
-        out.extend([symbol, function].map(|n| row(&format!("{n}(anyrange,anyrange) anyrange"), body)));
+        out.extend(
+            [symbol, function].map(|n| row(&format!("{n}(anyrange,anyrange) anyrange"), body)),
+        );
     }
     for n in ["@>", "range_contains_elem"] {
-        out.push(row(&format!("{n}(anyrange,anyelement) bool"), |a| Ok(Datum::Bool(range::contains_value(&of(a, 0)?, a.value(1))))));
+        out.push(row(&format!("{n}(anyrange,anyelement) bool"), |a| {
+            Ok(Datum::Bool(range::contains_value(&of(a, 0)?, a.value(1))))
+        }));
     }
     for n in ["<@", "elem_contained_by_range"] {
-        out.push(row(&format!("{n}(anyelement,anyrange) bool"), |a| Ok(Datum::Bool(range::contains_value(&of(a, 1)?, a.value(0))))));
+        out.push(row(&format!("{n}(anyelement,anyrange) bool"), |a| {
+            Ok(Datum::Bool(range::contains_value(&of(a, 1)?, a.value(0))))
+        }));
     }
-    let question = |(question, _): (&str, fn(&Range) -> bool)| row(&format!("{question}(anyrange) bool"), ask);
+    let question =
+        |(question, _): (&str, fn(&Range) -> bool)| row(&format!("{question}(anyrange) bool"), ask);
     out.extend(QUESTIONS.map(question));
     out
 }
 
 /// How far two bounds are apart: in days for dates, in seconds for timestamps.
-fn distance(Build { resolver, result, .. }: &Build<'_>, mut args: Vec<TypedExpr>) -> crate::error::Result<TypedExpr> {
+fn distance(
+    Build { resolver, result, .. }: &Build<'_>,
+    mut args: Vec<TypedExpr>,
+) -> crate::error::Result<TypedExpr> {
     let mut number = || match args.remove(0) {
         bound if bound.ty.scalar == Scalar::Date => Ok(bound),
-        bound if bound.ty.scalar.category() == 'D' => resolver.call("extract", vec![unknown_literal("epoch".into()), bound]),
+        bound if bound.ty.scalar.category() == 'D' => {
+            resolver.call("extract", vec![unknown_literal("epoch".into()), bound])
+        }
         bound => resolver.cast(bound, Scalar::Numeric.into(), CastContext::Implicit),
     };
-    resolver.cast(resolver.binary_operator("-", number()?, number()?)?, *result, CastContext::Implicit)
+    resolver.cast(
+        resolver.binary_operator("-", number()?, number()?)?,
+        *result,
+        CastContext::Implicit,
+    )
 }
 
 fn ask(args: &Args<'_>) -> Value {
     let range = of(args, 0)?;
-    let answer = QUESTIONS.iter().find(|(name, _)| *name == args.call.name).is_some_and(|(_, answer)| answer(&range));
+    let answer = QUESTIONS
+        .iter()
+        .find(|(name, _)| *name == args.call.name)
+        .is_some_and(|(_, answer)| answer(&range));
     Ok(Datum::Bool(answer))
 }
 
 /// Which ranges a type of ranges or multiranges has.
 pub(crate) fn kind_of(ty: SqlType) -> Result<RangeKind, ValueError> {
-    ty.scalar.range_kind().ok_or_else(|| ValueError::new(SqlState::INTERNAL_ERROR, format!("{ty} is no range")))
+    ty.scalar
+        .range_kind()
+        .ok_or_else(|| ValueError::new(SqlState::INTERNAL_ERROR, format!("{ty} is no range")))
 }
 
 fn kind(args: &Args<'_>, index: usize) -> Result<RangeKind, ValueError> {
@@ -118,7 +156,12 @@ fn datum(range: &Range) -> Value {
 fn construct(args: &Args<'_>) -> Value {
     let flags = match args.len() {
         2 => "[)",
-        _ if args.is_null(2) => return fail(SqlState::DATA_EXCEPTION, "range constructor flags argument must not be null"),
+        _ if args.is_null(2) => {
+            return fail(
+                SqlState::DATA_EXCEPTION,
+                "range constructor flags argument must not be null",
+            );
+        }
         _ => args.text(2)?,
     };
     let (lower_inclusive, upper_inclusive) = match flags {
@@ -137,5 +180,9 @@ fn construct(args: &Args<'_>) -> Value {
     };
     let value = |index: usize| (!args.is_null(index)).then(|| args.value(index).clone());
     let kind = kind_of(args.call.result)?;
-    datum(&range::make(Bound::new(value(0), lower_inclusive, true, kind), Bound::new(value(1), upper_inclusive, false, kind), kind)?)
+    datum(&range::make(
+        Bound::new(value(0), lower_inclusive, true, kind),
+        Bound::new(value(1), upper_inclusive, false, kind),
+        kind,
+    )?)
 }

@@ -1,4 +1,5 @@
-//! Comparison of rows by the form of their columns, not by what they mean: `*=`, `*<` and their relatives. What is equal to the last digit is the same here.
+//! Comparison of rows by the form of their columns, not by what they mean: `*=`, `*<` and their
+//! relatives. What is equal to the last digit is the same here.
 
 use std::cmp::Ordering;
 
@@ -21,8 +22,9 @@ const OPERATORS: [(&str, &str, RowFn); 6] = [
 ];
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    let both =
-        |(symbol, function, body): (&str, &str, RowFn)| [symbol, function].map(|name| row(&format!("{name}(record,record) bool"), body));
+    let both = |(symbol, function, body): (&str, &str, RowFn)| {
+        [symbol, function].map(|name| row(&format!("{name}(record,record) bool"), body))
+    };
     OPERATORS.into_iter().flat_map(both).collect()
 }
 
@@ -31,13 +33,17 @@ fn is_same(args: &Args<'_>) -> Result<bool, ValueError> {
 }
 
 fn compare(args: &Args<'_>) -> Result<Ordering, ValueError> {
-    let (left, right) = (record_text::columns(args.bytes(0)?)?, record_text::columns(args.bytes(1)?)?);
+    let (left, right) =
+        (record_text::columns(args.bytes(0)?)?, record_text::columns(args.bytes(1)?)?);
     for (at, ((left_type, a), (right_type, b))) in left.iter().zip(&right).enumerate() {
         if left_type != right_type {
             let (a, b) = (type_word(*left_type), type_word(*right_type));
             return fail(
                 SqlState::DATATYPE_MISMATCH,
-                format!("cannot compare dissimilar column types {a} and {b} at record column {}", at + 1),
+                format!(
+                    "cannot compare dissimilar column types {a} and {b} at record column {}",
+                    at + 1
+                ),
             );
         }
         let order = match (a.is_null(), b.is_null()) {
@@ -49,7 +55,10 @@ fn compare(args: &Args<'_>) -> Result<Ordering, ValueError> {
         }
     }
     if left.len() != right.len() {
-        return fail(SqlState::DATATYPE_MISMATCH, "cannot compare record types with different numbers of columns");
+        return fail(
+            SqlState::DATATYPE_MISMATCH,
+            "cannot compare record types with different numbers of columns",
+        );
     }
     Ok(Ordering::Equal)
 }
@@ -69,13 +78,17 @@ fn image(value: &Datum) -> Vec<u8> {
         Datum::Text(v) => v.as_bytes().to_vec(),
         Datum::Bytea(v) => v.to_vec(),
         Datum::Uuid(v) => v.to_vec(),
-        Datum::Interval(v) => [word(v.micros), word(i64::from(v.days)), word(i64::from(v.months))].concat(),
+        Datum::Interval(v) => {
+            [word(v.micros), word(i64::from(v.days)), word(i64::from(v.months))].concat()
+        }
         Datum::Array(v) => {
-            let dimensions =
-                v.dimensions().iter().flat_map(|dimension| [word(i64::from(dimension.length)), word(i64::from(dimension.lower))]);
+            let dimensions = v.dimensions().iter().flat_map(|dimension| {
+                [word(i64::from(dimension.length)), word(i64::from(dimension.lower))]
+            });
             let element = |value: &Datum| {
                 let image = image(value);
-                [vec![u8::from(value.is_null())], image.len().to_be_bytes().to_vec(), image].concat()
+                [vec![u8::from(value.is_null())], image.len().to_be_bytes().to_vec(), image]
+                    .concat()
             };
             dimensions.chain(v.iter().map(element)).flatten().collect()
         }

@@ -1,7 +1,9 @@
-//! Sets of more than one column: their lists hold Arrow structs, whose fields are named by position.
+//! Sets of more than one column: their lists hold Arrow structs, whose fields are named by
+//! position.
 //!
-//! The members of objects are pairs; `json_to_record` and its relatives answer the columns that the query names in a column definition
-//! list: these travel as arguments, names as constants and types as NULLs.
+//! The members of objects are pairs; `json_to_record` and its relatives answer the columns that the
+//! query names in a column definition list: these travel as arguments, names as constants and types
+//! as NULLs.
 
 use std::sync::Arc;
 
@@ -32,15 +34,21 @@ pub(crate) const EACH: &[(&str, Scalar, Scalar)] = &[
     ("jsonb_each_text", Scalar::Jsonb, Scalar::Text),
 ];
 
-/// The elements of an array with their numbers, which drivers ask of the columns of indexes and constraints.
+/// The elements of an array with their numbers, which drivers ask of the columns of indexes and
+/// constraints.
 pub(crate) const NUMBERED: &str = "_pg_expandarray";
 /// Options `name=value`, as the catalogs have them, cut into their parts.
 pub(crate) const OPTIONS: &str = "pg_options_to_table";
 
-/// The items of access lists, cut into their parts: whoever has the catalog knows the roles in them.
+/// The items of access lists, cut into their parts: whoever has the catalog knows the roles in
+/// them.
 pub(crate) const ACCESS_LISTS: &str = "aclexplode";
-pub(crate) const ACCESS_COLUMNS: [(&str, Scalar); 4] =
-    [("grantor", Scalar::Oid), ("grantee", Scalar::Oid), ("privilege_type", Scalar::Text), ("is_grantable", Scalar::Bool)];
+pub(crate) const ACCESS_COLUMNS: [(&str, Scalar); 4] = [
+    ("grantor", Scalar::Oid),
+    ("grantee", Scalar::Oid),
+    ("privilege_type", Scalar::Text),
+    ("is_grantable", Scalar::Bool),
+];
 
 /// The functions over documents whose columns the query defines, with the type of the argument.
 pub(crate) const RECORDS: &[(&str, Scalar)] = &[
@@ -52,18 +60,33 @@ pub(crate) const RECORDS: &[(&str, Scalar)] = &[
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let pairs = EACH.iter().map(|(name, argument, _)| {
-        columns_typed(&key(name, *argument), each, |_| list_of(&fields_of(&[DataType::Utf8, DataType::Utf8]))).hidden()
+        columns_typed(&key(name, *argument), each, |_| {
+            list_of(&fields_of(&[DataType::Utf8, DataType::Utf8]))
+        })
+        .hidden()
     });
     let records = RECORDS.iter().map(|(name, _)| {
-        columns_typed(&defined_key(name), defined_records, |args| list_of(&fields_of_definitions(args))).nullable().stable().hidden()
+        columns_typed(&defined_key(name), defined_records, |args| {
+            list_of(&fields_of_definitions(args))
+        })
+        .nullable()
+        .stable()
+        .hidden()
     });
     let numbered = columns_typed(&defined_key(NUMBERED), numbered, |args| {
         list_of(&fields_of(&[args.last().cloned().unwrap_or(DataType::Null), DataType::Int32]))
     })
     .nullable()
     .hidden();
-    let options = columns_typed(&defined_key(OPTIONS), option_parts, |_| list_of(&fields_of(&[DataType::Utf8, DataType::Utf8]))).hidden();
-    let access = columns_typed(&defined_key(ACCESS_LISTS), access_parts, |_| list_of(&fields_of(&access_types()))).stable().hidden();
+    let options = columns_typed(&defined_key(OPTIONS), option_parts, |_| {
+        list_of(&fields_of(&[DataType::Utf8, DataType::Utf8]))
+    })
+    .hidden();
+    let access = columns_typed(&defined_key(ACCESS_LISTS), access_parts, |_| {
+        list_of(&fields_of(&access_types()))
+    })
+    .stable()
+    .hidden();
     pairs.chain(records).chain([numbered, options, access]).collect()
 }
 
@@ -82,15 +105,17 @@ fn access_types() -> Vec<DataType> {
 fn access_parts(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     let (arrays, constant) = documents(args)?;
     let ty = call.arg_types.first().copied().ok_or_else(|| internal("an array has a type"))?;
-    let catalog = catalog_of(&args.config_options).ok_or_else(|| internal("access lists are read where the catalog is"))?;
+    let catalog = catalog_of(&args.config_options)
+        .ok_or_else(|| internal("access lists are read where the catalog is"))?;
     let mut columns: Vec<Vec<Datum>> = vec![Vec::new(); ACCESS_COLUMNS.len()];
     let mut lengths = Vec::with_capacity(arrays.len());
     for row in 0..arrays.len() {
         let before = columns[0].len();
         let list = cell(&arrays, row, ty).map_err(raise_row)?;
         if let Datum::Array(_) = list
-            && let Datum::Array(parts) =
-                catalog.call(ACCESS_LISTS, &[list]).map_err(|report| DataFusionError::External(Box::new(report)))?
+            && let Datum::Array(parts) = catalog
+                .call(ACCESS_LISTS, &[list])
+                .map_err(|report| DataFusionError::External(Box::new(report)))?
         {
             // One item's parts behind the other's.
             for (at, part) in parts.iter().enumerate() {
@@ -99,35 +124,54 @@ fn access_parts(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<
         }
         lengths.push(columns[0].len() - before);
     }
-    let arrays_of = ACCESS_COLUMNS.iter().zip(&columns).map(|((_, ty), values)| array_from((*ty).into(), values).map_err(raise_row));
+    let arrays_of = ACCESS_COLUMNS
+        .iter()
+        .zip(&columns)
+        .map(|((_, ty), values)| array_from((*ty).into(), values).map_err(raise_row));
     let arrays_of = arrays_of.collect::<DataFusionResult<Vec<_>>>()?;
-    answer(lists(fields_of(&access_types()), arrays_of, lengths, arrays.nulls().cloned())?, constant)
+    answer(
+        lists(fields_of(&access_types()), arrays_of, lengths, arrays.nulls().cloned())?,
+        constant,
+    )
 }
 
 fn option_parts(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     let (arrays, constant) = documents(args)?;
     let ty = call.arg_types.first().copied().ok_or_else(|| internal("an array has a type"))?;
-    let (mut names, mut values, mut lengths) = (Vec::new(), Vec::new(), Vec::with_capacity(arrays.len()));
+    let (mut names, mut values, mut lengths) =
+        (Vec::new(), Vec::new(), Vec::with_capacity(arrays.len()));
     for row in 0..arrays.len() {
         let before = names.len();
         if let Datum::Array(options) = cell(&arrays, row, ty).map_err(raise_row)? {
             for option in options.iter() {
                 let Datum::Text(option) = option else { continue };
-                let (name, value) = option.split_once('=').map_or((option.as_str(), None), |(name, value)| (name, Some(value)));
+                let (name, value) = option
+                    .split_once('=')
+                    .map_or((option.as_str(), None), |(name, value)| (name, Some(value)));
                 names.push(name.to_owned());
                 values.push(value.map(str::to_owned));
             }
         }
         lengths.push(names.len() - before);
     }
-    let columns: Vec<ArrayRef> = vec![Arc::new(StringArray::from(names)), Arc::new(StringArray::from(values))];
-    answer(lists(fields_of(&[DataType::Utf8, DataType::Utf8]), columns, lengths, arrays.nulls().cloned())?, constant)
+    let columns: Vec<ArrayRef> =
+        vec![Arc::new(StringArray::from(names)), Arc::new(StringArray::from(values))];
+    answer(
+        lists(
+            fields_of(&[DataType::Utf8, DataType::Utf8]),
+            columns,
+            lengths,
+            arrays.nulls().cloned(),
+        )?,
+        constant,
+    )
 }
 
 fn numbered(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     let (arrays, constant) = documents(args)?;
     let ty = call.arg_types.first().copied().ok_or_else(|| internal("an array has a type"))?;
-    let (mut elements, mut numbers, mut lengths) = (Vec::new(), Vec::new(), Vec::with_capacity(arrays.len()));
+    let (mut elements, mut numbers, mut lengths) =
+        (Vec::new(), Vec::new(), Vec::with_capacity(arrays.len()));
     for row in 0..arrays.len() {
         let before = numbers.len();
         if let Datum::Array(array) = cell(&arrays, row, ty).map_err(raise_row)? {
@@ -139,14 +183,23 @@ fn numbered(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Colu
     let columns = [(ty.element(), &elements), (Scalar::Int4.into(), &numbers)];
     let columns = columns.into_iter().map(|(ty, values)| array_from(ty, values).map_err(raise_row));
     let columns = columns.collect::<DataFusionResult<Vec<_>>>()?;
-    answer(lists(fields_of(&[ty.element().arrow(), DataType::Int32]), columns, lengths, arrays.nulls().cloned())?, constant)
+    answer(
+        lists(
+            fields_of(&[ty.element().arrow(), DataType::Int32]),
+            columns,
+            lengths,
+            arrays.nulls().cloned(),
+        )?,
+        constant,
+    )
 }
 
 pub(crate) fn fields_of(types: &[DataType]) -> Fields {
     types.iter().enumerate().map(|(at, ty)| Field::new(at.to_string(), ty.clone(), true)).collect()
 }
 
-/// The fields that a definition list in the arguments tells: a document, then names and types by turns.
+/// The fields that a definition list in the arguments tells: a document, then names and types by
+/// turns.
 fn fields_of_definitions(args: &[DataType]) -> Fields {
     let types: Vec<DataType> = args.iter().skip(2).step_by(2).cloned().collect();
     fields_of(&types)
@@ -157,7 +210,12 @@ pub(crate) fn list_of(fields: &Fields) -> DataType {
 }
 
 /// Lists of records out of their columns and the lists' lengths.
-pub(crate) fn lists(fields: Fields, columns: Vec<ArrayRef>, lengths: Vec<usize>, nulls: Option<NullBuffer>) -> DataFusionResult<ArrayRef> {
+pub(crate) fn lists(
+    fields: Fields,
+    columns: Vec<ArrayRef>,
+    lengths: Vec<usize>,
+    nulls: Option<NullBuffer>,
+) -> DataFusionResult<ArrayRef> {
     let item = Arc::new(Field::new("item", DataType::Struct(fields.clone()), true));
     let records = Arc::new(StructArray::try_new(fields, columns, None)?);
     Ok(Arc::new(ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), records, nulls)?))
@@ -165,13 +223,18 @@ pub(crate) fn lists(fields: Fields, columns: Vec<ArrayRef>, lengths: Vec<usize>,
 
 /// The documents of a call, and whether they are one constant.
 fn documents(args: &ScalarFunctionArgs) -> DataFusionResult<(ArrayRef, bool)> {
-    let argument = args.args.first().ok_or_else(|| internal("a set over a document has an argument"))?;
+    let argument =
+        args.args.first().ok_or_else(|| internal("a set over a document has an argument"))?;
     let constant = matches!(argument, ColumnarValue::Scalar(_));
     Ok((argument.to_array(if constant { 1 } else { args.number_rows })?, constant))
 }
 
 pub(crate) fn answer(lists: ArrayRef, constant: bool) -> DataFusionResult<ColumnarValue> {
-    Ok(if constant { ColumnarValue::Scalar(ScalarValue::try_from_array(&lists, 0)?) } else { ColumnarValue::Array(lists) })
+    Ok(if constant {
+        ColumnarValue::Scalar(ScalarValue::try_from_array(&lists, 0)?)
+    } else {
+        ColumnarValue::Array(lists)
+    })
 }
 
 /// The records that a definition list describes.
@@ -180,7 +243,9 @@ fn defined_records(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResu
     let (given, constant) = documents(args)?;
     let mut names = Vec::new();
     for name in args.args.iter().skip(1).step_by(2) {
-        let ColumnarValue::Scalar(ScalarValue::Utf8(Some(name))) = name else { return Err(internal("a column's name is a constant")) };
+        let ColumnarValue::Scalar(ScalarValue::Utf8(Some(name))) = name else {
+            return Err(internal("a column's name is a constant"));
+        };
         names.push(name.as_str());
     }
     let types: Vec<SqlType> = call.arg_types.iter().skip(2).step_by(2).copied().collect();
@@ -188,7 +253,8 @@ fn defined_records(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResu
     let mut values: Vec<Vec<Datum>> = vec![Vec::new(); columns.len()];
     let mut lengths = Vec::with_capacity(given.len());
     for document in given.as_string::<i32>() {
-        let records = records(document, function, &columns, &call.settings.format).map_err(raise)?;
+        let records =
+            records(document, function, &columns, &call.settings.format).map_err(raise)?;
         lengths.push(records.len());
         for record in records {
             for (column, value) in values.iter_mut().zip(record) {
@@ -196,7 +262,8 @@ fn defined_records(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResu
             }
         }
     }
-    let arrays = types.iter().zip(&values).map(|(ty, column)| array_from(*ty, column).map_err(raise_row));
+    let arrays =
+        types.iter().zip(&values).map(|(ty, column)| array_from(*ty, column).map_err(raise_row));
     let arrays = arrays.collect::<DataFusionResult<Vec<_>>>()?;
     let arrow: Vec<DataType> = arrays.iter().map(|array| array.data_type().clone()).collect();
     answer(lists(fields_of(&arrow), arrays, lengths, None)?, constant)
@@ -211,17 +278,23 @@ fn records(
     let nothing = vec![Datum::Null; columns.len()];
     let wrong = |message: String| fail(SqlState::INVALID_PARAMETER_VALUE, message);
     let is_set = function.ends_with("set");
-    let Some(document) = document else { return Ok(if is_set { Vec::new() } else { vec![nothing] }) };
+    let Some(document) = document else {
+        return Ok(if is_set { Vec::new() } else { vec![nothing] });
+    };
     if !is_set {
         return match from_json::record_of(document, columns, format)? {
             Some(record) => Ok(vec![record]),
-            None if json::type_of(document) == "array" => wrong("cannot call populate_composite on an array".to_owned()),
+            None if json::type_of(document) == "array" => {
+                wrong("cannot call populate_composite on an array".to_owned())
+            }
             None => wrong("cannot call populate_composite on a scalar".to_owned()),
         };
     }
     let Some(elements) = json::elements(document)? else {
         return match json::type_of(document) {
-            _ if function.starts_with("jsonb") => wrong(format!("cannot call {function} on a non-array")),
+            _ if function.starts_with("jsonb") => {
+                wrong(format!("cannot call {function} on a non-array"))
+            }
             "object" => wrong(format!("cannot call {function} on an object")),
             _ => wrong(format!("cannot call {function} on a scalar")),
         };
@@ -245,13 +318,19 @@ fn each(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Columnar
     let mut lengths = Vec::with_capacity(documents.len());
     for document in documents.as_string::<i32>() {
         let before = keys.len();
-        for (key, value) in document.map(|d| json::each(d, function)).transpose().map_err(raise)?.unwrap_or_default() {
+        for (key, value) in document
+            .map(|d| json::each(d, function))
+            .transpose()
+            .map_err(raise)?
+            .unwrap_or_default()
+        {
             keys.push(key);
             values.push(value_of(value, as_text).map_err(raise)?);
         }
         lengths.push(keys.len() - before);
     }
-    let columns: Vec<ArrayRef> = vec![Arc::new(StringArray::from(keys)), Arc::new(StringArray::from(values))];
+    let columns: Vec<ArrayRef> =
+        vec![Arc::new(StringArray::from(keys)), Arc::new(StringArray::from(values))];
     let nulls = documents.nulls().cloned();
     answer(lists(fields_of(&[DataType::Utf8, DataType::Utf8]), columns, lengths, nulls)?, constant)
 }

@@ -46,11 +46,17 @@ fn timezone(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Colu
         Err(error) => Err(error.clone()),
     };
     let result = call.result.arrow();
-    let [zone, time] = args.args.as_slice() else { return Err(internal("timezone has two arguments")) };
+    let [zone, time] = args.args.as_slice() else {
+        return Err(internal("timezone has two arguments"));
+    };
     if let ColumnarValue::Scalar(zone) = zone {
         let zone = common::columns::cell(&zone.to_array()?, 0, zone_type).map_err(raise_row)?;
         return match zone_of(&zone).transpose() {
-            Some(zone) => unary::<TimestampMicrosecondType, TimestampMicrosecondType>(time, result, |t| convert(&zone, t)),
+            Some(zone) => {
+                unary::<TimestampMicrosecondType, TimestampMicrosecondType>(time, result, |t| {
+                    convert(&zone, t)
+                })
+            }
             None => null_like(time, &result),
         };
     }
@@ -65,7 +71,9 @@ fn by_row(
     convert: impl Fn(&Result<ZoneName, ValueError>, i64) -> Result<i64, ValueError>,
 ) -> DataFusionResult<ColumnarValue> {
     let arrays = ColumnarValue::values_to_arrays(&args.args)?;
-    let [zones, times] = arrays.as_slice() else { return Err(internal("timezone has two arguments")) };
+    let [zones, times] = arrays.as_slice() else {
+        return Err(internal("timezone has two arguments"));
+    };
     let times = times.as_primitive::<TimestampMicrosecondType>();
     let mut last: (Datum, Option<Result<ZoneName, ValueError>>) = (Datum::Null, None);
     let mut out = Vec::with_capacity(times.len());
@@ -93,7 +101,10 @@ fn is_same(a: &Datum, b: &Datum) -> bool {
 }
 
 /// NULLs, as many as there are values.
-pub(crate) fn null_like(value: &ColumnarValue, result: &DataType) -> DataFusionResult<ColumnarValue> {
+pub(crate) fn null_like(
+    value: &ColumnarValue,
+    result: &DataType,
+) -> DataFusionResult<ColumnarValue> {
     Ok(match value {
         ColumnarValue::Array(array) => ColumnarValue::Array(new_null_array(result, array.len())),
         ColumnarValue::Scalar(_) => ColumnarValue::Scalar(ScalarValue::try_from(result)?),

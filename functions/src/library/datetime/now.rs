@@ -1,7 +1,7 @@
 //! What time it is: of the transaction, of the statement, and by the clock of this node.
 //!
-//! Transaction and statement carry their time in the settings, so that every node sees the same; `clock_timestamp` and `timeofday` are
-//! there to see time pass, and read the clock at each call.
+//! Transaction and statement carry their time in the settings, so that every node sees the same;
+//! `clock_timestamp` and `timeofday` are there to see time pass, and read the clock at each call.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -14,8 +14,14 @@ use crate::definition::{Args, Definition, row, text, wait};
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row("statement_timestamp() timestamptz", |a| Ok(Datum::Timestamp(a.settings().statement_micros))).stable(),
-        row("current_date() date", |a| Ok(Datum::Date(datetime::timestamptz_to_date(now(a), a.settings().format.time_zone)))).stable(),
+        row("statement_timestamp() timestamptz", |a| {
+            Ok(Datum::Timestamp(a.settings().statement_micros))
+        })
+        .stable(),
+        row("current_date() date", |a| {
+            Ok(Datum::Date(datetime::timestamptz_to_date(now(a), a.settings().format.time_zone)))
+        })
+        .stable(),
         row("clock_timestamp() timestamptz", |_| Ok(Datum::Timestamp(clock_micros()))).volatile(),
         row("timeofday() text", |a| text(time_of_day(a))).volatile(),
     ];
@@ -28,10 +34,13 @@ pub(crate) fn definitions() -> Vec<Definition> {
         wait("pg_sleep(float8) void", |a| Ok(seconds(a.float8(0)?))),
         wait("pg_sleep_for(interval) void", |a| {
             let now = clock_micros();
-            let until = datetime::add_interval_tz(now, a.interval(0)?, a.settings().format.time_zone)?;
+            let until =
+                datetime::add_interval_tz(now, a.interval(0)?, a.settings().format.time_zone)?;
             Ok(seconds(seconds_between(now, until)))
         }),
-        wait("pg_sleep_until(timestamptz) void", |a| Ok(seconds(seconds_between(clock_micros(), a.timestamp(0)?)))),
+        wait("pg_sleep_until(timestamptz) void", |a| {
+            Ok(seconds(seconds_between(clock_micros(), a.timestamp(0)?)))
+        }),
     ]);
     out
 }
@@ -69,11 +78,20 @@ pub(crate) fn clock_micros() -> i64 {
 fn time_of_day(args: &Args<'_>) -> String {
     let (zone_setting, instant) = (args.settings().format.time_zone, clock_micros());
     let moment = zone::moment(zone_setting, instant);
-    let (days, time) = calendar::split(instant.saturating_add(i64::from(moment.offset) * calendar::SECOND));
+    let (days, time) =
+        calendar::split(instant.saturating_add(i64::from(moment.offset) * calendar::SECOND));
     let civil = calendar::civil_from_days(days);
-    let weekday = calendar::WEEKDAYS.get(calendar::weekday(days).unsigned_abs() as usize).map_or("", |name| &name[..3]);
-    let month = calendar::MONTHS_SHORT.get((civil.month - 1).unsigned_abs() as usize).copied().unwrap_or("");
+    let weekday = calendar::WEEKDAYS
+        .get(calendar::weekday(days).unsigned_abs() as usize)
+        .map_or("", |name| &name[..3]);
+    let month = calendar::MONTHS_SHORT
+        .get((civil.month - 1).unsigned_abs() as usize)
+        .copied()
+        .unwrap_or("");
     let (hour, minute) = (time / calendar::HOUR, time / calendar::MINUTE % 60);
     let (second, micros) = (time / calendar::SECOND % 60, time % calendar::SECOND);
-    format!("{weekday} {month} {:02} {hour:02}:{minute:02}:{second:02}.{micros:06} {} {}", civil.day, civil.year, moment.abbreviation)
+    format!(
+        "{weekday} {month} {:02} {hour:02}:{minute:02}:{second:02}.{micros:06} {} {}",
+        civil.day, civil.year, moment.abbreviation
+    )
 }

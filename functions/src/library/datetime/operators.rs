@@ -1,14 +1,16 @@
 //! Sums, differences and multiples of dates, times and intervals.
 //!
-//! The kernels bear the names of PostgreSQL's functions behind the operators. An operator over constants is computed at once, so that
-//! `date '1998-12-01' - interval '90 days'` can be compared with a column as a constant.
+//! The kernels bear the names of PostgreSQL's functions behind the operators. An operator over
+//! constants is computed at once, so that `date '1998-12-01' - interval '90 days'` can be compared
+//! with a column as a constant.
 
 use std::cmp::Ordering;
 
 use common::columns::{arrow_interval, interval_of};
 use common::datum::Datum;
 use datafusion::arrow::datatypes::{
-    ArrowPrimitiveType, Date32Type, Float64Type, Int32Type, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
+    ArrowPrimitiveType, Date32Type, Float64Type, Int32Type, IntervalMonthDayNanoType,
+    Time64MicrosecondType, TimestampMicrosecondType,
 };
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
@@ -69,13 +71,19 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.extend(times());
     out.extend(intervals());
     for ty in ["date", "time", "timestamp", "timestamptz", "interval"] {
-        out.push(row(&format!("{ty}_larger({ty},{ty}) {ty}"), |a| Ok(chosen(a, Ordering::Greater))));
+        out.push(row(&format!("{ty}_larger({ty},{ty}) {ty}"), |a| {
+            Ok(chosen(a, Ordering::Greater))
+        }));
         out.push(row(&format!("{ty}_smaller({ty},{ty}) {ty}"), |a| Ok(chosen(a, Ordering::Less))));
     }
     for (operator, function) in OPERATORS {
         let result = function.rsplit_once(' ').map_or("void", |(_, result)| result);
         let definition = build(&format!("{operator} {result}"), by_function);
-        out.push(if operator.contains("timestamptz,i") || operator.contains("l,timestamptz") { definition.stable() } else { definition });
+        out.push(if operator.contains("timestamptz,i") || operator.contains("l,timestamptz") {
+            definition.stable()
+        } else {
+            definition
+        });
     }
     out
 }
@@ -96,8 +104,10 @@ fn by_function(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let types: Vec<_> = args.iter().map(|a| a.ty.without_typmod()).collect();
     let names: Vec<&str> = types.iter().map(|ty| ty.scalar.internal_name()).collect();
     let operator = format!("{}({})", build.name, names.join(","));
-    let (_, key) =
-        OPERATORS.iter().find(|(o, _)| *o == operator).ok_or_else(|| FunctionError::Internal(format!("no function of {operator}")))?;
+    let (_, key) = OPERATORS
+        .iter()
+        .find(|(o, _)| *o == operator)
+        .ok_or_else(|| FunctionError::Internal(format!("no function of {operator}")))?;
     let call = FAMILY.call(key, types, build.result, args.into_iter().map(|a| a.expr).collect());
     Ok(fold(TypedExpr::new(call, build.result)))
 }
@@ -112,17 +122,35 @@ fn two<A: ArrowPrimitiveType, B: ArrowPrimitiveType, R: ArrowPrimitiveType>(
 
 fn dates() -> Vec<Definition> {
     vec![
-        columns("date_pli(date,int4) date", |c, a| two::<Days, Int, Days>(c, a, datetime::add_days)),
-        columns("integer_pl_date(int4,date) date", |c, a| two::<Int, Days, Days>(c, a, |n, d| datetime::add_days(d, n))),
-        columns("date_mii(date,int4) date", |c, a| two::<Days, Int, Days>(c, a, datetime::sub_days)),
-        columns("date_mi(date,date) int4", |c, a| two::<Days, Days, Int>(c, a, datetime::sub_dates)),
-        columns("date_pl_interval(date,interval) timestamp", |c, a| two::<Days, Span, Instant>(c, a, date_plus)),
-        columns("interval_pl_date(interval,date) timestamp", |c, a| two::<Span, Days, Instant>(c, a, |s, d| date_plus(d, s))),
-        columns("date_mi_interval(date,interval) timestamp", |c, a| {
-            two::<Days, Span, Instant>(c, a, |d, s| datetime::sub_interval(datetime::date_to_timestamp(d)?, interval_of(s)))
+        columns("date_pli(date,int4) date", |c, a| {
+            two::<Days, Int, Days>(c, a, datetime::add_days)
         }),
-        columns("datetime_pl(date,time) timestamp", |c, a| two::<Days, Clock, Instant>(c, a, datetime::date_and_time)),
-        columns("timedate_pl(time,date) timestamp", |c, a| two::<Clock, Days, Instant>(c, a, |t, d| datetime::date_and_time(d, t))),
+        columns("integer_pl_date(int4,date) date", |c, a| {
+            two::<Int, Days, Days>(c, a, |n, d| datetime::add_days(d, n))
+        }),
+        columns("date_mii(date,int4) date", |c, a| {
+            two::<Days, Int, Days>(c, a, datetime::sub_days)
+        }),
+        columns("date_mi(date,date) int4", |c, a| {
+            two::<Days, Days, Int>(c, a, datetime::sub_dates)
+        }),
+        columns("date_pl_interval(date,interval) timestamp", |c, a| {
+            two::<Days, Span, Instant>(c, a, date_plus)
+        }),
+        columns("interval_pl_date(interval,date) timestamp", |c, a| {
+            two::<Span, Days, Instant>(c, a, |s, d| date_plus(d, s))
+        }),
+        columns("date_mi_interval(date,interval) timestamp", |c, a| {
+            two::<Days, Span, Instant>(c, a, |d, s| {
+                datetime::sub_interval(datetime::date_to_timestamp(d)?, interval_of(s))
+            })
+        }),
+        columns("datetime_pl(date,time) timestamp", |c, a| {
+            two::<Days, Clock, Instant>(c, a, datetime::date_and_time)
+        }),
+        columns("timedate_pl(time,date) timestamp", |c, a| {
+            two::<Clock, Days, Instant>(c, a, |t, d| datetime::date_and_time(d, t))
+        }),
     ]
 }
 
@@ -147,22 +175,30 @@ fn timestamps() -> Vec<Definition> {
 }
 
 fn difference(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-    two::<Instant, Instant, Span>(call, args, |a, b| datetime::sub_timestamps(a, b).map(arrow_interval))
+    two::<Instant, Instant, Span>(call, args, |a, b| {
+        datetime::sub_timestamps(a, b).map(arrow_interval)
+    })
 }
 
 fn timestamps_with_zone() -> Vec<Definition> {
     let definitions = vec![
         columns("timestamptz_pl_interval(timestamptz,interval) timestamptz", |c, a| {
             let zone = c.settings.format.time_zone;
-            two::<Instant, Span, Instant>(c, a, |t, s| datetime::add_interval_tz(t, interval_of(s), zone))
+            two::<Instant, Span, Instant>(c, a, |t, s| {
+                datetime::add_interval_tz(t, interval_of(s), zone)
+            })
         }),
         columns("interval_pl_timestamptz(interval,timestamptz) timestamptz", |c, a| {
             let zone = c.settings.format.time_zone;
-            two::<Span, Instant, Instant>(c, a, |s, t| datetime::add_interval_tz(t, interval_of(s), zone))
+            two::<Span, Instant, Instant>(c, a, |s, t| {
+                datetime::add_interval_tz(t, interval_of(s), zone)
+            })
         }),
         columns("timestamptz_mi_interval(timestamptz,interval) timestamptz", |c, a| {
             let zone = c.settings.format.time_zone;
-            two::<Instant, Span, Instant>(c, a, |t, s| datetime::sub_interval_tz(t, interval_of(s), zone))
+            two::<Instant, Span, Instant>(c, a, |t, s| {
+                datetime::sub_interval_tz(t, interval_of(s), zone)
+            })
         }),
     ];
     definitions.into_iter().map(Definition::stable).collect()
@@ -188,23 +224,35 @@ fn times() -> Vec<Definition> {
 fn intervals() -> Vec<Definition> {
     vec![
         columns("interval_pl(interval,interval) interval", |c, a| {
-            two::<Span, Span, Span>(c, a, |x, y| interval::add(interval_of(x), interval_of(y)).map(arrow_interval))
+            two::<Span, Span, Span>(c, a, |x, y| {
+                interval::add(interval_of(x), interval_of(y)).map(arrow_interval)
+            })
         }),
         columns("interval_mi(interval,interval) interval", |c, a| {
-            two::<Span, Span, Span>(c, a, |x, y| interval::sub(interval_of(x), interval_of(y)).map(arrow_interval))
+            two::<Span, Span, Span>(c, a, |x, y| {
+                interval::sub(interval_of(x), interval_of(y)).map(arrow_interval)
+            })
         }),
         columns("interval_mul(interval,float8) interval", |c, a| {
-            two::<Span, Float, Span>(c, a, |x, by| interval::mul(interval_of(x), by).map(arrow_interval))
+            two::<Span, Float, Span>(c, a, |x, by| {
+                interval::mul(interval_of(x), by).map(arrow_interval)
+            })
         }),
         columns("mul_d_interval(float8,interval) interval", |c, a| {
-            two::<Float, Span, Span>(c, a, |by, x| interval::mul(interval_of(x), by).map(arrow_interval))
+            two::<Float, Span, Span>(c, a, |by, x| {
+                interval::mul(interval_of(x), by).map(arrow_interval)
+            })
         }),
         columns("interval_div(interval,float8) interval", |c, a| {
-            two::<Span, Float, Span>(c, a, |x, by| interval::div(interval_of(x), by).map(arrow_interval))
+            two::<Span, Float, Span>(c, a, |x, by| {
+                interval::div(interval_of(x), by).map(arrow_interval)
+            })
         }),
         columns("interval_um(interval) interval", |c, a| {
             let operand = a.args.first().ok_or_else(|| internal("negation has one operand"))?;
-            kernels::unary::<Span, Span>(operand, c.result.arrow(), |x| interval::neg(interval_of(x)).map(arrow_interval))
+            kernels::unary::<Span, Span>(operand, c.result.arrow(), |x| {
+                interval::neg(interval_of(x)).map(arrow_interval)
+            })
         }),
     ]
 }

@@ -15,10 +15,18 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("+(timetz,interval) timetz", |a| datum(value(a, 0)?.plus(a.interval(1)?))),
         row("+(interval,timetz) timetz", |a| datum(value(a, 1)?.plus(a.interval(0)?))),
         row("-(timetz,interval) timetz", |a| datum(value(a, 0)?.minus(a.interval(1)?))),
-        row("+(date,timetz) timestamptz", |a| value(a, 1)?.on_date(a.date(0)?).map(Datum::Timestamp)),
-        row("+(timetz,date) timestamptz", |a| value(a, 0)?.on_date(a.date(1)?).map(Datum::Timestamp)),
-        row("timezone(text,timetz) timetz", |a| at_zone(a, datetime::zone_name(a.text(0)?)?)).stable(),
-        row("timezone(interval,timetz) timetz", |a| at_zone(a, datetime::zone_of_interval(a.interval(0)?)?)).stable(),
+        row("+(date,timetz) timestamptz", |a| {
+            value(a, 1)?.on_date(a.date(0)?).map(Datum::Timestamp)
+        }),
+        row("+(timetz,date) timestamptz", |a| {
+            value(a, 0)?.on_date(a.date(1)?).map(Datum::Timestamp)
+        }),
+        row("timezone(text,timetz) timetz", |a| at_zone(a, datetime::zone_name(a.text(0)?)?))
+            .stable(),
+        row("timezone(interval,timetz) timetz", |a| {
+            at_zone(a, datetime::zone_of_interval(a.interval(0)?)?)
+        })
+        .stable(),
         row("current_time() timetz", now).stable(),
     ];
     out.push(row("overlaps(timetz,timetz,timetz,timetz) bool", overlaps).nullable());
@@ -42,12 +50,14 @@ fn at_zone(args: &Args<'_>, zone: datetime::ZoneName) -> Value {
 
 fn now(args: &Args<'_>) -> Value {
     let settings = args.settings();
-    TimeTz::of_timestamptz(settings.transaction_micros, settings.format.time_zone).map_or(Ok(Datum::Null), datum)
+    TimeTz::of_timestamptz(settings.transaction_micros, settings.format.time_zone)
+        .map_or(Ok(Datum::Null), datum)
 }
 
 fn overlaps(args: &Args<'_>) -> Value {
     // The forms compare as the values do.
-    let end = |index: usize| if args.is_null(index) { Ok(None) } else { args.bytes(index).map(Some) };
+    let end =
+        |index: usize| if args.is_null(index) { Ok(None) } else { args.bytes(index).map(Some) };
     let found = overlap::overlaps((end(0)?, end(1)?), (end(2)?, end(3)?));
     Ok(found.map_or(Datum::Null, Datum::Bool))
 }

@@ -1,4 +1,5 @@
-//! Patterns and searches in a citext: those of text, ignoring case. Its comparisons are in [`crate::operators::comparison`].
+//! Patterns and searches in a citext: those of text, ignoring case. Its comparisons are in
+//! [`crate::operators::comparison`].
 
 use common::datum::Datum;
 use common::types::Scalar;
@@ -9,7 +10,8 @@ use crate::error::Result;
 use crate::literals::literal;
 use crate::typed_expr::TypedExpr;
 
-/// Functions with flags as their last argument, which may be left out: name, the arguments before it, and the result.
+/// Functions with flags as their last argument, which may be left out: name, the arguments before
+/// it, and the result.
 const WITH_FLAGS: [(&str, &str, &str); 5] = [
     ("regexp_match", "citext,citext", "text[]"),
     ("regexp_replace", "citext,citext,text", "text"),
@@ -21,7 +23,8 @@ const WITH_FLAGS: [(&str, &str, &str); 5] = [
 pub(super) fn definitions() -> Vec<Definition> {
     let mut out = vec![
         build("strpos(citext,citext) int4", |build, args| {
-            let lowered = texts(build, args)?.into_iter().map(|arg| build.resolver.call("lower", vec![arg]));
+            let lowered =
+                texts(build, args)?.into_iter().map(|arg| build.resolver.call("lower", vec![arg]));
             build.resolver.call("strpos", lowered.collect::<Result<_>>()?)
         }),
         build("replace(citext,citext,citext) text", |build, args| {
@@ -40,15 +43,22 @@ pub(super) fn definitions() -> Vec<Definition> {
         build("translate(citext,citext,text) text", |build, args| {
             let args = texts(build, args)?;
             let from = |case| build.resolver.call(case, vec![args[1].clone()]);
-            let once = build.resolver.call("translate", vec![args[0].clone(), from("lower")?, args[2].clone()])?;
+            let once = build
+                .resolver
+                .call("translate", vec![args[0].clone(), from("lower")?, args[2].clone()])?;
             build.resolver.call("translate", vec![once, from("upper")?, args[2].clone()])
         }),
     ];
     for symbol in ["~", "~*", "!~", "!~*", "~~", "~~*", "!~~", "!~~*"] {
-        out.extend(["citext", "text"].map(|pattern| build(&format!("{symbol}(citext,{pattern}) bool"), ignoring_case)));
+        out.extend(
+            ["citext", "text"]
+                .map(|pattern| build(&format!("{symbol}(citext,{pattern}) bool"), ignoring_case)),
+        );
     }
     for (name, args, result) in WITH_FLAGS {
-        out.push(build(&format!("{name}({args}) {result}"), |build, args| flagged(build, [args, vec![constant("")]].concat())));
+        out.push(build(&format!("{name}({args}) {result}"), |build, args| {
+            flagged(build, [args, vec![constant("")]].concat())
+        }));
         out.push(build(&format!("{name}({args},text) {result}"), flagged));
     }
     out
@@ -59,7 +69,9 @@ fn constant(text: &str) -> TypedExpr {
 }
 
 fn texts(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<Vec<TypedExpr>> {
-    args.into_iter().map(|arg| build.resolver.coerce(arg, Scalar::Text.into(), CastContext::Implicit)).collect()
+    args.into_iter()
+        .map(|arg| build.resolver.coerce(arg, Scalar::Text.into(), CastContext::Implicit))
+        .collect()
 }
 
 /// The arguments as texts, the second as a regular expression that matches just it.
@@ -71,13 +83,20 @@ fn with_literal_pattern(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<Vec<T
 
 fn ignoring_case(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let mut args = texts(build, args)?;
-    build.resolver.binary_operator(&format!("{}*", build.name.trim_end_matches('*')), args.remove(0), args.remove(0))
+    build.resolver.binary_operator(
+        &format!("{}*", build.name.trim_end_matches('*')),
+        args.remove(0),
+        args.remove(0),
+    )
 }
 
 /// Of contradicting flags the last counts, so a `c` among the caller's wins.
 fn flagged(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let mut args = texts(build, args)?;
-    let flags = args.pop().map(|flags| build.resolver.binary_operator("||", constant("i"), flags)).transpose()?;
+    let flags = args
+        .pop()
+        .map(|flags| build.resolver.binary_operator("||", constant("i"), flags))
+        .transpose()?;
     args.extend(flags);
     if build.name.ends_with("_matches") || build.name.ends_with("_table") {
         build.resolver.set_returning(build.name, args)

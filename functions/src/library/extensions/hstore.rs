@@ -21,23 +21,35 @@ const STRICT: [(&str, &str, RowFn); 23] = [
     ("-> fetchval", "(hstore,text) text", |a| Ok(optional(hstore(a, 0)?.get(a.text(1)?)))),
     ("-> slice_array", "(hstore,text[]) text[]", |a| {
         let pairs = hstore(a, 0)?;
-        Ok(Datum::Array(a.array(1)?.with_elements(a.texts(1)?.map(|key| optional(key.and_then(|key| pairs.get(key)))).collect())))
+        Ok(Datum::Array(a.array(1)?.with_elements(
+            a.texts(1)?.map(|key| optional(key.and_then(|key| pairs.get(key)))).collect(),
+        )))
     }),
     ("slice", "(hstore,text[]) hstore", |a| {
         let pairs = hstore(a, 0)?;
         datum(a.texts(1)?.flatten().filter_map(|key| pairs.pair(key).cloned()))
     }),
-    ("? exist isexists", "(hstore,text) bool", |a| Ok(Datum::Bool(hstore(a, 0)?.pair(a.text(1)?).is_some()))),
+    ("? exist isexists", "(hstore,text) bool", |a| {
+        Ok(Datum::Bool(hstore(a, 0)?.pair(a.text(1)?).is_some()))
+    }),
     ("?| exists_any", "(hstore,text[]) bool", |a| Ok(Datum::Bool(presence(a)?.contains(&true)))),
     ("?& exists_all", "(hstore,text[]) bool", |a| Ok(Datum::Bool(!presence(a)?.contains(&false)))),
-    ("defined isdefined", "(hstore,text) bool", |a| Ok(Datum::Bool(hstore(a, 0)?.get(a.text(1)?).is_some()))),
-    ("- delete", "(hstore,text) hstore", |a| a.text(1).and_then(|key| without(a, |pair| pair.0 == key))),
+    ("defined isdefined", "(hstore,text) bool", |a| {
+        Ok(Datum::Bool(hstore(a, 0)?.get(a.text(1)?).is_some()))
+    }),
+    ("- delete", "(hstore,text) hstore", |a| {
+        a.text(1).and_then(|key| without(a, |pair| pair.0 == key))
+    }),
     ("- delete", "(hstore,text[]) hstore", |a| {
         let keys: Vec<&str> = a.texts(1)?.flatten().collect();
         without(a, |pair| keys.contains(&&*pair.0))
     }),
-    ("- delete", "(hstore,hstore) hstore", |a| hstore(a, 1).and_then(|other| without(a, |pair| other.has(pair)))),
-    ("|| hs_concat", "(hstore,hstore) hstore", |a| datum([hstore(a, 1)?.pairs(), hstore(a, 0)?.pairs()].concat())),
+    ("- delete", "(hstore,hstore) hstore", |a| {
+        hstore(a, 1).and_then(|other| without(a, |pair| other.has(pair)))
+    }),
+    ("|| hs_concat", "(hstore,hstore) hstore", |a| {
+        datum([hstore(a, 1)?.pairs(), hstore(a, 0)?.pairs()].concat())
+    }),
     ("@> hs_contains", "(hstore,hstore) bool", |a| contains(a, 0, 1)),
     ("<@ hs_contained", "(hstore,hstore) bool", |a| contains(a, 1, 0)),
     ("hstore", "(text[]) hstore", |a| of_array(a.array(0)?)),
@@ -48,19 +60,32 @@ const STRICT: [(&str, &str, RowFn); 23] = [
     ("%% hstore_to_array", "(hstore) text[]", |a| Ok(Datum::Array(alternating(a)?.into()))),
     ("%# hstore_to_matrix", "(hstore) text[]", |a| {
         let texts = alternating(a)?;
-        let dimensions = [i32::try_from(texts.len() / 2).unwrap_or(i32::MAX), 2].map(|length| Dimension { length, lower: 1 });
-        if texts.is_empty() { Ok(Datum::Array(texts.into())) } else { array::build(dimensions.into(), texts).map(Datum::Array) }
+        let dimensions = [i32::try_from(texts.len() / 2).unwrap_or(i32::MAX), 2]
+            .map(|length| Dimension { length, lower: 1 });
+        if texts.is_empty() {
+            Ok(Datum::Array(texts.into()))
+        } else {
+            array::build(dimensions.into(), texts).map(Datum::Array)
+        }
     }),
-    ("akeys set_of_skeys", "(hstore) text[]", |a| Ok(list(hstore(a, 0)?.pairs().iter().map(|pair| &*pair.0)))),
-    ("avals set_of_svals", "(hstore) text[]", |a| Ok(Datum::Array(alternating(a)?.into_iter().skip(1).step_by(2).collect()))),
+    ("akeys set_of_skeys", "(hstore) text[]", |a| {
+        Ok(list(hstore(a, 0)?.pairs().iter().map(|pair| &*pair.0)))
+    }),
+    ("avals set_of_svals", "(hstore) text[]", |a| {
+        Ok(Datum::Array(alternating(a)?.into_iter().skip(1).step_by(2).collect()))
+    }),
     ("set_of_each", "(hstore) record[]", |a| {
-        let row = |pair: &Pair<'_>| record(["text", "text"], [text(&*pair.0)?, optional(pair.1.as_deref())]);
+        let row = |pair: &Pair<'_>| {
+            record(["text", "text"], [text(&*pair.0)?, optional(pair.1.as_deref())])
+        };
         hstore(a, 0)?.pairs().iter().map(row).collect::<Result<_, _>>().map(Datum::Array)
     }),
 ];
 
 const NULLABLE: [(&str, &str, RowFn); 4] = [
-    ("hstore tconvert", "(text,text) hstore", |a| a.text(0).map_or(Ok(Datum::Null), |key| datum([pair(key, a.text(1).ok())]))),
+    ("hstore tconvert", "(text,text) hstore", |a| {
+        a.text(0).map_or(Ok(Datum::Null), |key| datum([pair(key, a.text(1).ok())]))
+    }),
     ("hstore", "(text[],text[]) hstore", of_arrays),
     ("hstore", "(record) hstore", of_row),
     ("#= populate_record", "(anyelement,hstore) anyelement", populated),
@@ -69,11 +94,17 @@ const NULLABLE: [(&str, &str, RowFn); 4] = [
 pub(super) fn definitions() -> Vec<Definition> {
     let all = |(names, types, body)| aliased(names, types, body);
     let assign = row(ASSIGN, |a| {
-        let key = a.text(1).or_else(|_| fail(SqlState::NULL_VALUE_NOT_ALLOWED, "hstore subscript in assignment must not be null"))?;
+        let key = a.text(1).or_else(|_| {
+            fail(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "hstore subscript in assignment must not be null",
+            )
+        })?;
         let old = if a.is_null(0) { Hstore::default() } else { hstore(a, 0)? };
         datum([&[pair(key, a.text(2).ok())], old.pairs()].concat())
     });
-    let nullable = NULLABLE.into_iter().flat_map(all).chain([assign.hidden()]).map(Definition::nullable);
+    let nullable =
+        NULLABLE.into_iter().flat_map(all).chain([assign.hidden()]).map(Definition::nullable);
     STRICT.into_iter().flat_map(all).chain(nullable).collect()
 }
 
@@ -111,7 +142,11 @@ fn contains(args: &Args<'_>, whole: usize, part: usize) -> Value {
 
 /// Keys and values by turns.
 fn alternating(args: &Args<'_>) -> Result<Vec<Datum>, ValueError> {
-    Ok(hstore(args, 0)?.pairs().iter().flat_map(|(key, value)| [optional(Some(key)), optional(value.as_deref())]).collect())
+    Ok(hstore(args, 0)?
+        .pairs()
+        .iter()
+        .flat_map(|(key, value)| [optional(Some(key)), optional(value.as_deref())])
+        .collect())
 }
 
 /// As a json or a jsonb.
@@ -121,15 +156,24 @@ pub(crate) fn to_json(pairs: &[u8], to: Scalar, is_loose: bool) -> Value {
 }
 
 fn of_datums<'a>(pairs: impl Iterator<Item = (&'a Datum, &'a Datum)>) -> Value {
-    let text = |value: &'a Datum| if let Datum::Text(text) = value { Some(text.as_str()) } else { None };
-    datum(pairs.map(|(key, value)| Ok(pair(text(key).ok_or_else(null_key)?, text(value)))).collect::<Result<Vec<_>, ValueError>>()?)
+    let text =
+        |value: &'a Datum| if let Datum::Text(text) = value { Some(text.as_str()) } else { None };
+    datum(
+        pairs
+            .map(|(key, value)| Ok(pair(text(key).ok_or_else(null_key)?, text(value))))
+            .collect::<Result<Vec<_>, ValueError>>()?,
+    )
 }
 
 /// Of keys and values by turns, or of rows of two.
 pub(crate) fn of_array(texts: &Array) -> Value {
     match texts.dimensions() {
-        [only] if only.length % 2 != 0 => fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have even number of elements"),
-        [_, columns] if columns.length != 2 => fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have two columns"),
+        [only] if only.length % 2 != 0 => {
+            fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have even number of elements")
+        }
+        [_, columns] if columns.length != 2 => {
+            fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have two columns")
+        }
         [_, _, _, ..] => fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts"),
         _ => of_datums(texts.iter().step_by(2).zip(texts.iter().skip(1).step_by(2))),
     }
@@ -149,25 +193,34 @@ fn of_arrays(args: &Args<'_>) -> Value {
 /// The columns of the first argument, which may be NULL.
 fn columns(args: &Args<'_>) -> Result<Vec<(String, common::types::SqlType, Datum)>, ValueError> {
     Ok(match (args.ty(0).row_definition(), args.bytes(0).ok()) {
-        (Some(of), Some(row)) => {
-            record_text::named_columns(row, of)?.into_iter().map(|(name, ty, value)| (name.into(), ty, value)).collect()
+        (Some(of), Some(row)) => record_text::named_columns(row, of)?
+            .into_iter()
+            .map(|(name, ty, value)| (name.into(), ty, value))
+            .collect(),
+        (Some(of), None) => {
+            of.visible().map(|(_, column)| (column.name.clone(), column.ty, Datum::Null)).collect()
         }
-        (Some(of), None) => of.visible().map(|(_, column)| (column.name.clone(), column.ty, Datum::Null)).collect(),
-        (None, Some(row)) if args.ty(0) == Scalar::Record.into() => {
-            record_text::columns(row)?.into_iter().zip(1..).map(|((ty, value), at)| (format!("f{at}"), ty, value)).collect()
-        }
+        (None, Some(row)) if args.ty(0) == Scalar::Record.into() => record_text::columns(row)?
+            .into_iter()
+            .zip(1..)
+            .map(|((ty, value), at)| (format!("f{at}"), ty, value))
+            .collect(),
         _ => return fail(SqlState::DATATYPE_MISMATCH, "first argument must be a rowtype"),
     })
 }
 
 fn of_row(args: &Args<'_>) -> Value {
-    let shown = |value: &Datum, ty| (!value.is_null()).then(|| text_output::to_text(value, ty, &args.settings().format).into());
+    let shown = |value: &Datum, ty| {
+        (!value.is_null()).then(|| text_output::to_text(value, ty, &args.settings().format).into())
+    };
     datum(columns(args)?.into_iter().map(|(name, ty, value)| (name.into(), shown(&value, ty))))
 }
 
 fn populated(args: &Args<'_>) -> Value {
     let columns = columns(args)?;
-    let Some(definition) = args.ty(0).row_definition().filter(|_| !args.is_null(1)) else { return Ok(args.value(0).clone()) };
+    let Some(definition) = args.ty(0).row_definition().filter(|_| !args.is_null(1)) else {
+        return Ok(args.value(0).clone());
+    };
     let pairs = hstore(args, 1)?;
     let values = columns.into_iter().map(|(name, ty, old)| match pairs.pair(&name) {
         Some((_, Some(new))) => text_input::parse(new, ty, &args.settings().format),

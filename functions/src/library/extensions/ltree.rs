@@ -13,7 +13,8 @@ use crate::definition::{Args, Definition, aliased, fail, row, text};
 
 type Value = Result<Datum, ValueError>;
 
-/// The operators that test paths, with the types of their operands; most also have a form with `^` before them.
+/// The operators that test paths, with the types of their operands; most also have a form with `^`
+/// before them.
 const TESTS: [(&str, &str); 8] = [
     ("@> <@", "ltree,ltree"),
     ("@> <@", "ltree[],ltree"),
@@ -30,17 +31,25 @@ pub(super) fn definitions() -> Vec<Definition> {
         row("nlevel(ltree) int4", |a| Ok(number(levels(a, 0)?.len()))),
         row("ltree2text(ltree) text", |a| text(text_of(a.value(0))?)),
         row("text2ltree(text) ltree", |a| path(&[a.text(0)?])),
-        row("subltree(ltree,int4,int4) ltree", |a| part(&levels(a, 0)?, a.int4(1)?.into(), a.int4(2)?.into())),
+        row("subltree(ltree,int4,int4) ltree", |a| {
+            part(&levels(a, 0)?, a.int4(1)?.into(), a.int4(2)?.into())
+        }),
         row("subpath(ltree,int4) ltree", |a| subpath(a, i64::from(i32::MAX))),
         row("subpath(ltree,int4,int4) ltree", |a| subpath(a, a.int4(2)?.into())),
         row("index(ltree,ltree) int4", |a| index(a, 0)),
         row("index(ltree,ltree,int4) int4", |a| index(a, a.int4(2)?)),
         row("lca(ltree[]) ltree", |a| common_ancestor(elements(a.value(0)))),
-        row("ltree_isparent(ltree,ltree) bool", |a| Ok(Datum::Bool(holds("@>", a.value(0), a.value(1), a.ty(1))?))),
-        row("ltree_risparent(ltree,ltree) bool", |a| Ok(Datum::Bool(holds("<@", a.value(0), a.value(1), a.ty(1))?))),
+        row("ltree_isparent(ltree,ltree) bool", |a| {
+            Ok(Datum::Bool(holds("@>", a.value(0), a.value(1), a.ty(1))?))
+        }),
+        row("ltree_risparent(ltree,ltree) bool", |a| {
+            Ok(Datum::Bool(holds("<@", a.value(0), a.value(1), a.ty(1))?))
+        }),
     ];
     for count in 2..=8 {
-        out.push(row(&format!("lca({}) ltree", vec!["ltree"; count].join(",")), |a| common_ancestor(a.values)));
+        out.push(row(&format!("lca({}) ltree", vec!["ltree"; count].join(",")), |a| {
+            common_ancestor(a.values)
+        }));
     }
     for (names, types) in [
         ("|| ltree_addltree", "(ltree,ltree) ltree"),
@@ -49,13 +58,24 @@ pub(super) fn definitions() -> Vec<Definition> {
     ] {
         out.extend(aliased(names, types, |a| path(&[text_of(a.value(0))?, text_of(a.value(1))?])));
     }
-    for (symbol, types) in TESTS.into_iter().flat_map(|(symbols, types)| symbols.split(' ').map(move |symbol| (symbol, types))) {
+    for (symbol, types) in TESTS
+        .into_iter()
+        .flat_map(|(symbols, types)| symbols.split(' ').map(move |symbol| (symbol, types)))
+    {
         let reversed = types.rsplit(',').collect::<Vec<_>>().join(",");
-        for types in [types].into_iter().chain(Some(reversed.as_str()).filter(|reversed| *reversed != types)) {
-            out.extend(["", "^"].map(|mark| row(&format!("{mark}{symbol}({types}) bool"), |a| Ok(Datum::Bool(first_match(a)?.is_some())))));
+        for types in
+            [types].into_iter().chain(Some(reversed.as_str()).filter(|reversed| *reversed != types))
+        {
+            out.extend(["", "^"].map(|mark| {
+                row(&format!("{mark}{symbol}({types}) bool"), |a| {
+                    Ok(Datum::Bool(first_match(a)?.is_some()))
+                })
+            }));
         }
         if types.starts_with("ltree[]") && symbol != "?" {
-            out.push(row(&format!("?{symbol}({types}) ltree"), |a| Ok(first_match(a)?.cloned().unwrap_or(Datum::Null))));
+            out.push(row(&format!("?{symbol}({types}) ltree"), |a| {
+                Ok(first_match(a)?.cloned().unwrap_or(Datum::Null))
+            }));
         }
     }
     out
@@ -88,7 +108,12 @@ fn path(parts: &[&str]) -> Value {
     check_path(&path).map(|()| Datum::Bytea(path.into()))
 }
 
-fn holds(symbol: &str, left: &Datum, right: &Datum, right_type: SqlType) -> Result<bool, ValueError> {
+fn holds(
+    symbol: &str,
+    left: &Datum,
+    right: &Datum,
+    right_type: SqlType,
+) -> Result<bool, ValueError> {
     let (left, right) = (text_of(left)?, text_of(right)?);
     Ok(match right_type.scalar {
         Scalar::Lquery => Pattern::parse(right)?.matches(left),
@@ -113,7 +138,9 @@ fn first_match<'a>(args: &Args<'a>) -> Result<Option<&'a Datum>, ValueError> {
 
 fn part(levels: &[&str], from: i64, to: i64) -> Value {
     match (usize::try_from(from), usize::try_from(to)) {
-        (Ok(from), Ok(to)) if from < levels.len() && from <= to => path(&levels[from..to.min(levels.len())]),
+        (Ok(from), Ok(to)) if from < levels.len() && from <= to => {
+            path(&levels[from..to.min(levels.len())])
+        }
         _ => fail(SqlState::INVALID_PARAMETER_VALUE, "invalid positions"),
     }
 }
@@ -127,7 +154,8 @@ fn subpath(args: &Args<'_>, length: i64) -> Value {
 }
 
 fn index(args: &Args<'_>, offset: i32) -> Value {
-    let (whole, part, distance) = (levels(args, 0)?, levels(args, 1)?, offset.unsigned_abs() as usize);
+    let (whole, part, distance) =
+        (levels(args, 0)?, levels(args, 1)?, offset.unsigned_abs() as usize);
     let from = if offset < 0 { whole.len().saturating_sub(distance) } else { distance };
     let found = (from..whole.len()).find(|at| !part.is_empty() && whole[*at..].starts_with(&part));
     Ok(found.map_or(Datum::Int4(-1), number))

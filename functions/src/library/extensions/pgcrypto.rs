@@ -17,10 +17,13 @@ type Value = Result<Datum, ValueError>;
 
 /// The digits of salts.
 const DIGITS: &[u8] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-/// A hash cannot be stopped once it has begun, and each step doubles its time: this one takes several seconds.
+/// A hash cannot be stopped once it has begun, and each step doubles its time: this one takes
+/// several seconds.
 const BCRYPT_COST_MAX: u32 = 17;
-const MISSING: &str = "encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_armor_headers pgp_key_id pgp_sym_encrypt pgp_sym_encrypt_bytea \
-    pgp_sym_decrypt pgp_sym_decrypt_bytea pgp_pub_encrypt pgp_pub_encrypt_bytea pgp_pub_decrypt pgp_pub_decrypt_bytea";
+const MISSING: &str = "encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_armor_headers \
+                       pgp_key_id pgp_sym_encrypt pgp_sym_encrypt_bytea pgp_sym_decrypt \
+                       pgp_sym_decrypt_bytea pgp_pub_encrypt pgp_pub_encrypt_bytea \
+                       pgp_pub_decrypt pgp_pub_decrypt_bytea";
 
 pub(super) fn definitions() -> Vec<Definition> {
     let mut out = vec![
@@ -33,7 +36,10 @@ pub(super) fn definitions() -> Vec<Definition> {
         row("gen_salt(text,int4) text", |a| salt(a.text(0)?, a.int4(1)?)).volatile(),
         row("gen_random_bytes(int4) bytea", |a| {
             let Ok(length @ 1..=1024) = usize::try_from(a.int4(0)?) else {
-                return fail(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Length not in range");
+                return fail(
+                    SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION,
+                    "Length not in range",
+                );
             };
             let mut bytes = vec![0; length];
             rand::rng().fill_bytes(&mut bytes);
@@ -42,7 +48,9 @@ pub(super) fn definitions() -> Vec<Definition> {
         .volatile(),
     ];
     let missing = |name| {
-        build(&format!("{name}(variadic any) bytea"), |build, _| Err(FunctionError::Unsupported(format!("the function {}", build.name))))
+        build(&format!("{name}(variadic any) bytea"), |build, _| {
+            Err(FunctionError::Unsupported(format!("the function {}", build.name)))
+        })
     };
     out.extend(MISSING.split_whitespace().map(missing));
     out
@@ -61,7 +69,12 @@ fn hashed(args: &Args<'_>) -> Value {
         name if name.eq_ignore_ascii_case("sha256") => hashed_by::<sha2::Sha256>,
         name if name.eq_ignore_ascii_case("sha384") => hashed_by::<sha2::Sha384>,
         name if name.eq_ignore_ascii_case("sha512") => hashed_by::<sha2::Sha512>,
-        name => return fail(SqlState::INVALID_PARAMETER_VALUE, format!("Cannot use \"{name}\": No such hash algorithm")),
+        name => {
+            return fail(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("Cannot use \"{name}\": No such hash algorithm"),
+            );
+        }
     };
     let key = (args.len() == 3).then(|| bytes(args, 1)).transpose()?;
     Ok(Datum::Bytea(hash(bytes(args, 0)?, key).into()))
@@ -77,11 +90,22 @@ fn hashed_by<D: EagerHash + Digest>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> 
 
 fn crypt(args: &Args<'_>) -> Value {
     let (password, mut salt) = (args.text(0)?.to_owned(), args.text(1)?.to_owned());
-    if salt.starts_with("$2") && salt.get(4..6).and_then(|cost| cost.parse::<u32>().ok()).is_some_and(|cost| cost > BCRYPT_COST_MAX) {
-        return fail(SqlState::FEATURE_NOT_SUPPORTED, format!("a bcrypt cost above {BCRYPT_COST_MAX} is not supported"));
+    if salt.starts_with("$2")
+        && salt
+            .get(4..6)
+            .and_then(|cost| cost.parse::<u32>().ok())
+            .is_some_and(|cost| cost > BCRYPT_COST_MAX)
+    {
+        return fail(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("a bcrypt cost above {BCRYPT_COST_MAX} is not supported"),
+        );
     }
     // PostgreSQL 15 has none of the methods of SHA, and the library cuts salts by bytes.
-    if !salt.is_ascii() || salt.starts_with('$') && !["$1$", "$2a$", "$2b$", "$2y$"].iter().any(|method| salt.starts_with(method)) {
+    if !salt.is_ascii()
+        || salt.starts_with('$')
+            && !["$1$", "$2a$", "$2b$", "$2y$"].iter().any(|method| salt.starts_with(method))
+    {
         salt.clear();
     }
     let hash = interrupt::detached(move || pwhash::unix::crypt(password, &salt).ok());
@@ -89,18 +113,30 @@ fn crypt(args: &Args<'_>) -> Value {
 }
 
 fn salt(method: &str, rounds: i32) -> Value {
-    let of = |digits: &[u8], count| (0..count).filter_map(|_| digits.choose(&mut rand::rng()).copied().map(char::from)).collect::<String>();
+    let of = |digits: &[u8], count| {
+        (0..count)
+            .filter_map(|_| digits.choose(&mut rand::rng()).copied().map(char::from))
+            .collect::<String>()
+    };
     match (method.to_ascii_lowercase().as_str(), rounds) {
         ("des", 0 | 25) => text(of(DIGITS, 2)),
         ("md5", 0 | 1000) => text(format!("$1${}", of(DIGITS, 8))),
         // The last digit has only two bits.
-        ("bf", 0 | 4..=31) => text(format!("$2a${:02}${}{}", if rounds == 0 { 6 } else { rounds }, of(DIGITS, 21), of(b".Oeu", 1))),
+        ("bf", 0 | 4..=31) => text(format!(
+            "$2a${:02}${}{}",
+            if rounds == 0 { 6 } else { rounds },
+            of(DIGITS, 21),
+            of(b".Oeu", 1)
+        )),
         ("xdes", 0..=0xff_ffff) if rounds == 0 || rounds % 2 == 1 => {
             let rounds = if rounds == 0 { 725 } else { rounds.unsigned_abs() as usize };
-            let count: String = (0..4).map(|at| char::from(DIGITS[(rounds >> (6 * at)) % 64])).collect();
+            let count: String =
+                (0..4).map(|at| char::from(DIGITS[(rounds >> (6 * at)) % 64])).collect();
             text(format!("_{count}{}", of(DIGITS, 4)))
         }
-        ("des" | "md5" | "bf" | "xdes", _) => fail(SqlState::INVALID_PARAMETER_VALUE, "gen_salt: Incorrect number of rounds"),
+        ("des" | "md5" | "bf" | "xdes", _) => {
+            fail(SqlState::INVALID_PARAMETER_VALUE, "gen_salt: Incorrect number of rounds")
+        }
         _ => fail(SqlState::INVALID_PARAMETER_VALUE, "gen_salt: Unknown salt algorithm"),
     }
 }

@@ -18,10 +18,17 @@ pub(super) fn definitions() -> Vec<Definition> {
         row("uuid_ns_url() uuid", |_| Ok(datum(Uuid::NAMESPACE_URL))),
         row("uuid_ns_oid() uuid", |_| Ok(datum(Uuid::NAMESPACE_OID))),
         row("uuid_ns_x500() uuid", |_| Ok(datum(Uuid::NAMESPACE_X500))),
-        row("uuid_generate_v3(uuid,text) uuid", |a| Ok(datum(Builder::from_md5_bytes(of_name::<md5::Md5>(a)?).into_uuid()))),
-        row("uuid_generate_v5(uuid,text) uuid", |a| Ok(datum(Builder::from_sha1_bytes(of_name::<sha1::Sha1>(a)?).into_uuid()))),
+        row("uuid_generate_v3(uuid,text) uuid", |a| {
+            Ok(datum(Builder::from_md5_bytes(of_name::<md5::Md5>(a)?).into_uuid()))
+        }),
+        row("uuid_generate_v5(uuid,text) uuid", |a| {
+            Ok(datum(Builder::from_sha1_bytes(of_name::<sha1::Sha1>(a)?).into_uuid()))
+        }),
     ];
-    out.extend(aliased("uuid_generate_v1 uuid_generate_v1mc", "() uuid", |_| Ok(datum(of_now()))).map(Definition::volatile));
+    out.extend(
+        aliased("uuid_generate_v1 uuid_generate_v1mc", "() uuid", |_| Ok(datum(of_now())))
+            .map(Definition::volatile),
+    );
     out
 }
 
@@ -30,8 +37,16 @@ fn datum(uuid: Uuid) -> Datum {
 }
 
 fn of_name<D: Digest>(args: &Args<'_>) -> Result<[u8; 16], ValueError> {
-    let Datum::Uuid(namespace) = args.value(0) else { return fail(SqlState::INTERNAL_ERROR, "a namespace is no uuid") };
-    Ok(D::new().chain_update(namespace).chain_update(args.text(1)?).finalize().first_chunk().copied().unwrap_or_default())
+    let Datum::Uuid(namespace) = args.value(0) else {
+        return fail(SqlState::INTERNAL_ERROR, "a namespace is no uuid");
+    };
+    Ok(D::new()
+        .chain_update(namespace)
+        .chain_update(args.text(1)?)
+        .finalize()
+        .first_chunk()
+        .copied()
+        .unwrap_or_default())
 }
 
 /// The node is a random multicast address, so that no hardware address is disclosed.

@@ -1,4 +1,5 @@
-//! Documents from values: `to_json`, `json_build_object`, `json_object` and their relatives for jsonb.
+//! Documents from values: `to_json`, `json_build_object`, `json_object` and their relatives for
+//! jsonb.
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
@@ -15,15 +16,20 @@ static FAMILY: Family = Family::new(definitions);
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
         row("to_json(anyelement) json", |a| text(document(a, 0))).stable(),
-        row("to_jsonb(anyelement) jsonb", |a| json::to_jsonb(&document(a, 0)).map(Datum::Text)).stable(),
+        row("to_jsonb(anyelement) jsonb", |a| json::to_jsonb(&document(a, 0)).map(Datum::Text))
+            .stable(),
         row("row_to_json(record) json", |a| text(document(a, 0))).stable(),
         row("row_to_json(record,bool) json", row_to_json).stable(),
         row(ON_A_LINE, |a| text(format!("{LINE}{}", a.text(0)?))).hidden(),
     ];
     for ty in ["json", "jsonb"] {
         for args in ["", "variadic any"] {
-            out.push(row(&format!("{ty}_build_array({args}) {ty}"), build_array).nullable().stable());
-            out.push(row(&format!("{ty}_build_object({args}) {ty}"), build_object).nullable().stable());
+            out.push(
+                row(&format!("{ty}_build_array({args}) {ty}"), build_array).nullable().stable(),
+            );
+            out.push(
+                row(&format!("{ty}_build_object({args}) {ty}"), build_object).nullable().stable(),
+            );
         }
         out.push(row(&format!("{ty}_object(text[]) {ty}"), object_of_pairs));
         out.push(row(&format!("{ty}_object(text[],text[]) {ty}"), object_of_two));
@@ -38,12 +44,20 @@ pub(crate) const LINE: &str = "\n ";
 
 /// `json_agg` begins a line for each array and each row.
 pub(crate) fn on_a_line(document: TypedExpr) -> TypedExpr {
-    TypedExpr::new(FAMILY.call(ON_A_LINE, vec![document.ty], document.ty, vec![document.expr]), document.ty)
+    TypedExpr::new(
+        FAMILY.call(ON_A_LINE, vec![document.ty], document.ty, vec![document.expr]),
+        document.ty,
+    )
 }
 
 fn row_to_json(args: &Args<'_>) -> Result<Datum, ValueError> {
     let separator = if args.bool(1)? { ",\n " } else { "," };
-    text(types::value::to_json::of_row(args.bytes(0)?, args.ty(0), separator, &args.settings().format))
+    text(types::value::to_json::of_row(
+        args.bytes(0)?,
+        args.ty(0),
+        separator,
+        &args.settings().format,
+    ))
 }
 
 /// An argument as a `json`.
@@ -53,7 +67,11 @@ fn document(args: &Args<'_>, index: usize) -> String {
 
 /// A text in JSON as a value of the result's type.
 fn finish(args: &Args<'_>, document: String) -> Result<Datum, ValueError> {
-    Ok(Datum::Text(if args.call.result.scalar == Scalar::Jsonb { json::to_jsonb(&document)? } else { document }))
+    Ok(Datum::Text(if args.call.result.scalar == Scalar::Jsonb {
+        json::to_jsonb(&document)?
+    } else {
+        document
+    }))
 }
 
 fn build_array(args: &Args<'_>) -> Result<Datum, ValueError> {
@@ -67,7 +85,10 @@ fn build_object(args: &Args<'_>) -> Result<Datum, ValueError> {
             sqlstate: SqlState::INVALID_PARAMETER_VALUE,
             message: "argument list must have even number of elements".to_owned(),
             detail: None,
-            hint: Some(format!("The arguments of {}() must consist of alternating keys and values.", args.call.name)),
+            hint: Some(format!(
+                "The arguments of {}() must consist of alternating keys and values.",
+                args.call.name
+            )),
         });
     }
     let mut members = Vec::with_capacity(args.len() / 2);
@@ -83,7 +104,10 @@ fn key(args: &Args<'_>, index: usize) -> Result<String, ValueError> {
     if args.is_null(index) {
         let number = index + 1;
         return Err(if args.call.result.scalar == Scalar::Jsonb {
-            ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("argument {number}: key must not be null"))
+            ValueError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("argument {number}: key must not be null"),
+            )
         } else {
             ValueError::Other {
                 sqlstate: SqlState::INVALID_PARAMETER_VALUE,
@@ -94,7 +118,10 @@ fn key(args: &Args<'_>, index: usize) -> Result<String, ValueError> {
         });
     }
     if ty.is_array || ty.scalar.is_row() || matches!(ty.scalar, Scalar::Json | Scalar::Jsonb) {
-        return fail(SqlState::INVALID_PARAMETER_VALUE, "key value must be scalar, not array, composite, or json");
+        return fail(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "key value must be scalar, not array, composite, or json",
+        );
     }
     let written = document(args, index);
     Ok(if written.starts_with('"') { written } else { json::quote(&written) })
@@ -105,7 +132,12 @@ fn object_of_pairs(args: &Args<'_>) -> Result<Datum, ValueError> {
     let entries = args.array(0)?;
     match entries.dimensions() {
         [] | [_] if entries.len().is_multiple_of(2) => {}
-        [] | [_] => return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have even number of elements"),
+        [] | [_] => {
+            return fail(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
+                "array must have even number of elements",
+            );
+        }
         [_, pair] if pair.length == 2 => {}
         [_, _] => return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have two columns"),
         _ => return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts"),
@@ -125,13 +157,17 @@ fn object_of_two(args: &Args<'_>) -> Result<Datum, ValueError> {
     object(args, keys.iter().zip(values))
 }
 
-fn object<'a>(args: &Args<'_>, members: impl Iterator<Item = (&'a Datum, &'a Datum)>) -> Result<Datum, ValueError> {
+fn object<'a>(
+    args: &Args<'_>,
+    members: impl Iterator<Item = (&'a Datum, &'a Datum)>,
+) -> Result<Datum, ValueError> {
     let mut written = Vec::new();
     for (key, value) in members {
         let Datum::Text(key) = key else {
             return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key");
         };
-        let value = if let Datum::Text(value) = value { json::quote(value) } else { "null".to_owned() };
+        let value =
+            if let Datum::Text(value) = value { json::quote(value) } else { "null".to_owned() };
         written.push(format!("{} : {value}", json::quote(key)));
     }
     finish(args, format!("{{{}}}", written.join(", ")))

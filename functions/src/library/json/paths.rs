@@ -12,17 +12,29 @@ use crate::definition::{Args, Definition, RowFn, row, text};
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = Vec::new();
     for name in ["@?", "jsonb_path_exists_opr"] {
-        out.push(row(&format!("{name}(jsonb,jsonpath) bool"), |a| truth(jsonpath::exists(path(a)?.as_ref(), a.text(0)?, SILENT))));
+        out.push(row(&format!("{name}(jsonb,jsonpath) bool"), |a| {
+            truth(jsonpath::exists(path(a)?.as_ref(), a.text(0)?, SILENT))
+        }));
     }
     for name in ["@@", "jsonb_path_match_opr"] {
-        out.push(row(&format!("{name}(jsonb,jsonpath) bool"), |a| truth(jsonpath::test(path(a)?.as_ref(), a.text(0)?, SILENT))));
+        out.push(row(&format!("{name}(jsonb,jsonpath) bool"), |a| {
+            truth(jsonpath::test(path(a)?.as_ref(), a.text(0)?, SILENT))
+        }));
     }
     let functions: [(&str, &str, RowFn); 5] = [
-        ("jsonb_path_exists", "bool", |a| truth(jsonpath::exists(path(a)?.as_ref(), a.text(0)?, options(a)?))),
-        ("jsonb_path_match", "bool", |a| truth(jsonpath::test(path(a)?.as_ref(), a.text(0)?, options(a)?))),
-        ("set_of_jsonb_path_query", "jsonb[]", |a| Ok(Datum::Array(found(a)?.into_iter().map(Datum::Text).collect()))),
+        ("jsonb_path_exists", "bool", |a| {
+            truth(jsonpath::exists(path(a)?.as_ref(), a.text(0)?, options(a)?))
+        }),
+        ("jsonb_path_match", "bool", |a| {
+            truth(jsonpath::test(path(a)?.as_ref(), a.text(0)?, options(a)?))
+        }),
+        ("set_of_jsonb_path_query", "jsonb[]", |a| {
+            Ok(Datum::Array(found(a)?.into_iter().map(Datum::Text).collect()))
+        }),
         ("jsonb_path_query_array", "jsonb", |a| text(format!("[{}]", found(a)?.join(", ")))),
-        ("jsonb_path_query_first", "jsonb", |a| Ok(found(a)?.into_iter().next().map_or(Datum::Null, Datum::Text))),
+        ("jsonb_path_query_first", "jsonb", |a| {
+            Ok(found(a)?.into_iter().next().map_or(Datum::Null, Datum::Text))
+        }),
     ];
     for (name, result, body) in functions {
         of_all_lengths(&mut out, name, result, body);
@@ -48,7 +60,11 @@ fn options<'a>(args: &Args<'a>) -> Result<Options<'a>, ValueError> {
     let variables = if args.len() > 2 { args.text(2)? } else { "{}" };
     let silent = if args.len() > 3 { args.bool(3)? } else { false };
     let knows_zone = args.call.name.ends_with("_tz");
-    Ok(Options { variables: Some(variables), silent, time_zone: knows_zone.then_some(args.settings().format.time_zone) })
+    Ok(Options {
+        variables: Some(variables),
+        silent,
+        time_zone: knows_zone.then_some(args.settings().format.time_zone),
+    })
 }
 
 /// The path of a call. Mostly it is the same for all rows, so the last one is kept.
@@ -57,7 +73,9 @@ fn path(args: &Args<'_>) -> Result<Rc<Path>, ValueError> {
         static LAST: RefCell<Option<(String, Rc<Path>)>> = const { RefCell::new(None) };
     }
     let wanted = args.text(1)?;
-    let kept = LAST.with_borrow(|last| last.as_ref().filter(|(text, _)| text == wanted).map(|(_, path)| Rc::clone(path)));
+    let kept = LAST.with_borrow(|last| {
+        last.as_ref().filter(|(text, _)| text == wanted).map(|(_, path)| Rc::clone(path))
+    });
     if let Some(path) = kept {
         return Ok(path);
     }

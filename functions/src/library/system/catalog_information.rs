@@ -1,14 +1,16 @@
 //! Functions that the catalog answers.
 //!
-//! Each evaluates on a coordinator only, through [`crate::context::CatalogLookup`]; elsewhere it is 0A000. All are stable, so that a call
-//! with constant arguments is computed before a plan is cut into fragments; also those that PostgreSQL calls volatile (the sizes).
+//! Each evaluates on a coordinator only, through [`crate::context::CatalogLookup`]; elsewhere it is
+//! 0A000. All are stable, so that a call with constant arguments is computed before a plan is cut
+//! into fragments; also those that PostgreSQL calls volatile (the sizes).
 //!
 //! # What reaches `CatalogLookup::call`
 //!
-//! The name is the function's; the arguments are values of the types below (`oid` and `regclass` are `Datum::Oid`, `name` and `text` are
-//! `Datum::Text`, `T?` may be NULL, other arguments never are). Overloads differ in the number of arguments and the values' variants.
-//! The answer is a value of the result's type, or NULL, which is also the answer for an object that does not exist unless PostgreSQL
-//! makes that an error.
+//! The name is the function's; the arguments are values of the types below (`oid` and `regclass`
+//! are `Datum::Oid`, `name` and `text` are `Datum::Text`, `T?` may be NULL, other arguments never
+//! are). Overloads differ in the number of arguments and the values' variants. The answer is a
+//! value of the result's type, or NULL, which is also the answer for an object that does not exist
+//! unless PostgreSQL makes that an error.
 //!
 //! | name | arguments | result | remark |
 //! | --- | --- | --- | --- |
@@ -68,11 +70,12 @@
 //! | `setval` | regclass, int8, bool | int8 | volatile; the third argument is true when it is not given |
 //! | `pg_postmaster_start_time`, `pg_conf_load_time` | | timestamptz | |
 //!
-//! Privileges were checked to be words that the kind of object knows; they come in lists as the user wrote them (`SELECT, insert with grant
-//! option`).
+//! Privileges were checked to be words that the kind of object knows; they come in lists as the
+//! user wrote them (`SELECT, insert with grant option`).
 //!
-//! Through the other methods go: `pg_table_is_visible` (Regclass), `pg_type_is_visible` (Regtype), `pg_function_is_visible` (Regproc) as
-//! `is_visible`; `to_regclass`, `to_regtype`, `to_regproc`, `to_regnamespace`, `to_regrole` and `current_schema(s)` as `object_by_name`.
+//! Through the other methods go: `pg_table_is_visible` (Regclass), `pg_type_is_visible` (Regtype),
+//! `pg_function_is_visible` (Regproc) as `is_visible`; `to_regclass`, `to_regtype`, `to_regproc`,
+//! `to_regnamespace`, `to_regrole` and `current_schema(s)` as `object_by_name`.
 
 use common::datum::Datum;
 use common::ids::Oid;
@@ -171,7 +174,12 @@ const STABLE: &[&str] = &[
 
 /// A row of which a condition must hold; 42501 with the message when it does not.
 pub fn required_row(condition: Expr, message: Expr) -> Expr {
-    FAMILY.call(REQUIRED_ROW, vec![Scalar::Bool.into(), Scalar::Text.into()], Scalar::Bool.into(), vec![condition, message])
+    FAMILY.call(
+        REQUIRED_ROW,
+        vec![Scalar::Bool.into(), Scalar::Text.into()],
+        Scalar::Bool.into(),
+        vec![condition, message],
+    )
 }
 
 /// `(cursor, table)`: the key of the cursor's row of a table, for WHERE CURRENT OF.
@@ -183,7 +191,8 @@ pub fn cursor_row_key(cursor: &str, relation: Oid) -> Expr {
     call_of_cursor(CURSOR_ROW_KEY_SIGNATURE, Scalar::Bytea, cursor, relation)
 }
 
-/// `(cursor, table)`: the oid of the table that the cursor's row is of: that table, or one that inherits from it.
+/// `(cursor, table)`: the oid of the table that the cursor's row is of: that table, or one that
+/// inherits from it.
 pub const CURSOR_ROW_TABLE: &str = "cursor_row_table";
 const CURSOR_ROW_TABLE_SIGNATURE: &str = "cursor_row_table(text,oid) oid";
 
@@ -194,13 +203,19 @@ pub fn cursor_row_table(cursor: &str, relation: Oid) -> Expr {
 
 fn call_of_cursor(signature: &'static str, ty: Scalar, cursor: &str, relation: Oid) -> Expr {
     let (text, oid) = (Scalar::Text.into(), Scalar::Oid.into());
-    let args = vec![literal(&Datum::Text(cursor.to_owned()), text).expr, literal(&Datum::Oid(relation.0), oid).expr];
+    let args = vec![
+        literal(&Datum::Text(cursor.to_owned()), text).expr,
+        literal(&Datum::Oid(relation.0), oid).expr,
+    ];
     FAMILY.call(signature, vec![text, oid], ty.into(), args)
 }
 
 /// The kinds of objects that have privileges, and these.
 const PRIVILEGES: &[(&str, &[&str])] = &[
-    ("table", &["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "RULE"]),
+    (
+        "table",
+        &["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "RULE"],
+    ),
     ("sequence", &["USAGE", "SELECT", "UPDATE"]),
     ("any_column", &["SELECT", "INSERT", "UPDATE", "REFERENCES"]),
     ("column", &["SELECT", "INSERT", "UPDATE", "REFERENCES"]),
@@ -221,7 +236,8 @@ const ROLE_RIGHTS: &[&str] = &["USAGE", "MEMBER"];
 static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    let mut out: Vec<Definition> = STABLE.iter().map(|signature| row(signature, ask_catalog).stable()).collect();
+    let mut out: Vec<Definition> =
+        STABLE.iter().map(|signature| row(signature, ask_catalog).stable()).collect();
     let required = |a: &Args<'_>| match a.value(0) {
         Datum::Bool(true) => Ok(Datum::Bool(true)),
         _ => fail(SqlState::INSUFFICIENT_PRIVILEGE, a.text(1)?.to_owned()),
@@ -230,26 +246,45 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.push(row(CURSOR_ROW_KEY_SIGNATURE, ask_catalog).stable().hidden());
     out.push(row(CURSOR_ROW_TABLE_SIGNATURE, ask_catalog).stable().hidden());
     out.push(row("set_config(text,text,bool) text", ask_catalog).nullable().volatile());
-    for signature in ["nextval(regclass) int8", "currval(regclass) int8", "lastval() int8", "setval(regclass,int8,bool) int8"] {
+    for signature in [
+        "nextval(regclass) int8",
+        "currval(regclass) int8",
+        "lastval() int8",
+        "setval(regclass,int8,bool) int8",
+    ] {
         out.push(row(signature, ask_catalog).volatile());
     }
-    out.push(row("setval(regclass,int8) int8", |a| ask(a, &[a.value(0).clone(), a.value(1).clone(), Datum::Bool(true)])).volatile());
+    out.push(
+        row("setval(regclass,int8) int8", |a| {
+            ask(a, &[a.value(0).clone(), a.value(1).clone(), Datum::Bool(true)])
+        })
+        .volatile(),
+    );
     out.push(row("pg_table_is_visible(oid) bool", |a| is_visible(a, Scalar::Regclass)).stable());
     out.push(row("pg_type_is_visible(oid) bool", |a| is_visible(a, Scalar::Regtype)).stable());
     out.push(row("pg_function_is_visible(oid) bool", |a| is_visible(a, Scalar::Regproc)).stable());
     out.push(row("to_regclass(text) regclass", |a| object(a, Scalar::Regclass)).stable());
     out.push(row("to_regtype(text) regtype", |a| object(a, Scalar::Regtype)).stable());
     out.push(row("to_regproc(text) regproc", |a| object(a, Scalar::Regproc)).stable());
-    out.push(row("to_regnamespace(text) regnamespace", |a| object(a, Scalar::Regnamespace)).stable());
-    out.push(row("to_regprocedure(text) regprocedure", |a| object(a, Scalar::Regprocedure)).stable());
+    out.push(
+        row("to_regnamespace(text) regnamespace", |a| object(a, Scalar::Regnamespace)).stable(),
+    );
+    out.push(
+        row("to_regprocedure(text) regprocedure", |a| object(a, Scalar::Regprocedure)).stable(),
+    );
     out.push(row("to_regoper(text) regoper", |a| object(a, Scalar::Regoper)).stable());
     out.push(row("to_regoperator(text) regoperator", |a| object(a, Scalar::Regoperator)).stable());
     out.push(row("to_regrole(text) regrole", |a| object(a, Scalar::Regrole)).stable());
-    out.push(row("to_regcollation(text) regcollation", |a| object(a, Scalar::Regcollation)).stable());
+    out.push(
+        row("to_regcollation(text) regcollation", |a| object(a, Scalar::Regcollation)).stable(),
+    );
     for (kind, _) in PRIVILEGES {
         for objects in objects_of(kind) {
             for user in ["", "name,", "oid,"] {
-                out.push(row(&format!("has_{kind}_privilege({user}{objects},text) bool"), has_privilege).stable());
+                out.push(
+                    row(&format!("has_{kind}_privilege({user}{objects},text) bool"), has_privilege)
+                        .stable(),
+                );
             }
         }
     }
@@ -283,12 +318,17 @@ fn ask(args: &Args<'_>, values: &[Datum]) -> Result<Datum, ValueError> {
 }
 
 fn outside<T>(args: &Args<'_>) -> Result<T, ValueError> {
-    fail(SqlState::FEATURE_NOT_SUPPORTED, format!("{} outside a coordinator is not supported", args.call.name))
+    fail(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("{} outside a coordinator is not supported", args.call.name),
+    )
 }
 
 fn is_visible(args: &Args<'_>, kind: Scalar) -> Result<Datum, ValueError> {
     match args.catalog() {
-        Some(catalog) => Ok(catalog.is_visible(kind, args.oid(0)?).map_or(Datum::Null, Datum::Bool)),
+        Some(catalog) => {
+            Ok(catalog.is_visible(kind, args.oid(0)?).map_or(Datum::Null, Datum::Bool))
+        }
         None => outside(args),
     }
 }
@@ -302,7 +342,10 @@ fn object(args: &Args<'_>, kind: Scalar) -> Result<Datum, ValueError> {
         return Ok(Datum::Oid(ty.oid().0));
     }
     match args.catalog() {
-        Some(catalog) => Ok(catalog.object_by_name(kind, name).map_err(from_report)?.map_or(Datum::Null, Datum::Oid)),
+        Some(catalog) => Ok(catalog
+            .object_by_name(kind, name)
+            .map_err(from_report)?
+            .map_or(Datum::Null, Datum::Oid)),
         None => outside(args),
     }
 }
@@ -310,13 +353,22 @@ fn object(args: &Args<'_>, kind: Scalar) -> Result<Datum, ValueError> {
 fn has_privilege(args: &Args<'_>) -> Result<Datum, ValueError> {
     let name = args.call.name;
     let kind = name.strip_prefix("has_").and_then(|n| n.strip_suffix("_privilege"));
-    let known = PRIVILEGES.iter().find(|(of, _)| kind == Some(*of)).map_or(ROLE_RIGHTS, |(_, privileges)| *privileges);
+    let known = PRIVILEGES
+        .iter()
+        .find(|(of, _)| kind == Some(*of))
+        .map_or(ROLE_RIGHTS, |(_, privileges)| *privileges);
     for word in args.text(args.len() - 1)?.split(',') {
         let word = word.trim();
         let upper = word.to_ascii_uppercase();
-        let bare = ["WITH GRANT OPTION", "WITH ADMIN OPTION"].iter().find_map(|option| upper.strip_suffix(option)).unwrap_or(&upper);
+        let bare = ["WITH GRANT OPTION", "WITH ADMIN OPTION"]
+            .iter()
+            .find_map(|option| upper.strip_suffix(option))
+            .unwrap_or(&upper);
         if !known.contains(&bare.trim_end()) {
-            return fail(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized privilege type: \"{word}\""));
+            return fail(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("unrecognized privilege type: \"{word}\""),
+            );
         }
     }
     ask_catalog(args)

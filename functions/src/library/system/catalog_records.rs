@@ -38,13 +38,23 @@ impl Given {
     }
 }
 
-const COMMIT: &[(&str, Given)] =
-    &[("xid", Given::One(Scalar::Xid)), ("timestamp", Given::One(Scalar::Timestamptz)), ("roident", Given::One(Scalar::Oid))];
-const OBJECT: &[Given] = &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
-const NAMES: &[Given] = &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
+const COMMIT: &[(&str, Given)] = &[
+    ("xid", Given::One(Scalar::Xid)),
+    ("timestamp", Given::One(Scalar::Timestamptz)),
+    ("roident", Given::One(Scalar::Oid)),
+];
+const OBJECT: &[Given] =
+    &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
+const NAMES: &[Given] =
+    &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
 
 const RECORDS: [CatalogRecord; 11] = [
-    CatalogRecord { name: "pg_last_committed_xact", arguments: &[], columns: COMMIT, is_set: false },
+    CatalogRecord {
+        name: "pg_last_committed_xact",
+        arguments: &[],
+        columns: COMMIT,
+        is_set: false,
+    },
     CatalogRecord {
         name: "pg_xact_commit_timestamp_origin",
         arguments: &[Given::One(Scalar::Xid)],
@@ -102,7 +112,11 @@ const RECORDS: [CatalogRecord; 11] = [
     CatalogRecord {
         name: "pg_get_object_address",
         arguments: NAMES,
-        columns: &[("classid", Given::One(Scalar::Oid)), ("objid", Given::One(Scalar::Oid)), ("objsubid", Given::One(Scalar::Int4))],
+        columns: &[
+            ("classid", Given::One(Scalar::Oid)),
+            ("objid", Given::One(Scalar::Oid)),
+            ("objsubid", Given::One(Scalar::Int4)),
+        ],
         is_set: false,
     },
     CatalogRecord {
@@ -155,7 +169,11 @@ const RECORDS: [CatalogRecord; 11] = [
     CatalogRecord {
         name: "partita.verify_index",
         arguments: &[Given::One(Scalar::Regclass)],
-        columns: &[("problem", Given::One(Scalar::Text)), ("entry", Given::One(Scalar::Text)), ("row_key", Given::One(Scalar::Text))],
+        columns: &[
+            ("problem", Given::One(Scalar::Text)),
+            ("entry", Given::One(Scalar::Text)),
+            ("row_key", Given::One(Scalar::Text)),
+        ],
         is_set: true,
     },
 ];
@@ -190,7 +208,10 @@ fn arrow_types(columns: &[(&str, Given)]) -> Vec<DataType> {
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let all = RECORDS.iter().zip(ROWS);
-    all.map(|(record, rows)| columns_typed(&defined_key(record.name), ask, rows).nullable().stable().hidden()).collect()
+    all.map(|(record, rows)| {
+        columns_typed(&defined_key(record.name), ask, rows).nullable().stable().hidden()
+    })
+    .collect()
 }
 
 /// Whether the function is one of these.
@@ -198,18 +219,27 @@ pub(crate) fn is_record(name: &str) -> bool {
     named(name).is_some()
 }
 
-/// Asks the catalog for the rows of each call, one behind the other in an array; a NULL among the arguments has a row of NULLs.
+/// Asks the catalog for the rows of each call, one behind the other in an array; a NULL among the
+/// arguments has a row of NULLs.
 fn ask(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     let name = call.name.trim_start_matches("records_of_");
     let record = named(name).ok_or_else(|| internal("a record of the catalog has columns"))?;
     let is_constant = args.args.iter().all(|argument| matches!(argument, ColumnarValue::Scalar(_)));
     let count = if is_constant { 1 } else { args.number_rows };
-    let given = args.args.iter().map(|argument| argument.to_array(count)).collect::<DataFusionResult<Vec<ArrayRef>>>()?;
-    let catalog = catalog_of(call.config).ok_or_else(|| internal("the catalog is asked where it is"))?;
+    let given = args
+        .args
+        .iter()
+        .map(|argument| argument.to_array(count))
+        .collect::<DataFusionResult<Vec<ArrayRef>>>()?;
+    let catalog =
+        catalog_of(call.config).ok_or_else(|| internal("the catalog is asked where it is"))?;
     let mut values: Vec<Vec<Datum>> = vec![Vec::new(); record.columns.len()];
     let mut lengths = Vec::with_capacity(count);
     for row in 0..count {
-        let arguments = given.iter().zip(record.arguments).map(|(array, ty)| cell(array, row, ty.ty()).map_err(raise_row));
+        let arguments = given
+            .iter()
+            .zip(record.arguments)
+            .map(|(array, ty)| cell(array, row, ty.ty()).map_err(raise_row));
         let arguments = arguments.collect::<DataFusionResult<Vec<Datum>>>()?;
         let answer = match arguments.iter().any(Datum::is_null) {
             true => Datum::Null,
@@ -217,13 +247,20 @@ fn ask(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarV
         };
         let before = values[0].len();
         match &answer {
-            Datum::Array(found) => found.iter().enumerate().for_each(|(at, value)| values[at % record.columns.len()].push(value.clone())),
+            Datum::Array(found) => found
+                .iter()
+                .enumerate()
+                .for_each(|(at, value)| values[at % record.columns.len()].push(value.clone())),
             _ if record.is_set => {}
             _ => values.iter_mut().for_each(|column| column.push(Datum::Null)),
         }
         lengths.push(values[0].len() - before);
     }
-    let arrays = record.columns.iter().zip(&values).map(|((_, ty), column)| array_from(ty.ty(), column).map_err(raise_row));
+    let arrays = record
+        .columns
+        .iter()
+        .zip(&values)
+        .map(|((_, ty), column)| array_from(ty.ty(), column).map_err(raise_row));
     let arrays = arrays.collect::<DataFusionResult<Vec<ArrayRef>>>()?;
     answer(lists(fields_of(&arrow_types(record.columns)), arrays, lengths, None)?, is_constant)
 }

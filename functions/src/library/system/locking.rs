@@ -1,4 +1,5 @@
-//! Advisory locks, who waits for whom, the end of sessions, and the care of the cluster: what the coordinator must ask other nodes for, each time it is called.
+//! Advisory locks, who waits for whom, the end of sessions, and the care of the cluster: what the
+//! coordinator must ask other nodes for, each time it is called.
 
 use crate::definition::{Definition, ask};
 
@@ -18,7 +19,14 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.push(ask("pg_cancel_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4,int8) bool"));
-    out.extend(["pg_stat_reset() void", "pg_stat_statements_reset() void", "pg_stat_statements_reset(oid,oid,int8) void"].map(ask));
+    out.extend(
+        [
+            "pg_stat_reset() void",
+            "pg_stat_statements_reset() void",
+            "pg_stat_statements_reset(oid,oid,int8) void",
+        ]
+        .map(ask),
+    );
     // Functions outside `pg_catalog` go by their qualified names.
     out.push(ask("partita.wait_healthy(interval) bool"));
     out.push(ask("partita.remove_worker(int8) void"));
@@ -34,9 +42,13 @@ pub(crate) fn definitions() -> Vec<Definition> {
     ] {
         out.push(ask(&format!("partita.{signature}")));
     }
-    for planning in
-        ["move_partition(int8,int8)", "split_partition(int8)", "merge_partitions(int8,int8)", "drain_worker(int8)", "plan_rebalance()"]
-    {
+    for planning in [
+        "move_partition(int8,int8)",
+        "split_partition(int8)",
+        "merge_partitions(int8,int8)",
+        "drain_worker(int8)",
+        "plan_rebalance()",
+    ] {
         out.push(ask(&format!("partita.{planning} int8")));
     }
     for verb in ["approve", "wait", "cancel"] {

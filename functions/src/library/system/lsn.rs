@@ -9,16 +9,24 @@ use crate::definition::{Args, Definition, row};
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = Vec::new();
     for name in ["-", "pg_lsn_mi", "pg_wal_lsn_diff"] {
-        out.push(row(&format!("{name}(pg_lsn,pg_lsn) numeric"), |a| Ok(Datum::Numeric(distance(position(a, 1)?, position(a, 0)?)))));
+        out.push(row(&format!("{name}(pg_lsn,pg_lsn) numeric"), |a| {
+            Ok(Datum::Numeric(distance(position(a, 1)?, position(a, 0)?)))
+        }));
     }
     for name in ["-", "pg_lsn_mii"] {
-        out.push(row(&format!("{name}(pg_lsn,numeric) pg_lsn"), |a| datum(moved(position(a, 0)?, a.numeric(1)?, true))));
+        out.push(row(&format!("{name}(pg_lsn,numeric) pg_lsn"), |a| {
+            datum(moved(position(a, 0)?, a.numeric(1)?, true))
+        }));
     }
     for name in ["+", "pg_lsn_pli"] {
-        out.push(row(&format!("{name}(pg_lsn,numeric) pg_lsn"), |a| datum(moved(position(a, 0)?, a.numeric(1)?, false))));
+        out.push(row(&format!("{name}(pg_lsn,numeric) pg_lsn"), |a| {
+            datum(moved(position(a, 0)?, a.numeric(1)?, false))
+        }));
     }
     for name in ["+", "numeric_pl_pg_lsn"] {
-        out.push(row(&format!("{name}(numeric,pg_lsn) pg_lsn"), |a| datum(moved(position(a, 1)?, a.numeric(0)?, false))));
+        out.push(row(&format!("{name}(numeric,pg_lsn) pg_lsn"), |a| {
+            datum(moved(position(a, 1)?, a.numeric(0)?, false))
+        }));
     }
     out
 }

@@ -1,4 +1,5 @@
-//! Functions that tell a client where it is: version, database, user, search path, types of values, encodings.
+//! Functions that tell a client where it is: version, database, user, search path, types of values,
+//! encodings.
 
 use common::SERVER_VERSION;
 use common::datum::Datum;
@@ -35,11 +36,17 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("getdatabaseencoding() name", |_| text("UTF8")).stable(),
         row("pg_client_encoding() name", client_encoding).stable(),
         row("pg_encoding_to_char(int4) name", |a| text(character_sets::name(a.int4(0)?))).stable(),
-        row("pg_char_to_encoding(name) int4", |a| Ok(Datum::Int4(character_sets::number(a.text(0)?)))).stable(),
-        row("pg_encoding_max_length(int4) int4", |a| Ok(character_sets::max_length(a.int4(0)?).map_or(Datum::Null, Datum::Int4))),
+        row("pg_char_to_encoding(name) int4", |a| {
+            Ok(Datum::Int4(character_sets::number(a.text(0)?)))
+        })
+        .stable(),
+        row("pg_encoding_max_length(int4) int4", |a| {
+            Ok(character_sets::max_length(a.int4(0)?).map_or(Datum::Null, Datum::Int4))
+        }),
         build("pg_column_size(any) int4", column_size),
         row(VALUE_SIZE, |a| {
-            let size = stored_size::size(a.value(0), a.ty(0), a.bool(1)?).and_then(|size| i32::try_from(size).ok());
+            let size = stored_size::size(a.value(0), a.ty(0), a.bool(1)?)
+                .and_then(|size| i32::try_from(size).ok());
             Ok(size.map_or(Datum::Null, Datum::Int4))
         })
         .hidden(),
@@ -59,11 +66,15 @@ pub(crate) fn definitions() -> Vec<Definition> {
                 sqlstate: SqlState::INVALID_PARAMETER_VALUE,
                 message: format!("log format \"{other}\" is not supported"),
                 detail: None,
-                hint: Some("The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\".".to_owned()),
+                hint: Some(
+                    "The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\"."
+                        .to_owned(),
+                ),
             }),
         })
         .stable(),
-        row("pg_safe_snapshot_blocking_pids(int4) int4[]", |_| Ok(Datum::Array(Vec::new().into()))).stable(),
+        row("pg_safe_snapshot_blocking_pids(int4) int4[]", |_| Ok(Datum::Array(Vec::new().into())))
+            .stable(),
         row("pg_jit_available() bool", |_| Ok(Datum::Bool(false))).stable(),
         row("pg_trigger_depth() int4", |a| Ok(Datum::Int4(a.settings().trigger_depth))).stable(),
         row("num_nulls(variadic any) int4", |a| count(a, true)).nullable(),
@@ -76,7 +87,12 @@ pub(crate) fn definitions() -> Vec<Definition> {
     for name in ["current_database", "current_catalog"] {
         out.push(row(&format!("{name}() name"), |a| text(a.settings().database.as_ref())).stable());
     }
-    for signature in ["inet_client_addr() inet", "inet_client_port() int4", "inet_server_addr() inet", "inet_server_port() int4"] {
+    for signature in [
+        "inet_client_addr() inet",
+        "inet_client_port() int4",
+        "inet_server_addr() inet",
+        "inet_server_port() int4",
+    ] {
         out.push(row(signature, ask_catalog).stable());
     }
     out
@@ -85,7 +101,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
 /// Without a session there is no client whose encoding could differ from the server's.
 fn client_encoding(args: &Args<'_>) -> Result<Datum, ValueError> {
     match args.catalog() {
-        Some(catalog) => catalog.call("current_setting", &[Datum::Text("client_encoding".to_owned())]).map_err(from_report),
+        Some(catalog) => catalog
+            .call("current_setting", &[Datum::Text("client_encoding".to_owned())])
+            .map_err(from_report),
         None => text("UTF8"),
     }
 }
@@ -95,20 +113,38 @@ const VALUE_SIZE: &str = "value_size(any,bool) int4";
 
 fn column_size(_: &Build<'_>, mut args: Vec<TypedExpr>) -> crate::error::Result<TypedExpr> {
     let value = args.remove(0);
-    let is_column = literal(&Datum::Bool(matches!(value.expr, Expr::Column(_))), Scalar::Bool.into());
-    let call = FAMILY.call(VALUE_SIZE, vec![value.ty, Scalar::Bool.into()], Scalar::Int4.into(), vec![value.expr, is_column.expr]);
+    let is_column =
+        literal(&Datum::Bool(matches!(value.expr, Expr::Column(_))), Scalar::Bool.into());
+    let call = FAMILY.call(
+        VALUE_SIZE,
+        vec![value.ty, Scalar::Bool.into()],
+        Scalar::Int4.into(),
+        vec![value.expr, is_column.expr],
+    );
     Ok(TypedExpr::new(call, Scalar::Int4))
 }
 
 fn version() -> String {
-    format!("PostgreSQL {SERVER_VERSION} on {}-{}, {}-bit", std::env::consts::ARCH, std::env::consts::OS, usize::BITS)
+    format!(
+        "PostgreSQL {SERVER_VERSION} on {}-{}, {}-bit",
+        std::env::consts::ARCH,
+        std::env::consts::OS,
+        usize::BITS
+    )
 }
 
-/// What is known of an argument while binding: its collation, and that it has no type yet; `None` where the call is an ordinary one.
+/// What is known of an argument while binding: its collation, and that it has no type yet; `None`
+/// where the call is an ordinary one.
 pub(crate) fn known_of(name: &str, args: &[TypedExpr]) -> Option<crate::error::Result<TypedExpr>> {
     match args {
-        [only] if name == "pg_collation_for" && only.is_unknown() => Some(crate::collation::name_of(only)),
-        [only] if name == "pg_typeof" && matches!(only.expr, Expr::Literal(..)) && only.is_unknown() => {
+        [only] if name == "pg_collation_for" && only.is_unknown() => {
+            Some(crate::collation::name_of(only))
+        }
+        [only]
+            if name == "pg_typeof"
+                && matches!(only.expr, Expr::Literal(..))
+                && only.is_unknown() =>
+        {
             Some(Ok(literal(&Datum::Oid(Scalar::Unknown.oid().0), Scalar::Regtype.into())))
         }
         _ => None,
@@ -121,11 +157,15 @@ fn search_path(args: &Args<'_>) -> Result<Vec<String>, ValueError> {
     let catalog = args.catalog();
     let mut out = Vec::with_capacity(settings.search_path.len());
     for schema in settings.search_path.iter() {
-        let schema = if schema == "$user" { settings.user.as_ref() } else { settings.schema_meant(schema) };
+        let schema =
+            if schema == "$user" { settings.user.as_ref() } else { settings.schema_meant(schema) };
         let exists = match &catalog {
             Some(catalog) => {
                 let quoted = format!("\"{}\"", schema.replace('"', "\"\""));
-                catalog.object_by_name(Scalar::Regnamespace, &quoted).map_err(from_report)?.is_some()
+                catalog
+                    .object_by_name(Scalar::Regnamespace, &quoted)
+                    .map_err(from_report)?
+                    .is_some()
             }
             None => true,
         };
@@ -155,28 +195,45 @@ fn current_schemas(args: &Args<'_>) -> Result<Datum, ValueError> {
 }
 
 fn my_temporary_schema(args: &Args<'_>) -> Result<Datum, ValueError> {
-    let (Some(catalog), Some(schema)) = (args.catalog(), &args.settings().temporary_schema) else { return Ok(Datum::Oid(0)) };
+    let (Some(catalog), Some(schema)) = (args.catalog(), &args.settings().temporary_schema) else {
+        return Ok(Datum::Oid(0));
+    };
     let found = catalog.object_by_name(Scalar::Regnamespace, schema).map_err(from_report)?;
     Ok(Datum::Oid(found.unwrap_or(0)))
 }
 
 fn is_other_temporary_schema(args: &Args<'_>) -> Result<Datum, ValueError> {
-    let name = args.catalog().and_then(|catalog| catalog.object_name(Scalar::Regnamespace, args.oid(0).ok()?));
-    Ok(Datum::Bool(
-        name.is_some_and(|name| {
-            name.strip_prefix("pg_temp_").is_some() && args.settings().temporary_schema.as_deref() != Some(name.as_str())
-        }),
-    ))
+    let name = args
+        .catalog()
+        .and_then(|catalog| catalog.object_name(Scalar::Regnamespace, args.oid(0).ok()?));
+    Ok(Datum::Bool(name.is_some_and(|name| {
+        name.strip_prefix("pg_temp_").is_some()
+            && args.settings().temporary_schema.as_deref() != Some(name.as_str())
+    })))
 }
 
 /// Whether a type has neither a name in the grammar nor modifiers of its own.
 fn shows_any_modifier(scalar: Scalar) -> bool {
     use Scalar as S;
-    !matches!(scalar, S::Bool | S::Int2 | S::Int4 | S::Int8 | S::Float4 | S::Float8 | S::Numeric | S::Bpchar | S::Varchar)
-        && !matches!(scalar, S::Bit | S::Varbit | S::Time | S::Timetz | S::Timestamp | S::Timestamptz | S::Interval)
+    !matches!(
+        scalar,
+        S::Bool
+            | S::Int2
+            | S::Int4
+            | S::Int8
+            | S::Float4
+            | S::Float8
+            | S::Numeric
+            | S::Bpchar
+            | S::Varchar
+    ) && !matches!(
+        scalar,
+        S::Bit | S::Varbit | S::Time | S::Timetz | S::Timestamp | S::Timestamptz | S::Interval
+    )
 }
 
-/// A type with its modifier; NULL for the modifier also means the type as it is declared, not as a value of it is.
+/// A type with its modifier; NULL for the modifier also means the type as it is declared, not as a
+/// value of it is.
 fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
     if args.is_null(0) {
         return Ok(Datum::Null);
@@ -187,12 +244,19 @@ fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
     }
     let modifier = if args.is_null(1) { None } else { Some(args.int4(1)?) };
     // The name of an extension's type may need its schema.
-    let is_own = |ty: &SqlType| common::user_types::extensions::Extension::of_type(ty.scalar).is_none() || args.catalog().is_none();
+    let is_own = |ty: &SqlType| {
+        common::user_types::extensions::Extension::of_type(ty.scalar).is_none()
+            || args.catalog().is_none()
+    };
     if let Some(ty) = SqlType::from_oid(Oid(oid)).filter(is_own) {
         return text(match (ty.scalar, modifier) {
             (_, None) => ty.plain_name(),
             (scalar, Some(modifier @ 0..)) if shows_any_modifier(scalar) => {
-                format!("{}({modifier}){}", ty.element().display_name(), if ty.is_array { "[]" } else { "" })
+                format!(
+                    "{}({modifier}){}",
+                    ty.element().display_name(),
+                    if ty.is_array { "[]" } else { "" }
+                )
             }
             (_, modifier) => SqlType { typmod: modifier.unwrap_or(-1), ..ty }.display_name(),
         });

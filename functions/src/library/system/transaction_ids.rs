@@ -1,6 +1,7 @@
 //! Functions of transactions' numbers and snapshots.
 //!
-//! The catalog gives the numbers, by the time when a transaction began. A snapshot of now sees all that began before, and no others.
+//! The catalog gives the numbers, by the time when a transaction began. A snapshot of now sees all
+//! that began before, and no others.
 
 use crate::resolve::registry::call_hidden;
 use common::datum::Datum;
@@ -18,7 +19,8 @@ use crate::set_returning::PREFIX;
 const SESSIONS: i64 = 4_096;
 /// The number of the running transaction.
 fn current(args: &Args<'_>) -> i64 {
-    args.settings().transaction_micros.saturating_mul(SESSIONS) + i64::from(args.settings().backend_pid).rem_euclid(SESSIONS)
+    args.settings().transaction_micros.saturating_mul(SESSIONS)
+        + i64::from(args.settings().backend_pid).rem_euclid(SESSIONS)
 }
 
 fn long(value: u64) -> Datum {
@@ -29,7 +31,8 @@ const ROW_PLACE: &str = "row_place(bytea,oid) tid";
 const ROW_STAMP: &str = "row_stamp() xid";
 const CATALOG_PLACE: &str = "catalog_place(variadic any) tid";
 
-/// A `ctid`: the six bytes that are shown, and then all that identifies the row, so that no two rows have the same.
+/// A `ctid`: the six bytes that are shown, and then all that identifies the row, so that no two
+/// rows have the same.
 fn place(identity: Vec<u8>) -> Datum {
     let hash = <md5::Md5 as md5::Digest>::digest(&identity);
     Datum::Bytea([&hash[..6], &identity].concat().into())
@@ -37,7 +40,12 @@ fn place(identity: Vec<u8>) -> Datum {
 
 /// The `ctid` of a table's row, from its key and its table's oid.
 pub fn row_place(key: Expr, table: Expr) -> Expr {
-    call_hidden(ROW_PLACE, vec![Scalar::Bytea.into(), Scalar::Oid.into()], Scalar::Tid.into(), vec![key, table])
+    call_hidden(
+        ROW_PLACE,
+        vec![Scalar::Bytea.into(), Scalar::Oid.into()],
+        Scalar::Tid.into(),
+        vec![key, table],
+    )
 }
 
 /// The `ctid` of a system catalog's row, from its columns.
@@ -59,14 +67,23 @@ fn snapshot(args: &Args<'_>, index: usize) -> Result<Snapshot, ValueError> {
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row("txid_visible_in_snapshot(int8,txid_snapshot) bool", |a| Ok(Datum::Bool(snapshot(a, 1)?.sees(a.int8(0)?.cast_unsigned())))),
-        row("pg_visible_in_snapshot(xid8,pg_snapshot) bool", |a| Ok(Datum::Bool(snapshot(a, 1)?.sees(long_from_bytes(a.bytes(0)?))))),
+        row("txid_visible_in_snapshot(int8,txid_snapshot) bool", |a| {
+            Ok(Datum::Bool(snapshot(a, 1)?.sees(a.int8(0)?.cast_unsigned())))
+        }),
+        row("pg_visible_in_snapshot(xid8,pg_snapshot) bool", |a| {
+            Ok(Datum::Bool(snapshot(a, 1)?.sees(long_from_bytes(a.bytes(0)?))))
+        }),
         row("txid_status(int8) text", ask_catalog).volatile(),
         row("pg_xact_status(xid8) text", ask_catalog).volatile(),
         ask("pg_export_snapshot() text"),
-        row(ROW_PLACE, |a| Ok(place([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat()))).hidden(),
-        row(ROW_STAMP, |a| Ok(a.settings().stamp.map_or(Datum::Null, Datum::Oid))).volatile().hidden(),
-        row(CATALOG_PLACE, |a| Ok(place(format!("{:?}", a.values).into_bytes()))).hidden().nullable(),
+        row(ROW_PLACE, |a| Ok(place([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat())))
+            .hidden(),
+        row(ROW_STAMP, |a| Ok(a.settings().stamp.map_or(Datum::Null, Datum::Oid)))
+            .volatile()
+            .hidden(),
+        row(CATALOG_PLACE, |a| Ok(place(format!("{:?}", a.values).into_bytes())))
+            .hidden()
+            .nullable(),
         row("=(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? == a.int4(1)?.cast_unsigned()))),
         row("<>(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? != a.int4(1)?.cast_unsigned()))),
         row("xid(xid8) xid", |a| Ok(Datum::Oid(long_from_bytes(a.bytes(0)?) as u32))),
@@ -77,21 +94,31 @@ pub(crate) fn definitions() -> Vec<Definition> {
         })
         .stable(),
     ];
-    for name in
-        ["txid_current() int8", "txid_current_if_assigned() int8", "pg_current_xact_id() xid8", "pg_current_xact_id_if_assigned() xid8"]
-    {
+    for name in [
+        "txid_current() int8",
+        "txid_current_if_assigned() int8",
+        "pg_current_xact_id() xid8",
+        "pg_current_xact_id_if_assigned() xid8",
+    ] {
         out.push(row(name, ask_catalog).stable());
     }
-    for signature in ["pg_current_snapshot() pg_snapshot", "txid_current_snapshot() txid_snapshot"] {
+    for signature in ["pg_current_snapshot() pg_snapshot", "txid_current_snapshot() txid_snapshot"]
+    {
         let of_now = |a: &Args<'_>| {
             let now = current(a).cast_unsigned();
-            Ok(Datum::Bytea(Snapshot { xmin: now, xmax: now, running: Vec::new() }.to_bytes().into()))
+            Ok(Datum::Bytea(
+                Snapshot { xmin: now, xmax: now, running: Vec::new() }.to_bytes().into(),
+            ))
         };
         out.push(row(signature, of_now).stable());
     }
     for (prefix, of, number) in [("txid", "txid_snapshot", "int8"), ("pg", "pg_snapshot", "xid8")] {
-        out.push(row(&format!("{prefix}_snapshot_xmin({of}) {number}"), |a| Ok(end(snapshot(a, 0)?.xmin, a))));
-        out.push(row(&format!("{prefix}_snapshot_xmax({of}) {number}"), |a| Ok(end(snapshot(a, 0)?.xmax, a))));
+        out.push(row(&format!("{prefix}_snapshot_xmin({of}) {number}"), |a| {
+            Ok(end(snapshot(a, 0)?.xmin, a))
+        }));
+        out.push(row(&format!("{prefix}_snapshot_xmax({of}) {number}"), |a| {
+            Ok(end(snapshot(a, 0)?.xmax, a))
+        }));
         out.push(row(&format!("{PREFIX}{prefix}_snapshot_xip({of}) {number}[]"), running));
     }
     out
@@ -99,10 +126,16 @@ pub(crate) fn definitions() -> Vec<Definition> {
 
 /// A number in the type that the function answers.
 fn end(value: u64, args: &Args<'_>) -> Datum {
-    if args.call.result.scalar == Scalar::Int8 { Datum::Int8(value.cast_signed()) } else { long(value) }
+    if args.call.result.scalar == Scalar::Int8 {
+        Datum::Int8(value.cast_signed())
+    } else {
+        long(value)
+    }
 }
 
 /// The transactions that a snapshot has as running: a set.
 fn running(args: &Args<'_>) -> Result<Datum, ValueError> {
-    Ok(Datum::Array(snapshot(args, 0)?.running.into_iter().map(|number| end(number, args)).collect()))
+    Ok(Datum::Array(
+        snapshot(args, 0)?.running.into_iter().map(|number| end(number, args)).collect(),
+    ))
 }

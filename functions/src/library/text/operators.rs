@@ -1,6 +1,8 @@
-//! `||` and LIKE as calls of our own functions, which can be interrupted ([`crate::large_values`]). DataFusion's operators of the same meaning cannot.
+//! `||` and LIKE as calls of our own functions, which can be interrupted ([`crate::large_values`]).
+//! DataFusion's operators of the same meaning cannot.
 //!
-//! Stored expressions have DataFusion's operators: [`with_native_operators`] and [`with_own_operators`] convert between the two forms.
+//! Stored expressions have DataFusion's operators: [`with_native_operators`] and
+//! [`with_own_operators`] convert between the two forms.
 
 use std::sync::Arc;
 
@@ -34,7 +36,9 @@ pub fn with_native_operators(expr: Expr) -> Result<Expr> {
     let native = expr.transform_up(|part| {
         let Expr::ScalarFunction(call) = &part else { return Ok(Transformed::no(part)) };
         Ok(match (call.func.name().split('#').next(), call.args.as_slice()) {
-            (Some(CONCAT), [left, right]) => Transformed::yes(binary_expr(left.clone(), Operator::StringConcat, right.clone())),
+            (Some(CONCAT), [left, right]) => {
+                Transformed::yes(binary_expr(left.clone(), Operator::StringConcat, right.clone()))
+            }
             (Some(key @ (LIKE | NOT_LIKE)), [text, pattern]) => {
                 Transformed::yes(native_like(text.clone(), pattern.clone(), key == NOT_LIKE))
             }
@@ -48,8 +52,12 @@ pub fn with_native_operators(expr: Expr) -> Result<Expr> {
 pub fn with_own_operators(expr: Expr) -> Result<Expr> {
     let own = expr.transform_up(|part| {
         Ok(match part {
-            Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right }) => Transformed::yes(concat(*left, *right)),
-            Expr::Like(native) => Transformed::yes(like(*native.expr, *native.pattern, native.negated)),
+            Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right }) => {
+                Transformed::yes(concat(*left, *right))
+            }
+            Expr::Like(native) => {
+                Transformed::yes(like(*native.expr, *native.pattern, native.negated))
+            }
             other => Transformed::no(other),
         })
     });
@@ -70,22 +78,34 @@ pub(crate) fn concat(left: Expr, right: Expr) -> Expr {
     FAMILY.call(CONCAT, vec![ty, ty], ty, vec![left, right])
 }
 
-/// `text LIKE pattern`, for a constant pattern that does not end in an escape character. A comparison, or a search for one substring, is left to
-/// DataFusion: it is quick on any value.
+/// `text LIKE pattern`, for a constant pattern that does not end in an escape character. A
+/// comparison, or a search for one substring, is left to DataFusion: it is quick on any value.
 pub(crate) fn like(text: Expr, pattern: Expr, negated: bool) -> Expr {
     let is_simple = |pattern: &str| {
         let inner = pattern.strip_prefix('%').unwrap_or(pattern);
         !inner.strip_suffix('%').unwrap_or(inner).contains(['%', '_', '\\'])
     };
-    if matches!(&pattern, Expr::Literal(ScalarValue::Utf8(pattern), _) if pattern.as_deref().is_none_or(is_simple)) {
+    if matches!(&pattern, Expr::Literal(ScalarValue::Utf8(pattern), _) if pattern.as_deref().is_none_or(is_simple))
+    {
         return native_like(text, pattern, negated);
     }
     let ty = SqlType::from(Scalar::Text);
-    FAMILY.call(if negated { NOT_LIKE } else { LIKE }, vec![ty, ty], Scalar::Bool.into(), vec![text, pattern])
+    FAMILY.call(
+        if negated { NOT_LIKE } else { LIKE },
+        vec![ty, ty],
+        Scalar::Bool.into(),
+        vec![text, pattern],
+    )
 }
 
 fn native_like(text: Expr, pattern: Expr, negated: bool) -> Expr {
-    Expr::Like(Like { negated, expr: Box::new(text), pattern: Box::new(pattern), escape_char: None, case_insensitive: false })
+    Expr::Like(Like {
+        negated,
+        expr: Box::new(text),
+        pattern: Box::new(pattern),
+        escape_char: None,
+        case_insensitive: false,
+    })
 }
 
 fn concat_columns(args: &ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -101,12 +121,19 @@ fn like_column(args: &ScalarFunctionArgs, negated: bool) -> Result<ColumnarValue
         && pattern.matches('_').count() <= ARROW_UNDERSCORES_MAX
     {
         let kernel = if negated { comparison::nlike } else { comparison::like };
-        return on_array(text, |array| Ok(Arc::new(kernel(texts(array)?, &StringArray::new_scalar(pattern))?)));
+        return on_array(text, |array| {
+            Ok(Arc::new(kernel(texts(array)?, &StringArray::new_scalar(pattern))?))
+        });
     }
     on_arrays(args, |arrays| {
         let [text, pattern] = arrays else { return Err(internal("LIKE has two operands")) };
-        let test = |(text, pattern)| types::text::like::like(text, pattern).map(|is_like| is_like != negated).map_err(raise);
+        let test = |(text, pattern)| {
+            types::text::like::like(text, pattern).map(|is_like| is_like != negated).map_err(raise)
+        };
         let rows = texts(text)?.iter().zip(texts(pattern)?);
-        Ok(Arc::new(rows.map(|(text, pattern)| text.zip(pattern).map(test).transpose()).collect::<Result<BooleanArray>>()?))
+        Ok(Arc::new(
+            rows.map(|(text, pattern)| text.zip(pattern).map(test).transpose())
+                .collect::<Result<BooleanArray>>()?,
+        ))
     })
 }

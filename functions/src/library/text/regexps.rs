@@ -21,7 +21,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
 fn similar() -> Vec<Definition> {
     vec![
         row("similar_to_escape(text) text", |a| text(similar_to_regexp(a.text(0)?, "\\")?)),
-        row("similar_to_escape(text,text) text", |a| text(similar_to_regexp(a.text(0)?, a.text(1)?)?)),
+        row("similar_to_escape(text,text) text", |a| {
+            text(similar_to_regexp(a.text(0)?, a.text(1)?)?)
+        }),
         row("similar_escape(text,text) text", |a| {
             if a.is_null(0) {
                 return Ok(Datum::Null);
@@ -29,12 +31,15 @@ fn similar() -> Vec<Definition> {
             text(similar_to_regexp(a.text(0)?, if a.is_null(1) { "\\" } else { a.text(1)? })?)
         })
         .nullable(),
-        row("substring(text,text) text", |a| optional(regexps::first_part(&*compiled(a, a.text(1)?, Flags::default())?, a.text(0)?)?)),
+        row("substring(text,text) text", |a| {
+            optional(regexps::first_part(&*compiled(a, a.text(1)?, Flags::default())?, a.text(0)?)?)
+        }),
         row("substring(text,text,text) text", |a| {
             // PostgreSQL has written it in SQL.
             let context = || "SQL function \"substring\" statement 1".to_owned();
-            let pattern = similar_to_regexp(a.text(1)?, a.text(2)?)
-                .map_err(|error| ValueError::Within { error: Box::new(error), context: context() })?;
+            let pattern = similar_to_regexp(a.text(1)?, a.text(2)?).map_err(|error| {
+                ValueError::Within { error: Box::new(error), context: context() }
+            })?;
             optional(regexps::first_part(&*compiled(a, &pattern, Flags::default())?, a.text(0)?)?)
         }),
     ]
@@ -74,9 +79,12 @@ fn replaced_from(args: &Args<'_>) -> Value {
 /// The flags of `regexp_replace`; a number there is probably meant as a position.
 fn replace_flags(letters: &str) -> Result<Flags, ValueError> {
     Flags::parse(letters).map_err(|error| match error {
-        ValueError::Other { sqlstate, message, detail, hint: None } if letters.starts_with(|c: char| c.is_ascii_digit()) => {
-            let hint =
-                "If you meant to use regexp_replace() with a start parameter, cast the fourth argument to integer explicitly.".to_owned();
+        ValueError::Other { sqlstate, message, detail, hint: None }
+            if letters.starts_with(|c: char| c.is_ascii_digit()) =>
+        {
+            let hint = "If you meant to use regexp_replace() with a start parameter, cast the \
+                        fourth argument to integer explicitly."
+                .to_owned();
             ValueError::Other { sqlstate, message, detail, hint: Some(hint) }
         }
         other => other,
@@ -84,7 +92,13 @@ fn replace_flags(letters: &str) -> Result<Flags, ValueError> {
 }
 
 fn replaced(args: &Args<'_>, flags: Flags, start: i32, n: i32) -> Value {
-    text(regexps::replace(&*compiled(args, args.text(1)?, flags)?, args.text(0)?, args.text(2)?, start, n)?)
+    text(regexps::replace(
+        &*compiled(args, args.text(1)?, flags)?,
+        args.text(0)?,
+        args.text(2)?,
+        start,
+        n,
+    )?)
 }
 
 /// The flags in an argument, if it is there, for a function that does not take "g".
@@ -99,7 +113,8 @@ fn flags_without_global(args: &Args<'_>, index: usize) -> Result<Flags, ValueErr
             sqlstate: SqlState::INVALID_PARAMETER_VALUE,
             message: format!("{name}() does not support the \"global\" option"),
             detail: None,
-            hint: (name == "regexp_match").then(|| "Use the regexp_matches function instead.".to_owned()),
+            hint: (name == "regexp_match")
+                .then(|| "Use the regexp_matches function instead.".to_owned()),
         });
     }
     Ok(flags)
@@ -145,7 +160,14 @@ fn testing() -> Vec<Definition> {
 }
 
 /// The definitions of a function whose last arguments may be left out, down to `least` of them.
-fn with_defaults(out: &mut Vec<Definition>, name: &str, args: &[&str], least: usize, result: &str, body: crate::definition::RowFn) {
+fn with_defaults(
+    out: &mut Vec<Definition>,
+    name: &str,
+    args: &[&str],
+    least: usize,
+    result: &str,
+    body: crate::definition::RowFn,
+) {
     for count in least..=args.len() {
         out.push(row(&format!("{name}({}) {result}", args[..count].join(",")), body));
     }
@@ -157,19 +179,35 @@ fn searching() -> Vec<Definition> {
         let start = positive(a, 2, "start")?;
         regexps::count(&*expression(a, 3)?, a.text(0)?, start).map(Datum::Int4)
     });
-    with_defaults(&mut out, "regexp_instr", &["text", "text", "int4", "int4", "int4", "text", "int4"], 2, "int4", |a| {
-        let (start, n, behind) = (positive(a, 2, "start")?, positive(a, 3, "n")?, integer(a, 4, 0)?);
-        if !matches!(behind, 0 | 1) {
-            return Err(regexps::bad_parameter("endoption", behind));
-        }
-        let group = group(a, 6)?;
-        regexps::instr(&*expression(a, 5)?, a.text(0)?, start, n, behind == 1, group).map(Datum::Int4)
-    });
-    with_defaults(&mut out, "regexp_substr", &["text", "text", "int4", "int4", "text", "int4"], 2, "text", |a| {
-        let (start, n, group) = (positive(a, 2, "start")?, positive(a, 3, "n")?, group(a, 5)?);
-        let regexp = expression(a, 4)?;
-        optional(regexps::substr(&regexp, a.text(0)?, start, n, group)?)
-    });
+    with_defaults(
+        &mut out,
+        "regexp_instr",
+        &["text", "text", "int4", "int4", "int4", "text", "int4"],
+        2,
+        "int4",
+        |a| {
+            let (start, n, behind) =
+                (positive(a, 2, "start")?, positive(a, 3, "n")?, integer(a, 4, 0)?);
+            if !matches!(behind, 0 | 1) {
+                return Err(regexps::bad_parameter("endoption", behind));
+            }
+            let group = group(a, 6)?;
+            regexps::instr(&*expression(a, 5)?, a.text(0)?, start, n, behind == 1, group)
+                .map(Datum::Int4)
+        },
+    );
+    with_defaults(
+        &mut out,
+        "regexp_substr",
+        &["text", "text", "int4", "int4", "text", "int4"],
+        2,
+        "text",
+        |a| {
+            let (start, n, group) = (positive(a, 2, "start")?, positive(a, 3, "n")?, group(a, 5)?);
+            let regexp = expression(a, 4)?;
+            optional(regexps::substr(&regexp, a.text(0)?, start, n, group)?)
+        },
+    );
     out
 }
 
@@ -180,7 +218,9 @@ fn splitting() -> Vec<Definition> {
             Ok(list(regexps::split(&*expression(a, 2)?, a.text(0)?)?))
         });
     }
-    for signature in ["set_of_regexp_matches(text,text) text[]", "set_of_regexp_matches(text,text,text) text[]"] {
+    for signature in
+        ["set_of_regexp_matches(text,text) text[]", "set_of_regexp_matches(text,text,text) text[]"]
+    {
         out.push(row(signature, regexp_matches));
     }
     out

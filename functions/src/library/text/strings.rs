@@ -1,4 +1,5 @@
-//! Functions and operators over text; those with column kernels are in [`super::kernels`], patterns in [`super::patterns`].
+//! Functions and operators over text; those with column kernels are in [`super::kernels`], patterns
+//! in [`super::patterns`].
 
 use std::cmp::Ordering;
 
@@ -23,7 +24,19 @@ type Value = Result<Datum, ValueError>;
 static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    [concatenation(), positions(), changes(), codes(), ascii(), quotes(), lists(), bytewise_orders()].into_iter().flatten().collect()
+    [
+        concatenation(),
+        positions(),
+        changes(),
+        codes(),
+        ascii(),
+        quotes(),
+        lists(),
+        bytewise_orders(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn concatenation() -> Vec<Definition> {
@@ -34,7 +47,11 @@ fn concatenation() -> Vec<Definition> {
         build("textcat(text,text) text", joined),
         build("textanycat(text,anynonarray) text", joined),
         build("anytextcat(anynonarray,text) text", joined),
-        row("concat(variadic any) text", |a| Ok(Datum::Text((0..a.len()).filter_map(|i| shown(a, i)).collect()))).nullable().stable(),
+        row("concat(variadic any) text", |a| {
+            Ok(Datum::Text((0..a.len()).filter_map(|i| shown(a, i)).collect()))
+        })
+        .nullable()
+        .stable(),
         row("concat_ws(text,variadic any) text", concat_ws).nullable().stable(),
         row("format(text) text", formatted).nullable().stable(),
         row("format(text,variadic any) text", formatted).nullable().stable(),
@@ -43,15 +60,25 @@ fn concatenation() -> Vec<Definition> {
 
 fn positions() -> Vec<Definition> {
     let mut out = vec![
-        row("position(text,text) int4", |a| Ok(Datum::Int4(strings::position(a.text(0)?, a.text(1)?)))),
-        row("strpos(text,text) int4", |a| Ok(Datum::Int4(strings::position(a.text(0)?, a.text(1)?)))),
+        row("position(text,text) int4", |a| {
+            Ok(Datum::Int4(strings::position(a.text(0)?, a.text(1)?)))
+        }),
+        row("strpos(text,text) int4", |a| {
+            Ok(Datum::Int4(strings::position(a.text(0)?, a.text(1)?)))
+        }),
         row("textlen(text) int4", |a| Ok(Datum::Int4(strings::length(a.text(0)?)))),
-        row("bit_length(text) int4", |a| Ok(Datum::Int4(bytes::length(a.text(0)?.as_bytes()).saturating_mul(8)))),
+        row("bit_length(text) int4", |a| {
+            Ok(Datum::Int4(bytes::length(a.text(0)?.as_bytes()).saturating_mul(8)))
+        }),
         row("octet_length(bpchar) int4", |a| Ok(Datum::Int4(bytes::length(a.text(0)?.as_bytes())))),
-        row("split_part(text,text,int4) text", |a| text(strings::split_part(a.text(0)?, a.text(1)?, a.int4(2)?)?)),
+        row("split_part(text,text,int4) text", |a| {
+            text(strings::split_part(a.text(0)?, a.text(1)?, a.int4(2)?)?)
+        }),
     ];
     for name in ["starts_with", "^@"] {
-        out.push(row(&format!("{name}(text,text) bool"), |a| Ok(Datum::Bool(a.text(0)?.starts_with(a.text(1)?)))));
+        out.push(row(&format!("{name}(text,text) bool"), |a| {
+            Ok(Datum::Bool(a.text(0)?.starts_with(a.text(1)?)))
+        }));
     }
     out
 }
@@ -59,24 +86,42 @@ fn positions() -> Vec<Definition> {
 fn changes() -> Vec<Definition> {
     vec![
         row("initcap(text) text", |a| text(a.call.letters().initcap(a.text(0)?))),
-        row("overlay(text,text,int4) text", |a| text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, None)?)),
-        row("overlay(text,text,int4,int4) text", |a| text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, Some(a.int4(3)?))?)),
+        row("overlay(text,text,int4) text", |a| {
+            text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, None)?)
+        }),
+        row("overlay(text,text,int4,int4) text", |a| {
+            text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, Some(a.int4(3)?))?)
+        }),
         row("lpad(text,int4) text", |a| text(strings::lpad(a.text(0)?, a.int4(1)?, " ")?)),
-        row("lpad(text,int4,text) text", |a| text(strings::lpad(a.text(0)?, a.int4(1)?, a.text(2)?)?)),
+        row("lpad(text,int4,text) text", |a| {
+            text(strings::lpad(a.text(0)?, a.int4(1)?, a.text(2)?)?)
+        }),
         row("rpad(text,int4) text", |a| text(strings::rpad(a.text(0)?, a.int4(1)?, " ")?)),
-        row("rpad(text,int4,text) text", |a| text(strings::rpad(a.text(0)?, a.int4(1)?, a.text(2)?)?)),
+        row("rpad(text,int4,text) text", |a| {
+            text(strings::rpad(a.text(0)?, a.int4(1)?, a.text(2)?)?)
+        }),
         row("btrim(text,text) text", |a| text(strings::trim(a.text(0)?, a.text(1)?, true, true))),
         row("ltrim(text,text) text", |a| text(strings::trim(a.text(0)?, a.text(1)?, true, false))),
         row("rtrim(text,text) text", |a| text(strings::trim(a.text(0)?, a.text(1)?, false, true))),
-        row("replace(text,text,text) text", |a| text(strings::replace(a.text(0)?, a.text(1)?, a.text(2)?)?)),
-        row("translate(text,text,text) text", |a| text(strings::translate(a.text(0)?, a.text(1)?, a.text(2)?))),
-        row("reverse(text) text", |a| Ok(Datum::Text(a.text(0)?.chars().rev().inspect(|_| interrupt::tick()).collect()))),
+        row("replace(text,text,text) text", |a| {
+            text(strings::replace(a.text(0)?, a.text(1)?, a.text(2)?)?)
+        }),
+        row("translate(text,text,text) text", |a| {
+            text(strings::translate(a.text(0)?, a.text(1)?, a.text(2)?))
+        }),
+        row("reverse(text) text", |a| {
+            Ok(Datum::Text(a.text(0)?.chars().rev().inspect(|_| interrupt::tick()).collect()))
+        }),
         row("repeat(text,int4) text", |a| text(strings::repeat(a.text(0)?, a.int4(1)?)?)),
         row("unistr(text) text", |a| text(strings::unistr(a.text(0)?)?)),
         row("normalize(text) text", |a| text(normalized(a.text(0)?, "NFC")?)),
         row("normalize(text,text) text", |a| text(normalized(a.text(0)?, a.text(1)?)?)),
-        row("is_normalized(text) bool", |a| Ok(Datum::Bool(normalized(a.text(0)?, "NFC")? == a.text(0)?))),
-        row("is_normalized(text,text) bool", |a| Ok(Datum::Bool(normalized(a.text(0)?, a.text(1)?)? == a.text(0)?))),
+        row("is_normalized(text) bool", |a| {
+            Ok(Datum::Bool(normalized(a.text(0)?, "NFC")? == a.text(0)?))
+        }),
+        row("is_normalized(text,text) bool", |a| {
+            Ok(Datum::Bool(normalized(a.text(0)?, a.text(1)?)? == a.text(0)?))
+        }),
     ]
 }
 
@@ -86,20 +131,34 @@ fn codes() -> Vec<Definition> {
         row("ascii(text) int4", |a| Ok(Datum::Int4(strings::ascii(a.text(0)?)))),
         row("to_hex(int4) text", |a| text(format!("{:x}", a.int4(0)?))),
         row("to_hex(int8) text", |a| text(format!("{:x}", a.int8(0)?))),
-        row("decode(text,text) bytea", |a| Ok(Datum::Bytea(encodings::decode(a.text(0)?, a.text(1)?)?.into()))),
+        row("decode(text,text) bytea", |a| {
+            Ok(Datum::Bytea(encodings::decode(a.text(0)?, a.text(1)?)?.into()))
+        }),
         row("encode(bytea,text) text", |a| text(encodings::encode(a.bytes(0)?, a.text(1)?)?)),
-        row("convert_from(bytea,name) text", |a| text(encodings::convert_from(a.bytes(0)?, a.text(1)?)?)).stable(),
-        row("convert_to(text,name) bytea", |a| Ok(Datum::Bytea(encodings::convert_to(a.text(0)?, a.text(1)?)?.into()))).stable(),
-        row("convert(bytea,name,name) bytea", |a| Ok(Datum::Bytea(encodings::convert(a.bytes(0)?, a.text(1)?, a.text(2)?)?.into())))
-            .stable(),
+        row("convert_from(bytea,name) text", |a| {
+            text(encodings::convert_from(a.bytes(0)?, a.text(1)?)?)
+        })
+        .stable(),
+        row("convert_to(text,name) bytea", |a| {
+            Ok(Datum::Bytea(encodings::convert_to(a.text(0)?, a.text(1)?)?.into()))
+        })
+        .stable(),
+        row("convert(bytea,name,name) bytea", |a| {
+            Ok(Datum::Bytea(encodings::convert(a.bytes(0)?, a.text(1)?, a.text(2)?)?.into()))
+        })
+        .stable(),
     ]
 }
 
 fn ascii() -> Vec<Definition> {
     vec![
         row("to_ascii(text) text", |a| text(ascii_fold::to_ascii(a.text(0)?, "UTF8")?)),
-        row("to_ascii(text,name) text", |a| text(ascii_fold::to_ascii_by_name(a.text(0)?, a.text(1)?)?)),
-        row("to_ascii(text,int4) text", |a| text(ascii_fold::to_ascii_by_number(a.text(0)?, a.int4(1)?)?)),
+        row("to_ascii(text,name) text", |a| {
+            text(ascii_fold::to_ascii_by_name(a.text(0)?, a.text(1)?)?)
+        }),
+        row("to_ascii(text,int4) text", |a| {
+            text(ascii_fold::to_ascii_by_number(a.text(0)?, a.int4(1)?)?)
+        }),
     ]
 }
 
@@ -107,12 +166,20 @@ fn quotes() -> Vec<Definition> {
     vec![
         row("quote_ident(text) text", |a| text(quoting::quote_ident(a.text(0)?))),
         row("quote_literal(text) text", |a| text(quoting::quote_literal(a.text(0)?))),
-        build("quote_literal(anyelement) text", |b, args| of_text(b, args, "quote_literal(text) text")),
-        row("quote_nullable(text) text", |a| text(if a.is_null(0) { "NULL".into() } else { quoting::quote_literal(a.text(0)?) }))
-            .nullable(),
-        build("quote_nullable(anyelement) text", |b, args| of_text(b, args, "quote_nullable(text) text")),
+        build("quote_literal(anyelement) text", |b, args| {
+            of_text(b, args, "quote_literal(text) text")
+        }),
+        row("quote_nullable(text) text", |a| {
+            text(if a.is_null(0) { "NULL".into() } else { quoting::quote_literal(a.text(0)?) })
+        })
+        .nullable(),
+        build("quote_nullable(anyelement) text", |b, args| {
+            of_text(b, args, "quote_nullable(text) text")
+        }),
         row("parse_ident(text) text[]", |a| Ok(list(quoting::parse_ident(a.text(0)?, true)?))),
-        row("parse_ident(text,bool) text[]", |a| Ok(list(quoting::parse_ident(a.text(0)?, a.bool(1)?)?))),
+        row("parse_ident(text,bool) text[]", |a| {
+            Ok(list(quoting::parse_ident(a.text(0)?, a.bool(1)?)?))
+        }),
     ]
 }
 
@@ -128,7 +195,8 @@ fn lists() -> Vec<Definition> {
     out
 }
 
-/// The operators of the pattern operator classes; a character(n) counts without its trailing blanks.
+/// The operators of the pattern operator classes; a character(n) counts without its trailing
+/// blanks.
 fn bytewise_orders() -> Vec<Definition> {
     let orders: [(&str, &str, RowFn); 4] = [
         ("~<~", "lt", |a| bytewise(a, Ordering::is_lt)),
@@ -211,7 +279,11 @@ impl FormatArguments for &Args<'_> {
             Datum::Int4(width) => Ok(Some(*width)),
             _ => {
                 let text = self.text(index).unwrap_or_default();
-                match types::value::text_input::parse(&text, Scalar::Int4.into(), &self.settings().format)? {
+                match types::value::text_input::parse(
+                    &text,
+                    Scalar::Int4.into(),
+                    &self.settings().format,
+                )? {
                     Datum::Int4(width) => Ok(Some(width)),
                     _ => Ok(None),
                 }
@@ -231,17 +303,27 @@ fn normalized(value: &str, form: &str) -> Result<String, ValueError> {
         "NFD" => value.nfd().collect(),
         "NFKC" => value.nfkc().collect(),
         "NFKD" => value.nfkd().collect(),
-        _ => return fail(SqlState::INVALID_PARAMETER_VALUE, format!("invalid normalization form: {form}")),
+        _ => {
+            return fail(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("invalid normalization form: {form}"),
+            );
+        }
     })
 }
 
 fn string_to_array(args: &Args<'_>) -> Value {
     if args.is_null(0) {
-        return if args.call.name.starts_with("set_of_") { Ok(Datum::Array(common::array::Array::default())) } else { Ok(Datum::Null) };
+        return if args.call.name.starts_with("set_of_") {
+            Ok(Datum::Array(common::array::Array::default()))
+        } else {
+            Ok(Datum::Null)
+        };
     }
     let separator = if args.is_null(1) { None } else { Some(args.text(1)?) };
     let null = if args.is_null(2) { None } else { Some(args.text(2)?) };
-    let field = |field: &str| if null == Some(field) { Datum::Null } else { Datum::Text(field.to_owned()) };
+    let field =
+        |field: &str| if null == Some(field) { Datum::Null } else { Datum::Text(field.to_owned()) };
     Ok(Datum::Array(strings::fields(args.text(0)?, separator).into_iter().map(field).collect()))
 }
 

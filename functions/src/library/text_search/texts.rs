@@ -34,11 +34,19 @@ const CONFIGURED: [(&str, &str, &str, RowFn); 15] = [
     ("jsonb_to_tsvector", "jsonb,jsonb", "tsvector", |a| of_json(a, &filter(a.text(2)?)?)),
     ("to_tsquery", "text", "tsquery", |a| {
         let analyzer = analyzer(a)?;
-        of_query(&query_text::parse(a.text(1)?, &mut |operand| query_text::analyzed(&analyzer, &operand, true))?)
+        of_query(&query_text::parse(a.text(1)?, &mut |operand| {
+            query_text::analyzed(&analyzer, &operand, true)
+        })?)
     }),
-    ("plainto_tsquery", "text", "tsquery", |a| of_query(&query_text::of_words(&*analyzer(a)?, a.text(1)?, false))),
-    ("phraseto_tsquery", "text", "tsquery", |a| of_query(&query_text::of_words(&*analyzer(a)?, a.text(1)?, true))),
-    ("websearch_to_tsquery", "text", "tsquery", |a| of_query(&query_text::of_web_search(&*analyzer(a)?, a.text(1)?))),
+    ("plainto_tsquery", "text", "tsquery", |a| {
+        of_query(&query_text::of_words(&*analyzer(a)?, a.text(1)?, false))
+    }),
+    ("phraseto_tsquery", "text", "tsquery", |a| {
+        of_query(&query_text::of_words(&*analyzer(a)?, a.text(1)?, true))
+    }),
+    ("websearch_to_tsquery", "text", "tsquery", |a| {
+        of_query(&query_text::of_web_search(&*analyzer(a)?, a.text(1)?))
+    }),
     ("ts_headline", "text,tsquery", "text", |a| highlighted(a, "")),
     ("ts_headline", "text,tsquery,text", "text", |a| highlighted(a, a.text(3)?)),
     ("ts_headline", "json,tsquery", "json", |a| highlighted(a, "")),
@@ -65,17 +73,31 @@ pub(super) fn definitions() -> Vec<Definition> {
             build(&format!("{name}({args}) {result}"), by_default).stable(),
         ]);
     }
-    for signature in ["@@(text,text) bool", "@@(text,tsquery) bool", "ts_match_tt(text,text) bool", "ts_match_tq(text,tsquery) bool"] {
+    for signature in [
+        "@@(text,text) bool",
+        "@@(text,tsquery) bool",
+        "ts_match_tt(text,text) bool",
+        "ts_match_tq(text,tsquery) bool",
+    ] {
         out.push(build(signature, text_matches).stable());
     }
     for parser in ["text", "oid"] {
         out.push(row(&format!("set_of_ts_parse({parser},text) record[]"), |a| {
-            let token = |(kind, token)| record(["int4", "text"], [Datum::Int4(kind as i32), Datum::Text(str::to_owned(token))]);
+            let token = |(kind, token)| {
+                record(
+                    ["int4", "text"],
+                    [Datum::Int4(kind as i32), Datum::Text(str::to_owned(token))],
+                )
+            };
             rows(a, tokens(a.text(1)?).into_iter().map(token))
         }));
         out.push(row(&format!("set_of_ts_token_type({parser}) record[]"), |a| {
-            let of_type =
-                |((alias, description), number)| record(["int4", "text", "text"], [Datum::Int4(number), text(alias)?, text(description)?]);
+            let of_type = |((alias, description), number)| {
+                record(
+                    ["int4", "text", "text"],
+                    [Datum::Int4(number), text(alias)?, text(description)?],
+                )
+            };
             rows(a, TYPES.into_iter().zip(1..).map(of_type))
         }));
     }
@@ -86,9 +108,20 @@ pub(super) fn definitions() -> Vec<Definition> {
 fn rows(args: &Args<'_>, rows: impl Iterator<Item = Value>) -> Value {
     match args.value(0) {
         Datum::Oid(PARSER) => {}
-        Datum::Text(name) if name.trim_start_matches("pg_catalog.").eq_ignore_ascii_case("default") => {}
-        Datum::Text(name) => return fail(SqlState::UNDEFINED_OBJECT, format!("text search parser \"{name}\" does not exist")),
-        _ => return fail(SqlState::UNDEFINED_OBJECT, format!("text search parser with OID {} does not exist", args.oid(0)?)),
+        Datum::Text(name)
+            if name.trim_start_matches("pg_catalog.").eq_ignore_ascii_case("default") => {}
+        Datum::Text(name) => {
+            return fail(
+                SqlState::UNDEFINED_OBJECT,
+                format!("text search parser \"{name}\" does not exist"),
+            );
+        }
+        _ => {
+            return fail(
+                SqlState::UNDEFINED_OBJECT,
+                format!("text search parser with OID {} does not exist", args.oid(0)?),
+            );
+        }
     }
     rows.collect::<Result<_, _>>().map(Datum::Array)
 }
@@ -97,33 +130,59 @@ fn debugged(args: &Args<'_>) -> Value {
     let analyzer = analyzer(args)?;
     let rows = analyzer.analyze(args.text(1)?).map(|token| {
         let (alias, description) = TYPES[token.kind as usize - 1];
-        let all = Datum::Array(analyzer.dictionaries(token.kind).map(|oid| Datum::Oid(oid.0)).collect());
-        let (dictionary, lexemes) = token.dictionary.map_or((Datum::Null, Datum::Null), |oid| (Datum::Oid(oid.0), list(token.lexeme)));
+        let all =
+            Datum::Array(analyzer.dictionaries(token.kind).map(|oid| Datum::Oid(oid.0)).collect());
+        let (dictionary, lexemes) = token
+            .dictionary
+            .map_or((Datum::Null, Datum::Null), |oid| (Datum::Oid(oid.0), list(token.lexeme)));
         let types = ["text", "text", "text", "regdictionary[]", "regdictionary", "text[]"];
-        record(types, [text(alias)?, text(description)?, text(token.text)?, all, dictionary, lexemes])
+        record(
+            types,
+            [text(alias)?, text(description)?, text(token.text)?, all, dictionary, lexemes],
+        )
     });
     rows.collect::<Result<_, _>>().map(Datum::Array)
 }
 
 fn text_matches(build: &Build<'_>, mut args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let mut query = args.split_off(1);
-    let query = if query[0].ty.scalar == Scalar::Tsquery { query.remove(0) } else { build.resolver.call("plainto_tsquery", query)? };
+    let query = if query[0].ty.scalar == Scalar::Tsquery {
+        query.remove(0)
+    } else {
+        build.resolver.call("plainto_tsquery", query)?
+    };
     build.resolver.binary_operator("@@", build.resolver.call("to_tsvector", args)?, query)
 }
 
 /// The kinds of JSON values that the last argument of `json_to_tsvector` asks for.
 fn filter(text: &str) -> Result<Vec<String>, ValueError> {
     let invalid = |message: String| {
-        let hint = Some("Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".".to_owned());
-        Err(ValueError::Other { sqlstate: SqlState::INVALID_PARAMETER_VALUE, message, detail: None, hint })
+        let hint = Some(
+            "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\"."
+                .to_owned(),
+        );
+        Err(ValueError::Other {
+            sqlstate: SqlState::INVALID_PARAMETER_VALUE,
+            message,
+            detail: None,
+            hint,
+        })
     };
     let flags = match json::parse_jsonb(text)? {
         Json::Array(flags) => flags,
-        Json::Object(_) => return fail(SqlState::INVALID_PARAMETER_VALUE, "wrong flag type, only arrays and scalars are allowed"),
+        Json::Object(_) => {
+            return fail(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "wrong flag type, only arrays and scalars are allowed",
+            );
+        }
         flag => vec![flag],
     };
     let flag = |flag| match flag {
-        Json::String(name) if ["string", "numeric", "boolean", "key", "all"].contains(&name.to_lowercase().as_str()) => {
+        Json::String(name)
+            if ["string", "numeric", "boolean", "key", "all"]
+                .contains(&name.to_lowercase().as_str()) =>
+        {
             Ok(name.to_lowercase())
         }
         Json::String(name) => invalid(format!("wrong flag in flag array: \"{name}\"")),
@@ -159,10 +218,19 @@ fn with_strings(value: &Json, change: &dyn Fn(&str) -> String) -> String {
     match value {
         Json::String(text) => json::quote(&change(text)),
         Json::Array(elements) => {
-            format!("[{}]", elements.iter().map(|element| with_strings(element, change)).collect::<Vec<_>>().join(","))
+            format!(
+                "[{}]",
+                elements
+                    .iter()
+                    .map(|element| with_strings(element, change))
+                    .collect::<Vec<_>>()
+                    .join(",")
+            )
         }
         Json::Object(members) => {
-            let members = members.iter().map(|(key, member)| format!("{}:{}", json::quote(key), with_strings(member, change)));
+            let members = members.iter().map(|(key, member)| {
+                format!("{}:{}", json::quote(key), with_strings(member, change))
+            });
             format!("{{{}}}", members.collect::<Vec<_>>().join(","))
         }
         other => other.to_text(),

@@ -53,7 +53,9 @@ fn tokens(text: &str) -> Vec<Token> {
             }
             at += 1;
             out.push(Token::Text(value));
-        } else if c.is_ascii_digit() || (c == '.' && chars.get(at + 1).is_some_and(char::is_ascii_digit)) {
+        } else if c.is_ascii_digit()
+            || (c == '.' && chars.get(at + 1).is_some_and(char::is_ascii_digit))
+        {
             let start = at;
             while at < chars.len() && (chars[at].is_ascii_alphanumeric() || chars[at] == '.') {
                 at += 1;
@@ -83,7 +85,10 @@ fn tokens(text: &str) -> Vec<Token> {
             assert!(at > start, "unexpected {c} in {text}");
             let mut end = at;
             // As in PostgreSQL, an operator ends with + or - only if it has a special character.
-            while end - start > 1 && "+-".contains(chars[end - 1]) && !chars[start..end].iter().any(|c| "~!@#%^&|?".contains(*c)) {
+            while end - start > 1
+                && "+-".contains(chars[end - 1])
+                && !chars[start..end].iter().any(|c| "~!@#%^&|?".contains(*c))
+            {
                 end -= 1;
             }
             at = end;
@@ -183,7 +188,11 @@ impl Reader<'_> {
                     let right = self.expr(precedence)?;
                     let left = resolve::to_boolean(self.cx, left, "AND")?;
                     let right = resolve::to_boolean(self.cx, right, "AND")?;
-                    let expr = if op == "and" { left.expr.and(right.expr) } else { left.expr.or(right.expr) };
+                    let expr = if op == "and" {
+                        left.expr.and(right.expr)
+                    } else {
+                        left.expr.or(right.expr)
+                    };
                     TypedExpr::new(expr, Scalar::Bool)
                 }
                 _ => match self.word().as_deref() {
@@ -209,11 +218,19 @@ impl Reader<'_> {
         let not = self.take_word("not");
         if self.take_word("null") {
             let expr = Box::new(left.expr);
-            return Ok(TypedExpr::new(if not { Expr::IsNotNull(expr) } else { Expr::IsNull(expr) }, Scalar::Bool));
+            return Ok(TypedExpr::new(
+                if not { Expr::IsNotNull(expr) } else { Expr::IsNull(expr) },
+                Scalar::Bool,
+            ));
         }
         assert!(self.take_word("distinct") && self.take_word("from"));
         let right = self.expr(3)?;
-        resolve::binary_operator(self.cx, if not { "IS NOT DISTINCT FROM" } else { "IS DISTINCT FROM" }, left, right)
+        resolve::binary_operator(
+            self.cx,
+            if not { "IS NOT DISTINCT FROM" } else { "IS DISTINCT FROM" },
+            left,
+            right,
+        )
     }
 
     fn unary(&mut self) -> Result<TypedExpr> {
@@ -277,11 +294,14 @@ impl Reader<'_> {
             }
             self.expect(")");
         }
-        let mut ty = types::system::object_names::type_by_name(&name.to_lowercase()).unwrap_or_else(|| panic!("type {name}"));
+        let mut ty = types::system::object_names::type_by_name(&name.to_lowercase())
+            .unwrap_or_else(|| panic!("type {name}"));
         ty.typmod = match (ty.scalar, modifiers.as_slice()) {
             (_, []) => ty.typmod,
             (Scalar::Numeric, [p]) => SqlType::numeric((*p).try_into().unwrap(), 0).typmod,
-            (Scalar::Numeric, [p, s]) => SqlType::numeric((*p).try_into().unwrap(), (*s).try_into().unwrap()).typmod,
+            (Scalar::Numeric, [p, s]) => {
+                SqlType::numeric((*p).try_into().unwrap(), (*s).try_into().unwrap()).typmod
+            }
             (Scalar::Varchar | Scalar::Bpchar, [n]) => n + 4,
             (_, [n, ..]) => *n,
         };
@@ -318,7 +338,10 @@ impl Reader<'_> {
                 Ok(inner)
             }
             Token::Word(word) => match word.to_lowercase().as_str() {
-                "null" => Ok(TypedExpr::new(Expr::Literal(datafusion::common::ScalarValue::Utf8(None), None), Scalar::Unknown)),
+                "null" => Ok(TypedExpr::new(
+                    Expr::Literal(datafusion::common::ScalarValue::Utf8(None), None),
+                    Scalar::Unknown,
+                )),
                 "true" => Ok(resolve::literal(&Datum::Bool(true), Scalar::Bool.into())),
                 "false" => Ok(resolve::literal(&Datum::Bool(false), Scalar::Bool.into())),
                 "array" if self.take("[") => {
@@ -330,13 +353,20 @@ impl Reader<'_> {
                     resolve::call(self.cx, name, args, variadic)
                 }
                 // `date '…'`
-                name => match (types::system::object_names::type_by_name(name), self.peek().clone()) {
-                    (Some(ty), Token::Text(text)) => {
-                        self.at += 1;
-                        resolve::cast(self.cx, resolve::unknown_literal(text), ty, CastContext::Explicit)
+                name => {
+                    match (types::system::object_names::type_by_name(name), self.peek().clone()) {
+                        (Some(ty), Token::Text(text)) => {
+                            self.at += 1;
+                            resolve::cast(
+                                self.cx,
+                                resolve::unknown_literal(text),
+                                ty,
+                                CastContext::Explicit,
+                            )
+                        }
+                        _ => Err(FunctionError::Unsupported(format!("the word {name}"))),
                     }
-                    _ => Err(FunctionError::Unsupported(format!("the word {name}"))),
-                },
+                }
             },
             other => panic!("unexpected {other:?}"),
         }

@@ -1,8 +1,11 @@
-//! The rows of an apply: each input row beside its answer, in batches of a limited size, however often an answer is repeated.
+//! The rows of an apply: each input row beside its answer, in batches of a limited size, however
+//! often an answer is repeated.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, UInt64Array, new_null_array};
+use datafusion::arrow::array::{
+    Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, UInt64Array, new_null_array,
+};
 use datafusion::arrow::compute::{concat, take};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
@@ -51,11 +54,15 @@ impl Output {
         let answers = self.answers[start..self.row].iter().map(Arc::as_ref);
         let mut columns = self.input.slice(start, self.row - start).columns().to_vec();
         columns.push(if self.kind == ApplyKind::Exists {
-            Arc::new(answers.map(|answer| Some(matches!(answer, Answer::Exists(true)))).collect::<BooleanArray>())
+            Arc::new(
+                answers
+                    .map(|answer| Some(matches!(answer, Answer::Exists(true))))
+                    .collect::<BooleanArray>(),
+            )
         } else {
-            ScalarValue::iter_to_array(
-                answers.filter_map(|answer| if let Answer::Value(value) = answer { Some(value.clone()) } else { None }),
-            )?
+            ScalarValue::iter_to_array(answers.filter_map(|answer| {
+                if let Answer::Value(value) = answer { Some(value.clone()) } else { None }
+            }))?
         });
         Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
     }
@@ -70,7 +77,8 @@ impl Output {
             match self.answers[self.row].as_ref() {
                 Answer::Rows(rows) if rows.num_rows() > 0 => {
                     let row_bytes = input_bytes + average_row_bytes(rows);
-                    let count = (rows.num_rows() - self.answer_row).min((bytes_max / row_bytes).clamp(1, BATCH_ROWS));
+                    let count = (rows.num_rows() - self.answer_row)
+                        .min((bytes_max / row_bytes).clamp(1, BATCH_ROWS));
                     repeated.extend(std::iter::repeat_n(self.row as u64, count));
                     parts.push(rows.slice(self.answer_row, count).columns().to_vec());
                     bytes += count * row_bytes;
@@ -81,7 +89,12 @@ impl Output {
                 }
                 Answer::Rows(_) if self.kind == ApplyKind::Left => {
                     repeated.push(self.row as u64);
-                    parts.push(answer_fields.iter().map(|field| new_null_array(field.data_type(), 1)).collect());
+                    parts.push(
+                        answer_fields
+                            .iter()
+                            .map(|field| new_null_array(field.data_type(), 1))
+                            .collect(),
+                    );
                     bytes += input_bytes;
                 }
                 _ => {}
@@ -93,9 +106,15 @@ impl Output {
         }
         let repeated = UInt64Array::from(repeated);
         let inputs = self.input.columns().iter().map(|column| take(column, &repeated, None));
-        let answers = (0..answer_fields.len()).map(|at| concat(&parts.iter().map(|part| part[at].as_ref()).collect::<Vec<&dyn Array>>()));
+        let answers = (0..answer_fields.len()).map(|at| {
+            concat(&parts.iter().map(|part| part[at].as_ref()).collect::<Vec<&dyn Array>>())
+        });
         let options = RecordBatchOptions::new().with_row_count(Some(repeated.len()));
-        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), inputs.chain(answers).collect::<Result<_, _>>()?, &options)?)
+        Ok(RecordBatch::try_new_with_options(
+            Arc::clone(&self.schema),
+            inputs.chain(answers).collect::<Result<_, _>>()?,
+            &options,
+        )?)
     }
 }
 

@@ -54,7 +54,10 @@ impl ExecutionPlan for InputExec {
         Vec::new()
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
@@ -63,6 +66,9 @@ impl ExecutionPlan for InputExec {
     }
 
     fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        self.streams.lock().remove(&partition).ok_or_else(|| DataFusionError::Internal("an operator reads its input twice".into()))
+        self.streams
+            .lock()
+            .remove(&partition)
+            .ok_or_else(|| DataFusionError::Internal("an operator reads its input twice".into()))
     }
 }

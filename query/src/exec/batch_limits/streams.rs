@@ -14,7 +14,10 @@ use parking_lot::Mutex;
 use crate::memory;
 use crate::memory::batch_sizes::{compacted, slices, total_bytes};
 
-pub(super) fn stream(schema: SchemaRef, batches: impl Stream<Item = Result<RecordBatch>> + Send + 'static) -> SendableRecordBatchStream {
+pub(super) fn stream(
+    schema: SchemaRef,
+    batches: impl Stream<Item = Result<RecordBatch>> + Send + 'static,
+) -> SendableRecordBatchStream {
     Box::pin(RecordBatchStreamAdapter::new(schema, batches))
 }
 
@@ -27,7 +30,10 @@ pub(super) fn deferred(
 }
 
 /// The stream with a batch that was taken from it in front again.
-pub(super) fn prepended(first: Option<RecordBatch>, rest: SendableRecordBatchStream) -> SendableRecordBatchStream {
+pub(super) fn prepended(
+    first: Option<RecordBatch>,
+    rest: SendableRecordBatchStream,
+) -> SendableRecordBatchStream {
     match first {
         Some(first) => stream(rest.schema(), futures::stream::iter([Ok(first)]).chain(rest)),
         None => stream(rest.schema(), futures::stream::empty()),
@@ -42,7 +48,10 @@ pub(super) fn flat_map_batches<I>(
 where
     I: Iterator<Item = Result<RecordBatch>> + Send + 'static,
 {
-    stream(input.schema(), input.map_ok(move |batch| futures::stream::iter(pieces(batch))).try_flatten())
+    stream(
+        input.schema(),
+        input.map_ok(move |batch| futures::stream::iter(pieces(batch))).try_flatten(),
+    )
 }
 
 /// No batch is larger than the limit, unless it has one row.
@@ -57,7 +66,10 @@ pub(super) fn compact(input: SendableRecordBatchStream) -> SendableRecordBatchSt
 }
 
 /// The first `limit` rows, or all.
-pub(super) fn first_rows(input: SendableRecordBatchStream, limit: Option<usize>) -> SendableRecordBatchStream {
+pub(super) fn first_rows(
+    input: SendableRecordBatchStream,
+    limit: Option<usize>,
+) -> SendableRecordBatchStream {
     let Some(limit) = limit else { return input };
     let schema = input.schema();
     let batches = futures::stream::try_unfold((input, limit), |(mut input, wanted)| async move {
@@ -71,9 +83,17 @@ pub(super) fn first_rows(input: SendableRecordBatchStream, limit: Option<usize>)
 }
 
 /// Small batches put together, up to so many rows and the limit in bytes.
-pub(super) fn coalesced(input: SendableRecordBatchStream, rows_max: usize) -> SendableRecordBatchStream {
+pub(super) fn coalesced(
+    input: SendableRecordBatchStream,
+    rows_max: usize,
+) -> SendableRecordBatchStream {
     let schema = input.schema();
-    let coalescing = Coalescing { output: BatchCoalescer::new(input.schema(), rows_max), input: Some(input), rows_max, buffered_bytes: 0 };
+    let coalescing = Coalescing {
+        output: BatchCoalescer::new(input.schema(), rows_max),
+        input: Some(input),
+        rows_max,
+        buffered_bytes: 0,
+    };
     stream(schema, futures::stream::try_unfold(coalescing, Coalescing::next))
 }
 
@@ -108,13 +128,18 @@ impl Coalescing {
             self.output.finish_buffered_batch()?;
         }
         // A batch that is half full, by either measure, passes without a copy.
-        self.output.set_biggest_coalesce_batch_size(Some(if 2 * bytes > bytes_max { 0 } else { self.rows_max / 2 }));
+        self.output.set_biggest_coalesce_batch_size(Some(if 2 * bytes > bytes_max {
+            0
+        } else {
+            self.rows_max / 2
+        }));
         self.output.push_batch(batch)?;
-        self.buffered_bytes = match (self.output.get_buffered_rows(), self.output.has_completed_batch()) {
-            (0, _) => 0,
-            (_, true) => bytes,
-            (_, false) => self.buffered_bytes + bytes,
-        };
+        self.buffered_bytes =
+            match (self.output.get_buffered_rows(), self.output.has_completed_batch()) {
+                (0, _) => 0,
+                (_, true) => bytes,
+                (_, false) => self.buffered_bytes + bytes,
+            };
         Ok(())
     }
 }
@@ -135,30 +160,34 @@ impl Segments {
         Self(Arc::new(Mutex::new(Some(Rest { first: None, input }))))
     }
 
-    /// What is left after the last segment. `None` when that reached the end of the input, or was not read to its own end.
+    /// What is left after the last segment. `None` when that reached the end of the input, or was
+    /// not read to its own end.
     pub(super) fn rest(&self) -> Option<Rest> {
         self.0.lock().take()
     }
 
-    /// The next segment. It ends before the row that `end_in` names in a batch, unless that is the first row of `rest.first`.
+    /// The next segment. It ends before the row that `end_in` names in a batch, unless that is the
+    /// first row of `rest.first`.
     pub(super) fn segment(
         &self,
         rest: Rest,
         end_in: impl FnMut(&RecordBatch) -> Result<Option<usize>> + Send + 'static,
     ) -> SendableRecordBatchStream {
         let schema = rest.input.schema();
-        let batches = futures::stream::try_unfold(Some((rest, end_in, self.clone())), |state| async move {
-            let Some((mut rest, mut end_in, segments)) = state else { return Ok(None) };
-            let is_first = rest.first.is_some();
-            let batch = if is_first { rest.first.take() } else { rest.input.try_next().await? };
-            let Some(batch) = batch else { return Ok(None) };
-            let Some(end) = end_in(&batch)?.filter(|end| *end > 0 || !is_first) else {
-                return Ok(Some((batch, Some((rest, end_in, segments)))));
-            };
-            rest.first = Some(batch.slice(end, batch.num_rows() - end));
-            *segments.0.lock() = Some(rest);
-            Ok::<_, DataFusionError>((end > 0).then(|| (batch.slice(0, end), None)))
-        });
+        let batches =
+            futures::stream::try_unfold(Some((rest, end_in, self.clone())), |state| async move {
+                let Some((mut rest, mut end_in, segments)) = state else { return Ok(None) };
+                let is_first = rest.first.is_some();
+                let batch =
+                    if is_first { rest.first.take() } else { rest.input.try_next().await? };
+                let Some(batch) = batch else { return Ok(None) };
+                let Some(end) = end_in(&batch)?.filter(|end| *end > 0 || !is_first) else {
+                    return Ok(Some((batch, Some((rest, end_in, segments)))));
+                };
+                rest.first = Some(batch.slice(end, batch.num_rows() - end));
+                *segments.0.lock() = Some(rest);
+                Ok::<_, DataFusionError>((end > 0).then(|| (batch.slice(0, end), None)))
+            });
         stream(schema, batches)
     }
 }

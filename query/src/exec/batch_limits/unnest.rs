@@ -19,13 +19,24 @@ const REPEATED_BATCHES: usize = 4;
 /// The elements of one slice, however narrow its rows are.
 const ELEMENTS_MAX: usize = 1 << 16;
 
-/// The input in slices whose output is of a limited size. A row with longer lists becomes several rows with parts of them.
-pub(super) fn sliced_input(plan: &Plan, input: SendableRecordBatchStream) -> SendableRecordBatchStream {
-    let lists = plan.downcast_ref::<UnnestExec>().map(UnnestExec::list_column_indices).unwrap_or_default();
+/// The input in slices whose output is of a limited size. A row with longer lists becomes several
+/// rows with parts of them.
+pub(super) fn sliced_input(
+    plan: &Plan,
+    input: SendableRecordBatchStream,
+) -> SendableRecordBatchStream {
+    let lists =
+        plan.downcast_ref::<UnnestExec>().map(UnnestExec::list_column_indices).unwrap_or_default();
     let lists: Arc<[usize]> = lists.iter().map(|list| list.index_in_input_schema).collect();
     flat_map_batches(input, move |batch| {
-        let repeated = batch.columns().iter().enumerate().filter(|(at, _)| !lists.contains(at)).map(|(_, column)| column);
-        let elements_max = (REPEATED_BATCHES * memory::batch_bytes() / widest_row_bytes(repeated)).clamp(1, ELEMENTS_MAX);
+        let repeated = batch
+            .columns()
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| !lists.contains(at))
+            .map(|(_, column)| column);
+        let elements_max = (REPEATED_BATCHES * memory::batch_bytes() / widest_row_bytes(repeated))
+            .clamp(1, ELEMENTS_MAX);
         Slices { batch, lists: Arc::clone(&lists), elements_max, row: 0, element: 0 }
     })
 }
@@ -55,11 +66,20 @@ impl Slices {
         let mut columns = self.batch.slice(self.row, 1).columns().to_vec();
         for &at in self.lists.iter() {
             let column = self.batch.column(at);
-            let (DataType::List(field), Some(list)) = (column.data_type(), column.as_list_opt::<i32>()) else { continue };
+            let (DataType::List(field), Some(list)) =
+                (column.data_type(), column.as_list_opt::<i32>())
+            else {
+                continue;
+            };
             let start = self.element.min(length(column, self.row));
             let count = (length(column, self.row) - start).min(self.elements_max);
             let elements = list.value(self.row).slice(start, count);
-            columns[at] = Arc::new(ListArray::try_new(Arc::clone(field), OffsetBuffer::from_lengths([count]), elements, None)?);
+            columns[at] = Arc::new(ListArray::try_new(
+                Arc::clone(field),
+                OffsetBuffer::from_lengths([count]),
+                elements,
+                None,
+            )?);
         }
         Ok(RecordBatch::try_new(self.batch.schema(), columns)?)
     }

@@ -1,8 +1,10 @@
 //! How many rows at a time an operator's expressions may be computed for.
 //!
-//! `repeat(v, 100000)` makes gigabytes of a small batch, even where only its length is wanted. So expressions with calls that return values of varying
-//! size are first computed for a few rows of each batch, and the batch is sliced by what these return. A call with effects is not made: a constant stands for it.
-//! What a sample misses is caught by the functions themselves (`functions::sizes`).
+//! `repeat(v, 100000)` makes gigabytes of a small batch, even where only its length is wanted. So
+//! expressions with calls that return values of varying size are first computed for a few rows of
+//! each batch, and the batch is sliced by what these return. A call with effects is not made: a
+//! constant stands for it. What a sample misses is caught by the functions themselves
+//! (`functions::sizes`).
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -45,7 +47,12 @@ fn expressions(plan: &Plan) -> Vec<Expression> {
         return calls.outputs().iter().map(|output| Arc::clone(&output.expr)).collect();
     }
     let mut found = Vec::new();
-    let reads_rows = |mode| matches!(mode, AggregateMode::Partial | AggregateMode::Single | AggregateMode::SinglePartitioned);
+    let reads_rows = |mode| {
+        matches!(
+            mode,
+            AggregateMode::Partial | AggregateMode::Single | AggregateMode::SinglePartitioned
+        )
+    };
     // The expressions of an aggregate that merges states are over another schema.
     if plan.downcast_ref::<AggregateExec>().is_none_or(|aggregate| reads_rows(*aggregate.mode())) {
         let visited = plan.apply_expressions(&mut |expression| {
@@ -58,11 +65,15 @@ fn expressions(plan: &Plan) -> Vec<Expression> {
 }
 
 fn is_varying_call(part: &Expression) -> bool {
-    part.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| fixed_width(call.return_type()).is_none())
+    part.downcast_ref::<ScalarFunctionExpr>()
+        .is_some_and(|call| fixed_width(call.return_type()).is_none())
 }
 
 fn is_wide_constant(part: &Expression) -> bool {
-    part.is::<ScalarSubqueryExpr>() || part.downcast_ref::<Literal>().is_some_and(|literal| literal.value().size() > WIDE_CONSTANT_BYTES)
+    part.is::<ScalarSubqueryExpr>()
+        || part
+            .downcast_ref::<Literal>()
+            .is_some_and(|literal| literal.value().size() > WIDE_CONSTANT_BYTES)
 }
 
 /// Whether an operator may compute values that are larger than its input.
@@ -85,7 +96,11 @@ pub(super) fn constants(plan: &Plan) -> Vec<Expression> {
 }
 
 /// The bytes and rows of the slices in which a batch is given to the operator.
-pub(super) fn limits<'a>(batch: &RecordBatch, constants: &[Expression], widening: impl FnOnce() -> &'a Widening) -> (usize, usize) {
+pub(super) fn limits<'a>(
+    batch: &RecordBatch,
+    constants: &[Expression],
+    widening: impl FnOnce() -> &'a Widening,
+) -> (usize, usize) {
     let (batch_bytes, rows) = (memory::batch_bytes(), batch.num_rows());
     if rows <= 1 {
         return (batch_bytes, usize::MAX);
@@ -101,12 +116,14 @@ pub(super) fn limits<'a>(batch: &RecordBatch, constants: &[Expression], widening
     {
         row_bytes = row_bytes.saturating_add(sample.computed_bytes / sample.rows);
         // Rows that are wider than those of the sample are taken to grow by the same factor.
-        bytes_max = bytes_max.min(computed_max.saturating_mul(sample.input_bytes) / sample.computed_bytes.max(1));
+        bytes_max = bytes_max
+            .min(computed_max.saturating_mul(sample.input_bytes) / sample.computed_bytes.max(1));
     }
     (bytes_max, computed_max / row_bytes.max(1))
 }
 
-/// An operator's expressions that have calls which return values of varying size, made to count what these return.
+/// An operator's expressions that have calls which return values of varying size, made to count
+/// what these return.
 #[derive(Debug, Default)]
 pub(super) struct Widening {
     expressions: Vec<Expression>,
@@ -122,7 +139,9 @@ struct Sample {
 impl Widening {
     pub(super) fn new(plan: &Plan) -> Self {
         let mut widening = Self::default();
-        let has_calls = |expression: &Expression| expression.exists(|part| Ok(is_varying_call(part))).unwrap_or(false);
+        let has_calls = |expression: &Expression| {
+            expression.exists(|part| Ok(is_varying_call(part))).unwrap_or(false)
+        };
         for expression in expressions(plan).into_iter().filter(has_calls) {
             match expression.transform_up(|part| widening.for_sample(part)) {
                 Ok(sampled) => widening.expressions.push(sampled.data),
@@ -134,18 +153,25 @@ impl Widening {
 
     /// What stands for a part of an expression in a sample.
     fn for_sample(&self, part: Expression) -> Result<Transformed<Expression>> {
-        let Some(call) = part.downcast_ref::<ScalarFunctionExpr>() else { return Ok(Transformed::no(part)) };
+        let Some(call) = part.downcast_ref::<ScalarFunctionExpr>() else {
+            return Ok(Transformed::no(part));
+        };
         if part.is_volatile_node() || is_bound_to_coordinator(&part) {
-            let value = ScalarValue::new_one(call.return_type()).or_else(|_| ScalarValue::new_default(call.return_type()))?;
+            let value = ScalarValue::new_one(call.return_type())
+                .or_else(|_| ScalarValue::new_default(call.return_type()))?;
             return Ok(Transformed::yes(Arc::new(Literal::new(value))));
         }
         if !is_varying_call(&part) {
             return Ok(Transformed::no(part));
         }
-        Ok(Transformed::yes(Arc::new(Counted { call: part, bytes: Arc::clone(&self.computed_bytes) })))
+        Ok(Transformed::yes(Arc::new(Counted {
+            call: part,
+            bytes: Arc::clone(&self.computed_bytes),
+        })))
     }
 
-    /// Computes the expressions for rows spread over the batch, the last one among them. `None`: there is nothing to compute.
+    /// Computes the expressions for rows spread over the batch, the last one among them. `None`:
+    /// there is nothing to compute.
     fn sample(&self, batch: &RecordBatch) -> Option<Sample> {
         if self.expressions.is_empty() {
             return None;
@@ -153,13 +179,23 @@ impl Widening {
         let rows = (batch.num_rows() / ROWS_PER_SAMPLE).clamp(1, SAMPLES_MAX);
         // The step is odd, so that every second or fourth row being wide is not missed.
         let step = (batch.num_rows() / rows - 1) | 1;
-        let chosen = UInt64Array::from_iter_values((0..rows).map(|at| (batch.num_rows() - 1 - at * step) as u64));
+        let chosen = UInt64Array::from_iter_values(
+            (0..rows).map(|at| (batch.num_rows() - 1 - at * step) as u64),
+        );
         let sample = taken(batch, &chosen).ok()?;
-        // The operator meets any other error itself, unless it is that of a constant which stands for a call.
+        // The operator meets any other error itself, unless it is that of a constant which stands
+        // for a call.
         let is_too_large = |error| report(&error).sqlstate == SqlState::OUT_OF_MEMORY;
-        let failed = self.expressions.iter().any(|expression| expression.evaluate(&sample).is_err_and(is_too_large));
+        let failed = self
+            .expressions
+            .iter()
+            .any(|expression| expression.evaluate(&sample).is_err_and(is_too_large));
         let computed_bytes = self.computed_bytes.swap(0, Ordering::Relaxed);
-        Some(Sample { rows, input_bytes: total_bytes(&sample), computed_bytes: if failed { usize::MAX } else { computed_bytes } })
+        Some(Sample {
+            rows,
+            input_bytes: total_bytes(&sample),
+            computed_bytes: if failed { usize::MAX } else { computed_bytes },
+        })
     }
 }
 
@@ -210,7 +246,9 @@ impl PhysicalExpr for Counted {
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Expression>) -> Result<Expression> {
-        let call = children.pop().ok_or_else(|| DataFusionError::Internal("a counted call has one operand".into()))?;
+        let call = children
+            .pop()
+            .ok_or_else(|| DataFusionError::Internal("a counted call has one operand".into()))?;
         Ok(Arc::new(Self { call, bytes: Arc::clone(&self.bytes) }))
     }
 

@@ -1,4 +1,5 @@
-//! Interruption points in a physical plan: between operators, and in the conditions of joins, which may loop for hours without returning a batch.
+//! Interruption points in a physical plan: between operators, and in the conditions of joins, which
+//! may loop for hours without returning a batch.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -19,16 +20,20 @@ use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
-use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
+use datafusion::physical_plan::joins::{
+    HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder,
+};
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{Stream, StreamExt};
 
-/// After so many rows, what their consumer does at their end (building a hash table, sorting) takes milliseconds.
+/// After so many rows, what their consumer does at their end (building a hash table, sorting) takes
+/// milliseconds.
 const MANY_ROWS: usize = 1 << 18;
 
-/// The plan with interruption points. `inside` adds them to a plan that an operator holds besides its children, and returns other operators unchanged.
+/// The plan with interruption points. `inside` adds them to a plan that an operator holds besides
+/// its children, and returns other operators unchanged.
 pub(crate) fn with_checkpoints(
     plan: Arc<dyn ExecutionPlan>,
     inside: impl Fn(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
@@ -45,7 +50,9 @@ pub(crate) fn with_checkpoints(
         }
         let properties = Arc::clone(node.properties());
         let input = with_join_filter(inside(node)?, checked_filter)?;
-        Ok(Transformed::yes(Arc::new(CheckpointExec { input, properties }) as Arc<dyn ExecutionPlan>))
+        Ok(Transformed::yes(
+            Arc::new(CheckpointExec { input, properties }) as Arc<dyn ExecutionPlan>
+        ))
     })?;
     Ok(checked.data)
 }
@@ -53,7 +60,9 @@ pub(crate) fn with_checkpoints(
 /// A fragment as it was before [`with_checkpoints`], for the codec.
 pub(crate) fn without_checkpoints(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let plain = plan.transform_up(|node| match node.downcast_ref::<CheckpointExec>() {
-        Some(checkpoint) => with_join_filter(Arc::clone(&checkpoint.input), written_filter).map(Transformed::yes),
+        Some(checkpoint) => {
+            with_join_filter(Arc::clone(&checkpoint.input), written_filter).map(Transformed::yes)
+        }
         None => Ok(Transformed::no(node)),
     })?;
     Ok(plain.data)
@@ -76,18 +85,33 @@ fn with_join_filter(
         return join.builder().with_filter(change(join.filter(), *join.join_type())).build_exec();
     }
     if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
-        return Ok(Arc::new(NestedLoopJoinExecBuilder::from(join).with_filter(change(join.filter(), *join.join_type())).build()?));
+        return Ok(Arc::new(
+            NestedLoopJoinExecBuilder::from(join)
+                .with_filter(change(join.filter(), *join.join_type()))
+                .build()?,
+        ));
     }
     Ok(node)
 }
 
 fn checked_filter(filter: Option<&JoinFilter>, kind: JoinType) -> Option<JoinFilter> {
     match filter {
-        Some(filter) => {
-            Some(with_condition(filter, Arc::new(CheckedCondition { condition: Arc::clone(filter.expression()), is_added: false })))
+        Some(filter) => Some(with_condition(
+            filter,
+            Arc::new(CheckedCondition {
+                condition: Arc::clone(filter.expression()),
+                is_added: false,
+            }),
+        )),
+        // Without a condition these return a row for each pair that they find. Semi, anti and mark
+        // joins do not.
+        None if matches!(
+            kind,
+            JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full
+        ) =>
+        {
+            None
         }
-        // Without a condition these return a row for each pair that they find. Semi, anti and mark joins do not.
-        None if matches!(kind, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full) => None,
         None => {
             let always = CheckedCondition { condition: lit(true), is_added: true };
             Some(JoinFilter::new(Arc::new(always), Vec::new(), Arc::new(Schema::empty())))
@@ -143,8 +167,13 @@ impl PhysicalExpr for CheckedCondition {
         vec![&self.condition]
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn PhysicalExpr>>) -> Result<Arc<dyn PhysicalExpr>> {
-        let condition = children.pop().ok_or_else(|| DataFusionError::Internal("a checked condition has one operand".into()))?;
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn PhysicalExpr>>,
+    ) -> Result<Arc<dyn PhysicalExpr>> {
+        let condition = children.pop().ok_or_else(|| {
+            DataFusionError::Internal("a checked condition has one operand".into())
+        })?;
         Ok(Arc::new(Self { condition, is_added: self.is_added }))
     }
 
@@ -157,7 +186,8 @@ impl PhysicalExpr for CheckedCondition {
 #[derive(Debug)]
 pub(crate) struct CheckpointExec {
     input: Arc<dyn ExecutionPlan>,
-    /// Those that the optimizer saw. An operator that is rebuilt may claim more, and a sort above it would then do nothing (`crate::optimizer::equivalences`).
+    /// Those that the optimizer saw. An operator that is rebuilt may claim more, and a sort above
+    /// it would then do nothing (`crate::optimizer::equivalences`).
     properties: Arc<PlanProperties>,
 }
 
@@ -184,18 +214,34 @@ impl ExecutionPlan for CheckpointExec {
         vec![true]
     }
 
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let input = children.pop().ok_or_else(|| DataFusionError::Internal("a checkpoint has one input".into()))?;
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let input = children
+            .pop()
+            .ok_or_else(|| DataFusionError::Internal("a checkpoint has one input".into()))?;
         Ok(Arc::new(Self { input, properties: Arc::clone(&self.properties) }))
     }
 
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
         interrupt::check();
-        Ok(Box::pin(CheckedStream { input: self.input.execute(partition, context)?, may_yield: false, rows: 0 }))
+        Ok(Box::pin(CheckedStream {
+            input: self.input.execute(partition, context)?,
+            may_yield: false,
+            rows: 0,
+        }))
     }
 }
 

@@ -1,7 +1,8 @@
 //! The signal of a running plan, which the tasks that its operators start inherit.
 //!
-//! It is raised when the plan's stream is dropped, or when a statement is interrupted while it waits for a batch. It is not simply the statement's signal,
-//! because a cursor's plan outlives statements, and a worker knows of a statement's end only by the dropped stream.
+//! It is raised when the plan's stream is dropped, or when a statement is interrupted while it
+//! waits for a batch. It is not simply the statement's signal, because a cursor's plan outlives
+//! statements, and a worker knows of a statement's end only by the dropped stream.
 
 use std::any::Any;
 use std::pin::Pin;
@@ -23,8 +24,9 @@ use tokio::task::{JoinError, JoinHandle};
 use super::tasks::{PlanTask, Starts};
 use crate::memory;
 
-/// A plan that has computed for so long in its caller's task continues in tasks of its own. Its caller then need not wait for a step that has no
-/// interruption point, or for its memory to be freed.
+/// A plan that has computed for so long in its caller's task continues in tasks of its own. Its
+/// caller then need not wait for a step that has no interruption point, or for its memory to be
+/// freed.
 const IN_PLACE_TIME_MAX: Duration = Duration::from_millis(20);
 
 /// Where a plan computes its first batches.
@@ -32,15 +34,25 @@ const IN_PLACE_TIME_MAX: Duration = Duration::from_millis(20);
 pub(crate) enum Polled {
     /// In the caller's task, whose signal it obeys.
     InPlace,
-    /// In a task of its own: for a caller without a signal, which has to stay free to drop the stream.
+    /// In a task of its own: for a caller without a signal, which has to stay free to drop the
+    /// stream.
     InTask,
 }
 
-/// Starts a plan by `open`, and returns its batches. No batch is computed before it is asked for, unless an operator reads ahead.
-pub(crate) fn start(polled: Polled, open: impl FnOnce() -> Answer<BatchStream>) -> Answer<BatchStream> {
+/// Starts a plan by `open`, and returns its batches. No batch is computed before it is asked for,
+/// unless an operator reads ahead.
+pub(crate) fn start(
+    polled: Polled,
+    open: impl FnOnce() -> Answer<BatchStream>,
+) -> Answer<BatchStream> {
     let _set_before = set_join_set_tracer(&InheritSignal);
     let signal = Arc::new(PlanSignal::default());
-    let mut running = Running { signal: Arc::clone(&signal), polled, has_grown_large: false, state: State::Ended };
+    let mut running = Running {
+        signal: Arc::clone(&signal),
+        polled,
+        has_grown_large: false,
+        state: State::Ended,
+    };
     let batches = interrupt::run(Arc::clone(&signal) as Arc<dyn Signal>, open)??;
     running.state = State::InPlace(Task::new(signal, batches));
     Ok(running.boxed())
@@ -83,7 +95,11 @@ struct Running {
 impl Running {
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Answer<Next>> {
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::InPlace(task) if self.polled == Polled::InTask || self.has_grown_large || task.used() >= IN_PLACE_TIME_MAX => {
+            State::InPlace(task)
+                if self.polled == Polled::InTask
+                    || self.has_grown_large
+                    || task.used() >= IN_PLACE_TIME_MAX =>
+            {
                 self.polled = Polled::InTask;
                 let next = Task::new(self.shared_signal(), task.into_inner().into_future());
                 let next = PlanTask::new(next, std::mem::take(&mut self.has_grown_large));
@@ -91,7 +107,8 @@ impl Running {
                 self.poll_batch(context)
             }
             State::InPlace(mut task) => {
-                let (polled, has_grown_large) = memory::watching_growth(|| task.poll_with(context, StreamExt::poll_next_unpin));
+                let (polled, has_grown_large) =
+                    memory::watching_growth(|| task.poll_with(context, StreamExt::poll_next_unpin));
                 let polled = polled?;
                 (self.state, self.has_grown_large) = (State::InPlace(task), has_grown_large);
                 polled.map(Ok)
@@ -138,7 +155,11 @@ impl Drop for Running {
 }
 
 fn task_failure(error: JoinError) -> Report {
-    if error.is_cancelled() { Interrupted.into() } else { Report::internal(format!("a plan failed: {error}")) }
+    if error.is_cancelled() {
+        Interrupted.into()
+    } else {
+        Report::internal(format!("a plan failed: {error}"))
+    }
 }
 
 /// Runs each task that DataFusion starts under the signal of the work that starts it.
@@ -149,7 +170,8 @@ type Output = Box<dyn Any + Send>;
 impl JoinSetTracer for InheritSignal {
     fn trace_future(&self, future: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
         let Some(signal) = interrupt::current() else { return future };
-        let turn = (&*signal as &dyn Any).downcast_ref::<PlanSignal>().map(|plan| plan.starts.turn());
+        let turn =
+            (&*signal as &dyn Any).downcast_ref::<PlanSignal>().map(|plan| plan.starts.turn());
         Box::pin(async move {
             if let Some(turn) = turn {
                 turn.await;
@@ -160,7 +182,10 @@ impl JoinSetTracer for InheritSignal {
         })
     }
 
-    fn trace_block(&self, work: Box<dyn FnOnce() -> Output + Send>) -> Box<dyn FnOnce() -> Output + Send> {
+    fn trace_block(
+        &self,
+        work: Box<dyn FnOnce() -> Output + Send>,
+    ) -> Box<dyn FnOnce() -> Output + Send> {
         work
     }
 }
@@ -192,7 +217,8 @@ mod tests {
                 let started = Arc::clone(&started);
                 tasks.spawn(async move { started.fetch_add(1, Ordering::Relaxed) });
             }
-            let other = common::tasks::spawn("other", async move { started.load(Ordering::Relaxed) });
+            let other =
+                common::tasks::spawn("other", async move { started.load(Ordering::Relaxed) });
             // The task that was started last is polled first.
             common::tasks::spawn("last", async {});
             assert!(other.await.unwrap() < 100);

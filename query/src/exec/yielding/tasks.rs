@@ -1,11 +1,13 @@
 //! How the tasks of a plan share the runtime with other sessions.
 //!
-//! Checkpoints between operators cannot bound what an operator does inside, so two cases are handled here:
+//! Checkpoints between operators cannot bound what an operator does inside, so two cases are
+//! handled here:
 //!
-//! - An operator with a large state takes steps in proportion to it: it grows a hash table, sorts and writes a run, frees it all. A task that has such an
-//!   operator is *heavy*, and hands the runtime's other tasks to another thread before it computes ([`PlanTask`]).
-//! - A sort starts a task for each of its batches, thousands at once. The runtime would poll them all before any task that is woken later, so they
-//!   start in turns ([`Starts`]).
+//! - An operator with a large state takes steps in proportion to it: it grows a hash table, sorts
+//!   and writes a run, frees it all. A task that has such an operator is *heavy*, and hands the
+//!   runtime's other tasks to another thread before it computes ([`PlanTask`]).
+//! - A sort starts a task for each of its batches, thousands at once. The runtime would poll them
+//!   all before any task that is woken later, so they start in turns ([`Starts`]).
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -27,7 +29,8 @@ use crate::memory;
 
 /// A poll that takes so long makes its task heavy, whatever memory it holds.
 const LONG_POLL: Duration = Duration::from_millis(10);
-/// How long a heavy task keeps its thread before it returns to the runtime, which only then can abort it; and how long it waits there for a wake-up.
+/// How long a heavy task keeps its thread before it returns to the runtime, which only then can
+/// abort it; and how long it waits there for a wake-up.
 const HEAVY_POLL_TIME_MAX: Duration = Duration::from_millis(200);
 const HEAVY_WAIT_MAX: Duration = Duration::from_millis(10);
 /// So many tasks of a plan may wait in the runtime's queues for their first poll. More take turns.
@@ -57,7 +60,8 @@ impl<F: Future + Unpin> Future for PlanTask<F> {
             Some(relay) => block_here(|| relay.poll(task, context)),
             None => {
                 let before = task.used();
-                let (polled, has_grown_large) = memory::watching_growth(|| task.poll_unpin(context));
+                let (polled, has_grown_large) =
+                    memory::watching_growth(|| task.poll_unpin(context));
                 if has_grown_large || task.used() >= before + LONG_POLL {
                     *relay = Relay::new();
                 }
@@ -80,8 +84,9 @@ impl<F> Drop for PlanTask<F> {
     }
 }
 
-/// A waker that keeps a heavy task on its thread when the task yields or waits briefly. Nothing else needs that thread, and a change of threads costs
-/// memory: the allocator keeps the pages of the thread that was left until that thread allocates again.
+/// A waker that keeps a heavy task on its thread when the task yields or waits briefly. Nothing
+/// else needs that thread, and a change of threads costs memory: the allocator keeps the pages of
+/// the thread that was left until that thread allocates again.
 struct Relay {
     state: AtomicU8,
     runtime: AtomicWaker,
@@ -96,12 +101,21 @@ impl Relay {
 
     /// `None` on a runtime with only one thread.
     fn new() -> Option<Arc<Self>> {
-        may_block_here()
-            .then(|| Arc::new(Self { state: AtomicU8::new(Self::WOKEN), runtime: AtomicWaker::new(), thread: Mutex::default() }))
+        may_block_here().then(|| {
+            Arc::new(Self {
+                state: AtomicU8::new(Self::WOKEN),
+                runtime: AtomicWaker::new(),
+                thread: Mutex::default(),
+            })
+        })
     }
 
     /// Polls the task until it ends, has to wait, or has had its time.
-    fn poll<F: Future + Unpin>(self: &Arc<Self>, task: &mut Task<F>, context: &Context<'_>) -> Poll<Result<F::Output, Interrupted>> {
+    fn poll<F: Future + Unpin>(
+        self: &Arc<Self>,
+        task: &mut Task<F>,
+        context: &Context<'_>,
+    ) -> Poll<Result<F::Output, Interrupted>> {
         self.runtime.register(context.waker());
         *self.thread.lock() = Some(std::thread::current());
         let (waker, until) = (Waker::from(Arc::clone(self)), Instant::now() + HEAVY_POLL_TIME_MAX);
@@ -122,7 +136,9 @@ impl Relay {
         while self.state.load(Ordering::Acquire) == Self::POLLING && Instant::now() < until {
             std::thread::park_timeout(until.saturating_duration_since(Instant::now()));
         }
-        self.state.compare_exchange(Self::POLLING, Self::WAITING, Ordering::AcqRel, Ordering::Acquire).is_err()
+        self.state
+            .compare_exchange(Self::POLLING, Self::WAITING, Ordering::AcqRel, Ordering::Acquire)
+            .is_err()
     }
 }
 
@@ -136,17 +152,21 @@ impl Wake for Relay {
     }
 }
 
-/// The turns in which the tasks of one plan start. Each task holds a reference until it has started.
+/// The turns in which the tasks of one plan start. Each task holds a reference until it has
+/// started.
 pub(super) struct Starts(Arc<Semaphore>);
 
 impl Default for Starts {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers()))))
+        Self(Arc::new(Semaphore::new(
+            Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers()),
+        )))
     }
 }
 
 impl Starts {
-    /// What a new task awaits first. A turn ends before the task's work begins, so no task waits for another one's progress.
+    /// What a new task awaits first. A turn ends before the task's work begins, so no task waits
+    /// for another one's progress.
     pub(super) fn turn(&self) -> impl Future<Output = ()> + Send + use<> {
         let takes_turn = Arc::strong_count(&self.0) > UNSTARTED_MAX;
         let turns = Arc::clone(&self.0);

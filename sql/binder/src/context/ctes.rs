@@ -1,4 +1,5 @@
-//! The WITH queries that are in sight. Each is bound anew where it is used, so that its columns have names of their own there.
+//! The WITH queries that are in sight. Each is bound anew where it is used, so that its columns
+//! have names of their own there.
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -41,7 +42,11 @@ pub(crate) struct Ctes<'a> {
 }
 
 impl<'a> Ctes<'a> {
-    pub(crate) fn of_clause(with: &'a With, outer: Option<&'a Ctes<'a>>, around: Option<&'a Environment<'a>>) -> Self {
+    pub(crate) fn of_clause(
+        with: &'a With,
+        outer: Option<&'a Ctes<'a>>,
+        around: Option<&'a Environment<'a>>,
+    ) -> Self {
         let queries = in_order_of_need(with).into_iter().map(|cte| {
             let body = CteBody::Query { query: &cte.query, recursive: with.recursive };
             Rc::new(Cte { name: ident_name(&cte.alias.name), alias: &cte.alias, body })
@@ -68,7 +73,8 @@ impl<'a> Ctes<'a> {
     }
 }
 
-/// The queries of a WITH clause, each behind those that it names; as they are written when they name each other in a circle.
+/// The queries of a WITH clause, each behind those that it names; as they are written when they
+/// name each other in a circle.
 pub(crate) fn in_order_of_need(with: &With) -> Vec<&CteTree> {
     let mut rest: Vec<&CteTree> = with.cte_tables.iter().collect();
     if !with.recursive {
@@ -76,8 +82,11 @@ pub(crate) fn in_order_of_need(with: &With) -> Vec<&CteTree> {
     }
     let mut ordered = Vec::with_capacity(rest.len());
     while !rest.is_empty() {
-        let needs_none =
-            |cte: &&CteTree| !rest.iter().any(|other| !std::ptr::eq(*other, *cte) && names(&cte.query, &ident_name(&other.alias.name)));
+        let needs_none = |cte: &&CteTree| {
+            !rest.iter().any(|other| {
+                !std::ptr::eq(*other, *cte) && names(&cte.query, &ident_name(&other.alias.name))
+            })
+        };
         let next = rest.iter().position(needs_none).unwrap_or(0);
         ordered.push(rest.remove(next));
     }
@@ -119,7 +128,10 @@ impl Visitor for FirstReference<'_> {
     }
 
     fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<Ident> {
-        named(relation, self.name).filter(|_| self.hidden == 0).cloned().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+        named(relation, self.name)
+            .filter(|_| self.hidden == 0)
+            .cloned()
+            .map_or(ControlFlow::Continue(()), ControlFlow::Break)
     }
 }
 

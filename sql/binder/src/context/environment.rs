@@ -11,8 +11,8 @@ use sqlparser::ast::{Expr as Tree, WindowSpec};
 use crate::context::ctes::Ctes;
 use crate::context::scope::Scope;
 
-/// What expressions of one SELECT leave to its later steps. Each is stood for by a column: an aggregate by its own name, a window function by
-/// `w.<i>`, a set-returning function by `s.<i>`.
+/// What expressions of one SELECT leave to its later steps. Each is stood for by a column: an
+/// aggregate by its own name, a window function by `w.<i>`, a set-returning function by `s.<i>`.
 #[derive(Default)]
 pub(crate) struct Collected {
     pub(crate) aggregates: RefCell<Vec<Expr>>,
@@ -22,7 +22,8 @@ pub(crate) struct Collected {
     pub(crate) direct_arguments: RefCell<Vec<Expr>>,
     /// Values of groups and windows that subqueries name, each with the column that it gets.
     pub(crate) exported: RefCell<Vec<(Column, Expr)>>,
-    /// The items of the select list that may have subqueries or volatile aggregates, which get other names in the plan each time that they are bound.
+    /// The items of the select list that may have subqueries or volatile aggregates, which get
+    /// other names in the plan each time that they are bound.
     pub(crate) listed: RefCell<Vec<(Tree, TypedExpr)>>,
     /// There is a GROUP BY.
     pub(crate) has_groups: bool,
@@ -69,7 +70,12 @@ pub(crate) struct Environment<'e> {
 }
 
 impl<'e> Environment<'e> {
-    pub(crate) fn new(scope: &'e Scope, outer: Option<&'e Environment<'e>>, ctes: Option<&'e Ctes<'e>>, clause: &'static str) -> Self {
+    pub(crate) fn new(
+        scope: &'e Scope,
+        outer: Option<&'e Environment<'e>>,
+        ctes: Option<&'e Ctes<'e>>,
+        clause: &'static str,
+    ) -> Self {
         Self {
             scope,
             outer,
@@ -90,7 +96,12 @@ impl<'e> Environment<'e> {
     }
 
     /// For another clause of the same query, in which these are not allowed any more.
-    pub(crate) fn inside(&'e self, clause: &'static str, aggregates: bool, windows: bool) -> Environment<'e> {
+    pub(crate) fn inside(
+        &'e self,
+        clause: &'static str,
+        aggregates: bool,
+        windows: bool,
+    ) -> Environment<'e> {
         Environment {
             scope: self.scope,
             outer: self.outer,
@@ -107,7 +118,10 @@ impl<'e> Environment<'e> {
 
     /// Whether a column of a plan is one of this query's.
     pub(crate) fn has_column(&self, column: &Column) -> bool {
-        let exports = |collected: &Collected| collected.exported.borrow().iter().any(|(exported, _)| exported == column);
-        self.scope.tables.iter().any(|item| item.has_column(column)) || self.collected.is_some_and(exports)
+        let exports = |collected: &Collected| {
+            collected.exported.borrow().iter().any(|(exported, _)| exported == column)
+        };
+        self.scope.tables.iter().any(|item| item.has_column(column))
+            || self.collected.is_some_and(exports)
     }
 }

@@ -1,7 +1,7 @@
 //! Values of enclosing queries, as subqueries name them.
 //!
-//! No two columns of a statement have one name, so a plan itself tells what it takes from outside: the outer references to columns that it does not
-//! make.
+//! No two columns of a statement have one name, so a plan itself tells what it takes from outside:
+//! the outer references to columns that it does not make.
 
 use std::sync::Arc;
 
@@ -24,9 +24,15 @@ const EXPORTED: &str = "\u{1}e";
 impl Binder<'_> {
     /// A value that was bound in `env`, as a subquery there says it.
     pub(crate) fn as_outer(&self, value: TypedExpr, env: &Environment<'_>) -> Result<TypedExpr> {
-        let outer = value.expr.clone().transform_down(|part| match env.scope.columns().find(|column| column.value.expr == part) {
-            Some(column) => Ok(Transformed::new(outer_reference(column, env.scope), true, TreeNodeRecursion::Jump)),
-            None => Ok(Transformed::no(part)),
+        let outer = value.expr.clone().transform_down(|part| {
+            match env.scope.columns().find(|column| column.value.expr == part) {
+                Some(column) => Ok(Transformed::new(
+                    outer_reference(column, env.scope),
+                    true,
+                    TreeNodeRecursion::Jump,
+                )),
+                None => Ok(Transformed::no(part)),
+            }
         })?;
         // Other columns than those of FROM stand for aggregates and window functions.
         Ok(match env.collected.filter(|_| outer.data.any_column_refs()) {
@@ -39,7 +45,10 @@ impl Binder<'_> {
     pub(crate) fn exported(&self, value: TypedExpr, collected: &Collected) -> TypedExpr {
         let mut exported = collected.exported.borrow_mut();
         let at = exported.iter().position(|(_, known)| *known == value.expr).unwrap_or_else(|| {
-            exported.push((Column::new(Some(EXPORTED), super::plan_name("", &self.unique("e"))), value.expr.clone()));
+            exported.push((
+                Column::new(Some(EXPORTED), super::plan_name("", &self.unique("e"))),
+                value.expr.clone(),
+            ));
             exported.len() - 1
         });
         TypedExpr { expr: reference_to(&exported[at].0, value.arrow()), ..value }
@@ -52,19 +61,32 @@ pub(crate) fn outer_reference(column: &ScopeColumn, scope: &Scope) -> Expr {
         return reference_to(place, column.arrow.clone());
     }
     let outer = column.value.expr.clone().transform_up(|part| {
-        let found = scope.tables.iter().flat_map(|item| &item.beneath).find(|(place, _)| part.try_as_col() == Some(place));
-        Ok(found.map_or(Transformed::no(part), |(place, arrow)| Transformed::yes(reference_to(place, arrow.clone()))))
+        let found = scope
+            .tables
+            .iter()
+            .flat_map(|item| &item.beneath)
+            .find(|(place, _)| part.try_as_col() == Some(place));
+        Ok(found.map_or(Transformed::no(part), |(place, arrow)| {
+            Transformed::yes(reference_to(place, arrow.clone()))
+        }))
     });
     outer.map_or_else(|_| column.value.expr.clone(), |outer| outer.data)
 }
 
 fn reference_to(column: &Column, arrow: DataType) -> Expr {
-    Expr::OuterReferenceColumn(Arc::new(Field::new(column.name.clone(), arrow, true)), column.clone())
+    Expr::OuterReferenceColumn(
+        Arc::new(Field::new(column.name.clone(), arrow, true)),
+        column.clone(),
+    )
 }
 
 /// A plan with what it takes from outside.
 pub(crate) fn as_subquery(plan: LogicalPlan) -> Subquery {
-    Subquery { outer_ref_columns: references_of(&plan), subquery: Arc::new(plan), spans: Spans::default() }
+    Subquery {
+        outer_ref_columns: references_of(&plan),
+        subquery: Arc::new(plan),
+        spans: Spans::default(),
+    }
 }
 
 /// Whether a plan names columns of a query around it.
@@ -82,8 +104,14 @@ pub(crate) fn references_of(plan: &LogicalPlan) -> Vec<Expr> {
         false
     });
     _ = plan.apply_with_subqueries(|node| {
-        references.retain(|reference| !referenced(reference).is_some_and(|column| node.schema().has_column(column)));
-        Ok(if references.is_empty() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        references.retain(|reference| {
+            !referenced(reference).is_some_and(|column| node.schema().has_column(column))
+        });
+        Ok(if references.is_empty() {
+            TreeNodeRecursion::Stop
+        } else {
+            TreeNodeRecursion::Continue
+        })
     });
     references
 }
@@ -96,22 +124,30 @@ pub(crate) fn referenced(expr: &Expr) -> Option<&Column> {
 /// Whether an expression has an outer reference to a column of a kind, be it in a subquery.
 pub(crate) fn refers_to(expr: &Expr, is_it: impl Fn(&Column) -> bool) -> bool {
     has_part(expr, |part| {
-        let of_subquery = subquery_of(part).into_iter().flat_map(|subquery| &subquery.outer_ref_columns);
+        let of_subquery =
+            subquery_of(part).into_iter().flat_map(|subquery| &subquery.outer_ref_columns);
         of_subquery.chain([part]).filter_map(referenced).any(&is_it)
     })
 }
 
 /// A subquery whose outer columns have other places.
-pub(crate) fn with_outer_columns(expr: Expr, moved: &[(Column, Column)]) -> datafusion::error::Result<Expr> {
+pub(crate) fn with_outer_columns(
+    expr: Expr,
+    moved: &[(Column, Column)],
+) -> datafusion::error::Result<Expr> {
     let inside = |subquery: &mut Subquery| {
         let plan = LogicalPlan::clone(&subquery.subquery).transform_up(|node| {
             if let LogicalPlan::Subquery(lateral) = node {
-                return Ok(Transformed::yes(LogicalPlan::Subquery(as_subquery(Arc::unwrap_or_clone(lateral.subquery)))));
+                return Ok(Transformed::yes(LogicalPlan::Subquery(as_subquery(
+                    Arc::unwrap_or_clone(lateral.subquery),
+                ))));
             }
             let names = NamePreserver::new(&node);
             node.map_expressions(|expr| {
                 let name = names.save(&expr);
-                Ok(expr.transform_up(|part| with_outer_columns(part, moved).map(Transformed::yes))?.update_data(|expr| name.restore(expr)))
+                Ok(expr
+                    .transform_up(|part| with_outer_columns(part, moved).map(Transformed::yes))?
+                    .update_data(|expr| name.restore(expr)))
             })
         });
         plan.map(|plan| *subquery = as_subquery(plan.data))

@@ -1,4 +1,5 @@
-//! Placeholder columns for window functions and set-returning functions, until the plan has nodes that compute them.
+//! Placeholder columns for window functions and set-returning functions, until the plan has nodes
+//! that compute them.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -8,7 +9,8 @@ use datafusion::logical_expr::Expr;
 
 use crate::error::{BindError, Result};
 
-/// Qualifier of the columns that stand for window functions and for set-returning functions until these are in the plan.
+/// Qualifier of the columns that stand for window functions and for set-returning functions until
+/// these are in the plan.
 pub(crate) const WINDOW: &str = "\u{1}w";
 
 pub(crate) const SET: &str = "\u{1}s";
@@ -32,7 +34,9 @@ pub(crate) fn has_set(expr: &Expr) -> bool {
 pub(crate) fn replace_placeholders(expr: Expr, kind: &str, results: &[Expr]) -> Result<Expr> {
     let replaced = expr.transform_down(|e| {
         let found = match &e {
-            Expr::Column(Column { relation: Some(relation), name, .. }) if relation.table() == kind => {
+            Expr::Column(Column { relation: Some(relation), name, .. })
+                if relation.table() == kind =>
+            {
                 name.parse::<usize>().ok().and_then(|at| results.get(at))
             }
             _ => None,
@@ -51,13 +55,19 @@ pub(crate) const IN_FROM: &str = "functions in FROM";
 /// A call of a set-returning function where none may be.
 pub(crate) fn not_allowed(clause: &str) -> BindError {
     let message = match clause {
-        "aggregate" | "window" => format!("{clause} function calls cannot contain set-returning function calls"),
+        "aggregate" | "window" => {
+            format!("{clause} function calls cannot contain set-returning function calls")
+        }
         IN_FROM => "set-returning functions must appear at top level of FROM".to_owned(),
         clause => format!("set-returning functions are not allowed in {clause}"),
     };
     let report = Report::new(SqlState::FEATURE_NOT_SUPPORTED, message);
     match clause {
-        "aggregate" | "window" => report.with_hint("You might be able to move the set-returning function into a LATERAL FROM item.").into(),
+        "aggregate" | "window" => report
+            .with_hint(
+                "You might be able to move the set-returning function into a LATERAL FROM item.",
+            )
+            .into(),
         _ => report.into(),
     }
 }

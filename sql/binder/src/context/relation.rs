@@ -31,7 +31,12 @@ impl Relation {
     pub(crate) fn output_columns(&self) -> Vec<OutputColumn> {
         self.columns
             .iter()
-            .map(|c| OutputColumn { name: c.name.clone(), ty: c.value.ty, origin: c.origin, collation: c.value.collation.collation() })
+            .map(|c| OutputColumn {
+                name: c.name.clone(),
+                ty: c.value.ty,
+                origin: c.origin,
+                collation: c.value.collation.collation(),
+            })
             .collect()
     }
 }
@@ -44,7 +49,8 @@ impl Binder<'_> {
 
     /// Each row as one value.
     pub(crate) fn as_rows(&self, relation: Relation) -> Result<Relation> {
-        let fields = relation.columns.into_iter().map(|column| (column.name, column.value)).collect();
+        let fields =
+            relation.columns.into_iter().map(|column| (column.name, column.value)).collect();
         self.only_column(relation.plan, functions::resolve::row_value(fields, None, false))
     }
 
@@ -56,16 +62,24 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(outputs.len());
         for (at, output) in outputs.into_iter().enumerate() {
             let shown = match &output.value.expr {
-                Expr::Column(column) if output.name.is_empty() => column.name.split(PLAN_NAME_SEPARATOR).next().unwrap_or_default(),
+                Expr::Column(column) if output.name.is_empty() => {
+                    column.name.split(PLAN_NAME_SEPARATOR).next().unwrap_or_default()
+                }
                 _ => output.name.as_str(),
             };
             let name = super::plan_name(shown, &format!("{}_{at}", reference.table()));
             let column = Expr::Column(Column::new(Some(reference.clone()), name.clone()));
             exprs.push(output.value.expr.clone().alias_qualified(Some(reference.clone()), name));
             let collation = output.value.collation.of_column();
-            columns.push(Output { value: TypedExpr { expr: column, collation, ..output.value }, ..output });
+            columns.push(Output {
+                value: TypedExpr { expr: column, collation, ..output.value },
+                ..output
+            });
         }
-        Ok(Relation { plan: LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?), columns })
+        Ok(Relation {
+            plan: LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?),
+            columns,
+        })
     }
 }
 

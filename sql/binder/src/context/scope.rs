@@ -17,7 +17,8 @@ use syntax::ident::ident_name;
 use crate::error::{BindError, Result};
 use crate::schema::{ROW_KEY, ROW_VERSION, RelationInfo, RelationKind, TABLE_OID};
 
-/// What a column is called that its relation got after the view that reads it was created: only the whole row has it.
+/// What a column is called that its relation got after the view that reads it was created: only the
+/// whole row has it.
 pub(crate) const ADDED_LATER: &str = "\u{1}added later";
 
 /// A column that a name may mean.
@@ -38,11 +39,13 @@ pub(crate) struct ScopeTable {
     pub(crate) schema: Option<String>,
     pub(crate) name: String,
     pub(crate) columns: Vec<ScopeColumn>,
-    /// Columns that USING made in the joins that begin with this item: they stand before its own in a `*`.
+    /// Columns that USING made in the joins that begin with this item: they stand before its own in
+    /// a `*`.
     pub(crate) joined: Vec<ScopeColumn>,
     /// System columns: in no `*`, and hidden by a column of the name.
     pub(crate) system: Vec<ScopeColumn>,
-    /// Columns of the plan that those are computed of, as `tableoid` is, and the columns of a view that is changed through.
+    /// Columns of the plan that those are computed of, as `tableoid` is, and the columns of a view
+    /// that is changed through.
     pub(crate) beneath: Vec<(Column, DataType)>,
     /// Places of the primary key's columns, for grouping by it.
     pub(crate) primary_key: Vec<usize>,
@@ -68,10 +71,12 @@ impl ScopeTable {
 
     /// Whether a column of a plan is one of the item's.
     pub(crate) fn has_column(&self, column: &Column) -> bool {
-        self.all_columns().any(|own| own.value.expr.try_as_col() == Some(column)) || self.beneath.iter().any(|(own, _)| own == column)
+        self.all_columns().any(|own| own.value.expr.try_as_col() == Some(column))
+            || self.beneath.iter().any(|(own, _)| own == column)
     }
 
-    /// The column of a name behind the item's; `None` when there is none, 42702 when there are several.
+    /// The column of a name behind the item's; `None` when there is none, 42702 when there are
+    /// several.
     pub(crate) fn column(&self, name: &str) -> Result<Option<&ScopeColumn>> {
         let mut found = self.columns.iter().filter(|c| c.name == name);
         match (found.next(), found.next()) {
@@ -97,8 +102,13 @@ impl Scope {
     pub(crate) fn of_row(qualifier: &str, columns: &[NamedColumn]) -> Self {
         let columns = columns.iter().enumerate().map(|(at, (name, ty, collation))| ScopeColumn {
             name: name.clone(),
-            value: TypedExpr::new(Expr::Column(Column::new(Some(TableReference::bare(qualifier)), at.to_string())), *ty)
-                .collated(collation.map_or_else(Default::default, functions::collation::Derivation::Implicit)),
+            value: TypedExpr::new(
+                Expr::Column(Column::new(Some(TableReference::bare(qualifier)), at.to_string())),
+                *ty,
+            )
+            .collated(
+                collation.map_or_else(Default::default, functions::collation::Derivation::Implicit),
+            ),
             arrow: ty.arrow(),
             origin: None,
             merged: false,
@@ -110,17 +120,28 @@ impl Scope {
     pub(crate) fn column(&self, name: &str) -> Result<Option<&ScopeColumn>> {
         let mut found = self.star().filter(|c| c.name == name).peekable();
         let mut system = self.tables.iter().flat_map(|t| &t.system).filter(|c| c.name == name);
-        let (first, second) = if found.peek().is_some() { (found.next(), found.next()) } else { (system.next(), system.next()) };
+        let (first, second) = if found.peek().is_some() {
+            (found.next(), found.next())
+        } else {
+            (system.next(), system.next())
+        };
         if second.is_some() { Err(ambiguous(name)) } else { Ok(first) }
     }
 
     /// The FROM item of a name.
     pub(crate) fn table(&self, schema: Option<&str>, name: &str) -> Result<Option<&ScopeTable>> {
-        let matches = |t: &&ScopeTable| t.name == name && !t.name.is_empty() && (schema.is_none() || t.schema.as_deref() == schema);
+        let matches = |t: &&ScopeTable| {
+            t.name == name
+                && !t.name.is_empty()
+                && (schema.is_none() || t.schema.as_deref() == schema)
+        };
         let mut found = self.tables.iter().filter(matches);
         let first = found.next();
         if found.next().is_some() {
-            return Err(BindError::new(SqlState::AMBIGUOUS_ALIAS, format!("table reference \"{name}\" is ambiguous")));
+            return Err(BindError::new(
+                SqlState::AMBIGUOUS_ALIAS,
+                format!("table reference \"{name}\" is ambiguous"),
+            ));
         }
         Ok(first)
     }
@@ -139,7 +160,9 @@ impl Scope {
     pub(crate) fn append(&mut self, other: Self) -> Result<()> {
         for table in &other.tables {
             // Tables of two schemas may have one name.
-            let is_other = |t: &ScopeTable| t.schema.is_some() && table.schema.is_some() && t.schema != table.schema;
+            let is_other = |t: &ScopeTable| {
+                t.schema.is_some() && table.schema.is_some() && t.schema != table.schema
+            };
             let same = |t: &ScopeTable| !t.name.is_empty() && t.name == table.name && !is_other(t);
             if self.tables.iter().any(same) {
                 let message = format!("table name \"{}\" specified more than once", table.name);
@@ -152,7 +175,10 @@ impl Scope {
 }
 
 pub(crate) fn missing_from(table: &str) -> BindError {
-    BindError::new(SqlState::UNDEFINED_TABLE, format!("missing FROM-clause entry for table \"{table}\""))
+    BindError::new(
+        SqlState::UNDEFINED_TABLE,
+        format!("missing FROM-clause entry for table \"{table}\""),
+    )
 }
 
 /// A plan and the names that it gives.
@@ -172,8 +198,11 @@ pub(crate) fn rename_scope(table: &mut ScopeTable, alias: &TableAlias) -> Result
 }
 
 fn too_many_aliases(alias: &TableAlias, available: usize) -> BindError {
-    let message =
-        format!("table \"{}\" has {available} columns available but {} columns specified", ident_name(&alias.name), alias.columns.len());
+    let message = format!(
+        "table \"{}\" has {available} columns available but {} columns specified",
+        ident_name(&alias.name),
+        alias.columns.len()
+    );
     BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
 }
 
@@ -189,7 +218,9 @@ pub(crate) struct ScopeRow {
 impl ScopeRow {
     /// Key, version and table of the row.
     pub(crate) fn identity(&self) -> RowIdentity {
-        let hidden = |name: &str, ty: Scalar| TypedExpr::new(Expr::Column(Column::new(Some(self.reference.clone()), name)), ty);
+        let hidden = |name: &str, ty: Scalar| {
+            TypedExpr::new(Expr::Column(Column::new(Some(self.reference.clone()), name)), ty)
+        };
         let table = match self.has_descendants {
             true => hidden(TABLE_OID, Scalar::Oid),
             false => resolve::literal(&Datum::Oid(self.relation.0), Scalar::Oid.into()),
@@ -198,28 +229,35 @@ impl ScopeRow {
     }
 }
 
-/// What tells which row it is: key, version, and the oid of its table, which may be one that inherits from the target.
+/// What tells which row it is: key, version, and the oid of its table, which may be one that
+/// inherits from the target.
 pub(crate) type RowIdentity = [TypedExpr; 3];
 
 /// The columns of a table as `<qualifier>.<i>`, under a name of SQL.
 pub(crate) fn row_scope(qualifier: &str, name: &str, info: &RelationInfo) -> Scope {
-    let columns: Vec<_> = info.columns.iter().map(|c| (c.name.clone(), c.ty, c.collation)).collect();
+    let columns: Vec<_> =
+        info.columns.iter().map(|c| (c.name.clone(), c.ty, c.collation)).collect();
     let mut scope = Scope::of_row(qualifier, &columns);
     for table in &mut scope.tables {
         name.clone_into(&mut table.name);
         table.schema = Some(info.schema.clone());
         for ((column, of), place) in table.columns.iter_mut().zip(&info.columns).zip(1..) {
             // The shape of a view that is changed through has the numbers of the table's columns.
-            column.origin = Some((info.oid, if info.kind == RelationKind::View { place } else { of.attnum }));
+            column.origin =
+                Some((info.oid, if info.kind == RelationKind::View { place } else { of.attnum }));
         }
         if info.kind == RelationKind::Table {
-            table.system.extend([system_columns::constant(TABLE_OID, info.oid.0), system_columns::constant(system_columns::XMAX, 0)]);
+            table.system.extend([
+                system_columns::constant(TABLE_OID, info.oid.0),
+                system_columns::constant(system_columns::XMAX, 0),
+            ]);
         }
     }
     scope
 }
 
-/// Whether outer joins tell a missing row from a row of NULLs. That takes a column, and few statements look: these are bound a second time.
+/// Whether outer joins tell a missing row from a row of NULLs. That takes a column, and few
+/// statements look: these are bound a second time.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum MissingRows {
     #[default]
@@ -228,5 +266,6 @@ pub(crate) enum MissingRows {
     Marked,
 }
 
-/// A column that an expression by itself may name: its name, its type, and its collation if that is not the database's.
+/// A column that an expression by itself may name: its name, its type, and its collation if that is
+/// not the database's.
 pub type NamedColumn = (String, SqlType, Option<common::collations::Collation>);

@@ -1,4 +1,5 @@
-//! The settings that names and constants are read with: the session's for the statement's own text, others for the definitions that it uses.
+//! The settings that names and constants are read with: the session's for the statement's own text,
+//! others for the definitions that it uses.
 
 use std::cell::{Cell, OnceCell};
 use std::ops::Deref;

@@ -12,14 +12,24 @@ pub(crate) fn direction(item: &sqlparser::ast::OrderByExpr) -> Result<(bool, boo
     let descending = match &item.options.sort {
         None | Some(sqlparser::ast::OrderBySort::Asc) => false,
         Some(sqlparser::ast::OrderBySort::Desc) => true,
-        Some(sqlparser::ast::OrderBySort::Using(operator)) => match operator.to_string().rsplit('.').next() {
-            Some("<" | "~<~") => false,
-            Some(">" | "~>~") => true,
-            _ => {
-                let report = Report::new(SqlState::WRONG_OBJECT_TYPE, format!("operator {operator} is not a valid ordering operator"));
-                return Err(report.with_hint("Ordering operators must be \"<\" or \">\" members of btree operator families.").into());
+        Some(sqlparser::ast::OrderBySort::Using(operator)) => {
+            match operator.to_string().rsplit('.').next() {
+                Some("<" | "~<~") => false,
+                Some(">" | "~>~") => true,
+                _ => {
+                    let report = Report::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        format!("operator {operator} is not a valid ordering operator"),
+                    );
+                    return Err(report
+                        .with_hint(
+                            "Ordering operators must be \"<\" or \">\" members of btree operator \
+                             families.",
+                        )
+                        .into());
+                }
             }
-        },
+        }
     };
     Ok((descending, item.options.nulls_first.unwrap_or(descending)))
 }
@@ -32,5 +42,13 @@ pub(crate) fn sorted_by(value: TypedExpr, item: &sqlparser::ast::OrderByExpr) ->
 
 /// Whether the aggregate's result tells the order of its rows.
 pub(crate) fn tells_order(name: &str) -> bool {
-    matches!(name, "array_agg" | "string_agg" | "json_agg" | "jsonb_agg" | "json_object_agg" | "jsonb_object_agg")
+    matches!(
+        name,
+        "array_agg"
+            | "string_agg"
+            | "json_agg"
+            | "jsonb_agg"
+            | "json_object_agg"
+            | "jsonb_object_agg"
+    )
 }

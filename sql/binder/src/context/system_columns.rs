@@ -1,6 +1,7 @@
 //! The system columns of a FROM item, which are computed from its hidden columns.
 //!
-//! `xmin` is [`common::row::xmin`], and `ctid` comes from the row's key. `xmax`, `cmin` and `cmax` are 0.
+//! `xmin` is [`common::row::xmin`], and `ctid` comes from the row's key. `xmax`, `cmin` and `cmax`
+//! are 0.
 
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
@@ -37,9 +38,13 @@ pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec
         return Ok(Vec::new());
     }
     // A row that an outer join makes up has none of them.
-    let if_there = |value: Expr| when(column(if is_catalog { TABLE_OID } else { ROW_KEY }).is_not_null(), value).end();
-    let number = |value: u32| if_there(resolve::literal(&Datum::Oid(value), Scalar::Oid.into()).expr);
-    let table = if is_catalog || info.tree.is_some() { column(TABLE_OID) } else { number(info.oid.0)? };
+    let if_there = |value: Expr| {
+        when(column(if is_catalog { TABLE_OID } else { ROW_KEY }).is_not_null(), value).end()
+    };
+    let number =
+        |value: u32| if_there(resolve::literal(&Datum::Oid(value), Scalar::Oid.into()).expr);
+    let table =
+        if is_catalog || info.tree.is_some() { column(TABLE_OID) } else { number(info.oid.0)? };
     let (place, version) = if is_catalog {
         let (values, types) = info.columns.iter().map(|own| (column(&own.name), own.ty)).unzip();
         (if_there(functions::catalog_place(values, types))?, number(FROZEN)?)
@@ -49,13 +54,22 @@ pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec
     let zero = number(0)?;
     let values = COLUMNS.into_iter().zip([table, place, version, zero.clone(), zero.clone(), zero]);
     Ok(values
-        .map(|((name, ty, attnum), value)| ScopeColumn { origin: Some((info.oid, attnum)), ..named(name, TypedExpr::new(value, ty)) })
+        .map(|((name, ty, attnum), value)| ScopeColumn {
+            origin: Some((info.oid, attnum)),
+            ..named(name, TypedExpr::new(value, ty))
+        })
         .collect())
 }
 
 /// A system column with a value.
 pub(crate) fn named(name: &str, value: TypedExpr) -> ScopeColumn {
-    ScopeColumn { name: name.to_owned(), arrow: value.ty.arrow(), value, origin: None, merged: false }
+    ScopeColumn {
+        name: name.to_owned(),
+        arrow: value.ty.arrow(),
+        value,
+        origin: None,
+        merged: false,
+    }
 }
 
 /// One that is the same for all rows.
@@ -67,5 +81,9 @@ pub(crate) fn constant(name: &str, value: u32) -> ScopeColumn {
 /// Whether a RETURNING list may name a system column. The others are not computed for it.
 pub(crate) fn is_returned(name: &str, items: Option<&[sqlparser::ast::SelectItem]>) -> bool {
     let is_costly = COLUMNS[1..].iter().any(|column| column.0 == name);
-    !is_costly || items.unwrap_or_default().iter().any(|item| item.to_string().to_lowercase().contains(name))
+    !is_costly
+        || items
+            .unwrap_or_default()
+            .iter()
+            .any(|item| item.to_string().to_lowercase().contains(name))
 }

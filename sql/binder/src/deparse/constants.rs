@@ -32,14 +32,25 @@ impl Writer<'_, '_> {
             return self.row(entries.clone(), Some(ty));
         }
         let Some(open) = &written.open else { return Ok(written) };
-        let Some(text) = open else { return Ok(Written::new(format!("NULL::{}", self.type_name(ty.without_typmod())), ty, Form::Plain)) };
+        let Some(text) = open else {
+            return Ok(Written::new(
+                format!("NULL::{}", self.type_name(ty.without_typmod())),
+                ty,
+                Form::Plain,
+            ));
+        };
         if ty.scalar == Scalar::Unknown {
             return Ok(written);
         }
         // What a modifier does to the value is not done yet: the type says that it will be.
         let read_as = if ty.scalar == Scalar::Interval { ty } else { ty.without_typmod() };
         let cx = self.binder.cx();
-        let value = resolve::cast(&cx, resolve::unknown_literal(text.clone()), read_as, CastContext::Explicit)?;
+        let value = resolve::cast(
+            &cx,
+            resolve::unknown_literal(text.clone()),
+            read_as,
+            CastContext::Explicit,
+        )?;
         Ok(match resolve::constant(&value.expr, value.ty) {
             Some(value) if ty.scalar != Scalar::Regclass => self.constant(&value, ty),
             _ => self.named_object(text, ty),
@@ -52,28 +63,41 @@ impl Writer<'_, '_> {
     }
 
     pub(super) fn constant(&self, value: &Datum, ty: SqlType) -> Written {
-        let text = self.search_object(value, ty).unwrap_or_else(|| types::value::text_output::to_text(value, ty, &self.settings.format));
+        let text = self.search_object(value, ty).unwrap_or_else(|| {
+            types::value::text_output::to_text(value, ty, &self.settings.format)
+        });
         let is_bare = match (value, ty.typmod) {
-            (Datum::Bool(_), _) => return Written::new(if text == "t" { "true" } else { "false" }, ty, Form::Plain),
-            (Datum::Null, _) => return Written::new(format!("NULL::{}", self.type_name(ty)), ty, Form::Plain),
+            (Datum::Bool(_), _) => {
+                return Written::new(if text == "t" { "true" } else { "false" }, ty, Form::Plain);
+            }
+            (Datum::Null, _) => {
+                return Written::new(format!("NULL::{}", self.type_name(ty)), ty, Form::Plain);
+            }
             (Datum::Int4(number), _) => *number >= 0,
             // Without a point it would be an integer.
             (Datum::Numeric(_), -1) => text.contains('.') && !text.starts_with('-'),
             _ => false,
         };
-        let text = if is_bare { text } else { format!("{}::{}", quoted(&text), self.type_name(ty)) };
+        let text =
+            if is_bare { text } else { format!("{}::{}", quoted(&text), self.type_name(ty)) };
         Written::new(text, ty, Form::Plain)
     }
 
-    /// The name of a text search configuration or dictionary, with its schema if the search path lacks that.
+    /// The name of a text search configuration or dictionary, with its schema if the search path
+    /// lacks that.
     fn search_object(&self, value: &Datum, ty: SqlType) -> Option<String> {
-        let (Datum::Oid(oid), Scalar::Regconfig | Scalar::Regdictionary) = (value, ty.scalar) else { return None };
-        let (schema, object) = resolve::search_objects(self.settings).find(|(_, object)| object.oid.0 == *oid)?;
+        let (Datum::Oid(oid), Scalar::Regconfig | Scalar::Regdictionary) = (value, ty.scalar)
+        else {
+            return None;
+        };
+        let (schema, object) =
+            resolve::search_objects(self.settings).find(|(_, object)| object.oid.0 == *oid)?;
         Some(self.in_schema(schema, quote_ident(&object.name)))
     }
 
     fn in_schema(&self, schema: &str, name: String) -> String {
-        let is_searched = schema == "pg_catalog" || self.settings.search_path.iter().any(|own| own == schema);
+        let is_searched =
+            schema == "pg_catalog" || self.settings.search_path.iter().any(|own| own == schema);
         if is_searched { name } else { format!("{}.{name}", quote_ident(schema)) }
     }
 
@@ -88,12 +112,19 @@ impl Writer<'_, '_> {
         let name = by_oid
             .and_then(|oid| self.binder.view.relation_by_oid(common::ids::Oid(oid)))
             .map(|(schema, name)| self.relation_name(&schema, &name));
-        Written::new(format!("{}::{}", quoted(name.as_deref().unwrap_or(text)), self.type_name(ty)), ty, Form::Plain)
+        Written::new(
+            format!("{}::{}", quoted(name.as_deref().unwrap_or(text)), self.type_name(ty)),
+            ty,
+            Form::Plain,
+        )
     }
 
     /// A relation's name, with its schema where the bare name means another one or none.
     pub(super) fn relation_name(&self, schema: &str, name: &str) -> String {
-        let found = self.settings.relation_schemas().find(|schema| self.binder.view.relation_oid(schema, name).is_some());
+        let found = self
+            .settings
+            .relation_schemas()
+            .find(|schema| self.binder.view.relation_oid(schema, name).is_some());
         match found {
             Some(found) if found == schema => quote_ident(name),
             _ => format!("{}.{}", quote_ident(schema), quote_ident(name)),
@@ -106,17 +137,28 @@ impl Writer<'_, '_> {
         let Some((user, is_array)) = settings.types.by_either_oid(ty.oid()) else {
             return self.extension_name(Extension::of_type(ty.scalar), ty.to_string());
         };
-        let is_found = settings.types.found(&settings.search_path, &user.name).is_some_and(|found| found.oid == user.oid);
+        let is_found = settings
+            .types
+            .found(&settings.search_path, &user.name)
+            .is_some_and(|found| found.oid == user.oid);
         let brackets = if is_array { "[]" } else { "" };
         match if is_found { None } else { settings.types.name_of(user.oid) } {
-            Some((schema, _)) => format!("{}.{}{brackets}", quote_ident(schema), quote_ident(&user.name)),
+            Some((schema, _)) => {
+                format!("{}.{}{brackets}", quote_ident(schema), quote_ident(&user.name))
+            }
             None => format!("{}{brackets}", quote_ident(&user.name)),
         }
     }
 
-    /// The name of what one of these extensions may define, with its schema if the search path lacks that.
-    pub(super) fn extension_name(&self, extensions: impl IntoIterator<Item = Extension>, name: String) -> String {
-        match extensions.into_iter().find_map(|extension| self.settings.types.schema_of(extension)) {
+    /// The name of what one of these extensions may define, with its schema if the search path
+    /// lacks that.
+    pub(super) fn extension_name(
+        &self,
+        extensions: impl IntoIterator<Item = Extension>,
+        name: String,
+    ) -> String {
+        match extensions.into_iter().find_map(|extension| self.settings.types.schema_of(extension))
+        {
             Some(schema) => self.in_schema(schema, name),
             None => name,
         }

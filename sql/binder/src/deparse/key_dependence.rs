@@ -1,4 +1,5 @@
-//! Whether a view needs a table's primary key: with `GROUP BY id` it may select the other columns only because `id` is the key.
+//! Whether a view needs a table's primary key: with `GROUP BY id` it may select the other columns
+//! only because `id` is the key.
 
 use std::sync::Arc;
 
@@ -12,8 +13,15 @@ use crate::schema::{CatalogView, RelationInfo, ViewInfo};
 impl Deparser<'_> {
     /// Whether the view could not be created while the table has no primary key.
     pub fn needs_primary_key(&self, view: &Arc<ViewInfo>, table: Oid) -> bool {
-        let bind = || crate::view::bind_view(view, &WithoutKey { catalog: self.view, table }, &self.settings.for_definition());
-        view.query.contains("GROUP BY") && bind().is_err_and(|error| error.report().sqlstate == SqlState::GROUPING_ERROR)
+        let bind = || {
+            crate::view::bind_view(
+                view,
+                &WithoutKey { catalog: self.view, table },
+                &self.settings.for_definition(),
+            )
+        };
+        view.query.contains("GROUP BY")
+            && bind().is_err_and(|error| error.report().sqlstate == SqlState::GROUPING_ERROR)
     }
 }
 

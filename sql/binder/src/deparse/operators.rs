@@ -14,50 +14,91 @@ use crate::expr::operators::spread_row as row;
 use crate::expr::unnested;
 
 impl Writer<'_, '_> {
-    pub(super) fn binary(&self, left: &Tree, op: &BinaryOperator, right: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
+    pub(super) fn binary(
+        &self,
+        left: &Tree,
+        op: &BinaryOperator,
+        right: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         match op {
-            BinaryOperator::And | BinaryOperator::Or => return self.logical(left, op, right, level, indent),
+            BinaryOperator::And | BinaryOperator::Or => {
+                return self.logical(left, op, right, level, indent);
+            }
             BinaryOperator::Overlaps => {
-                let (left, right) = (self.entries(left, level, indent)?, self.entries(right, level, indent)?);
+                let (left, right) =
+                    (self.entries(left, level, indent)?, self.entries(right, level, indent)?);
                 let text = format!("(({}) OVERLAPS ({}))", texts(&left), texts(&right));
-                return Ok(Written::new(text, Scalar::Bool, Form::Call).of(left.iter().chain(&right)));
+                return Ok(
+                    Written::new(text, Scalar::Bool, Form::Call).of(left.iter().chain(&right))
+                );
             }
             _ => {}
         }
-        if let Some(written) = self.users_operator(left, &OperatorName::of_binary(op), right, level, indent)? {
+        if let Some(written) =
+            self.users_operator(left, &OperatorName::of_binary(op), right, level, indent)?
+        {
             return Ok(written);
         }
         let symbol = symbol(op)?;
         if let (Some(_), Some(_)) = (row(left), row(right)) {
-            let (left, right) = (self.entries(left, level, indent)?, self.entries(right, level, indent)?);
+            let (left, right) =
+                (self.entries(left, level, indent)?, self.entries(right, level, indent)?);
             return self.row_comparison(left, &symbol, right);
         }
         if let (Some(_), Tree::Subquery(query)) = (row(left), right) {
             let left = self.entries(left, level, indent)?;
             let query = self.subquery(query, level, indent)?;
-            return Ok(Written::new(format!("(({}) {symbol} {query})", texts(&left)), Scalar::Bool, Form::Subquery).of(&left));
+            return Ok(Written::new(
+                format!("(({}) {symbol} {query})", texts(&left)),
+                Scalar::Bool,
+                Form::Subquery,
+            )
+            .of(&left));
         }
-        let (left, right) = (self.expression(left, level, indent)?, self.expression(right, level, indent)?);
+        let (left, right) =
+            (self.expression(left, level, indent)?, self.expression(right, level, indent)?);
         self.operator(&symbol, left, right)
     }
 
-    /// An operator that a user made, with its schema where the symbol alone means another one or none.
-    fn users_operator(&self, left: &Tree, name: &OperatorName, right: &Tree, level: &Level<'_>, indent: usize) -> Result<Option<Written>> {
+    /// An operator that a user made, with its schema where the symbol alone means another one or
+    /// none.
+    fn users_operator(
+        &self,
+        left: &Tree,
+        name: &OperatorName,
+        right: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Option<Written>> {
         let settings = &self.binder.settings;
-        if settings.routines.operators(&settings.search_path, name.schema.as_deref(), &name.symbol).is_empty() {
+        if settings
+            .routines
+            .operators(&settings.search_path, name.schema.as_deref(), &name.symbol)
+            .is_empty()
+        {
             return Ok(None);
         }
-        let (left, right) = (self.expression(left, level, indent)?, self.expression(right, level, indent)?);
-        let Some(found) = self.binder.found_operator(name, left.ty, right.ty) else { return Ok(None) };
-        let by_symbol = self.settings.routines.operators(&self.settings.search_path, None, &name.symbol);
-        let bare = choose_operator(&self.binder.cx(), &by_symbol, true, &[left.ty, right.ty]).ok().flatten();
+        let (left, right) =
+            (self.expression(left, level, indent)?, self.expression(right, level, indent)?);
+        let Some(found) = self.binder.found_operator(name, left.ty, right.ty) else {
+            return Ok(None);
+        };
+        let by_symbol =
+            self.settings.routines.operators(&self.settings.search_path, None, &name.symbol);
+        let bare = choose_operator(&self.binder.cx(), &by_symbol, true, &[left.ty, right.ty])
+            .ok()
+            .flatten();
         let shown = match bare {
             Some(bare) if bare.signature.oid == found.signature.oid => name.symbol.clone(),
             _ => format!("OPERATOR({}.{})", quote_ident(&found.signature.schema), name.symbol),
         };
         let given = [left.ty, right.ty];
-        let parameters: Vec<RoutineType> = found.signature.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
-        let result = concrete(&parameters, &found.signature.result, &given).ok_or_else(|| unknown(&name.symbol))?;
+        let parameters: Vec<RoutineType> =
+            found.signature.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
+        let result = concrete(&parameters, &found.signature.result, &given)
+            .ok_or_else(|| unknown(&name.symbol))?;
         let taken = |part: Written, at: usize| match parameters.get(at) {
             Some(RoutineType::Value(ty)) => self.taken_as(part, Some(*ty)),
             _ => self.settled(part),
@@ -70,13 +111,21 @@ impl Writer<'_, '_> {
     /// `left op right`, both cast to what the operator takes.
     pub(super) fn operator(&self, symbol: &str, left: Written, right: Written) -> Result<Written> {
         let symbol = if symbol == "!=" { "<>" } else { symbol };
-        let signature = resolve::operator_signature(&self.binder.cx(), symbol, &[left.ty, right.ty]).ok_or_else(|| unknown(symbol))?;
+        let signature =
+            resolve::operator_signature(&self.binder.cx(), symbol, &[left.ty, right.ty])
+                .ok_or_else(|| unknown(symbol))?;
         // PostgreSQL has operators for integers of different sizes.
-        let is_integer = |part: &Written| matches!(part.ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8) && !part.ty.is_array;
-        let takes_both = matches!(symbol, "+" | "-" | "*" | "/") && is_integer(&left) && is_integer(&right);
+        let is_integer = |part: &Written| {
+            matches!(part.ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8)
+                && !part.ty.is_array
+        };
+        let takes_both =
+            matches!(symbol, "+" | "-" | "*" | "/") && is_integer(&left) && is_integer(&right);
         let (left, right) = match takes_both {
             true => (left, right),
-            false => (self.taken_as(left, signature.args[0])?, self.taken_as(right, signature.args[1])?),
+            false => {
+                (self.taken_as(left, signature.args[0])?, self.taken_as(right, signature.args[1])?)
+            }
         };
         let form = match symbol {
             "+" | "-" => Form::Sum,
@@ -89,12 +138,20 @@ impl Writer<'_, '_> {
             (Form::Sum | Form::Product, other) => is_left && other == form,
             _ => false,
         };
-        let side = |part: &Written, is_left| if needs_none(part, is_left) { part.text.clone() } else { self.operand(part) };
+        let side = |part: &Written, is_left| {
+            if needs_none(part, is_left) { part.text.clone() } else { self.operand(part) }
+        };
         let text = format!("{} {symbol} {}", side(&left, true), side(&right, false));
         Ok(self.enclosed(text, signature.result, form).of([&left, &right]))
     }
 
-    pub(super) fn unary(&self, op: UnaryOperator, operand: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
+    pub(super) fn unary(
+        &self,
+        op: UnaryOperator,
+        operand: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         let symbol = match op {
             UnaryOperator::Not => {
                 let part = self.expression(operand, level, indent)?;
@@ -110,25 +167,38 @@ impl Writer<'_, '_> {
         };
         if let (UnaryOperator::Minus, Tree::Value(_)) = (op, unnested(operand)) {
             let tree = Tree::UnaryOp { op, expr: Box::new(unnested(operand).clone()) };
-            if let Some(constant) = self.bound_constant(&self.binder.expression(&tree, level.env)?) {
+            if let Some(constant) = self.bound_constant(&self.binder.expression(&tree, level.env)?)
+            {
                 return Ok(constant);
             }
         }
         let part = self.expression(operand, level, indent)?;
-        let signature = resolve::operator_signature(&self.binder.cx(), symbol, &[part.ty]).ok_or_else(|| unknown(symbol))?;
+        let signature = resolve::operator_signature(&self.binder.cx(), symbol, &[part.ty])
+            .ok_or_else(|| unknown(symbol))?;
         let part = self.taken_as(part, signature.args[0])?;
-        Ok(self.enclosed(format!("{symbol} {}", self.operand(&part)), signature.result, Form::Operator).of([&part]))
+        Ok(self
+            .enclosed(format!("{symbol} {}", self.operand(&part)), signature.result, Form::Operator)
+            .of([&part]))
     }
 
     pub(super) fn not(&self, part: Written) -> Written {
         let text = match part.form {
-            Form::And | Form::Or | Form::Not | Form::AnyAll | Form::Rows if self.pretty => format!("({})", part.text),
+            Form::And | Form::Or | Form::Not | Form::AnyAll | Form::Rows if self.pretty => {
+                format!("({})", part.text)
+            }
             _ => part.text.clone(),
         };
         self.enclosed(format!("NOT {text}"), Scalar::Bool, Form::Not).of([&part])
     }
 
-    fn logical(&self, left: &Tree, op: &BinaryOperator, right: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
+    fn logical(
+        &self,
+        left: &Tree,
+        op: &BinaryOperator,
+        right: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         let mut operands = vec![right];
         let mut first = left;
         while let Tree::BinaryOp { left, op: next, right } = unnested(first)
@@ -139,8 +209,15 @@ impl Writer<'_, '_> {
             first = left;
         }
         operands.push(first);
-        let parts = operands.into_iter().rev().map(|tree| self.expression(tree, level, indent)).collect::<Result<Vec<_>>>()?;
-        let parts = parts.into_iter().map(|part| self.decided(part, Scalar::Bool.into())).collect::<Result<Vec<_>>>()?;
+        let parts = operands
+            .into_iter()
+            .rev()
+            .map(|tree| self.expression(tree, level, indent))
+            .collect::<Result<Vec<_>>>()?;
+        let parts = parts
+            .into_iter()
+            .map(|part| self.decided(part, Scalar::Bool.into()))
+            .collect::<Result<Vec<_>>>()?;
         Ok(self.all_or_any(if *op == BinaryOperator::And { Form::And } else { Form::Or }, parts))
     }
 
@@ -153,19 +230,40 @@ impl Writer<'_, '_> {
             Form::Or => form == Form::And,
             other => matches!(other, Form::AnyAll | Form::Rows),
         };
-        let text = |part: &Written| if self.pretty && needs_them(part) { format!("({})", part.text) } else { part.text.clone() };
-        let joined = parts.iter().map(text).collect::<Vec<_>>().join(if form == Form::And { " AND " } else { " OR " });
+        let text = |part: &Written| {
+            if self.pretty && needs_them(part) {
+                format!("({})", part.text)
+            } else {
+                part.text.clone()
+            }
+        };
+        let joined = parts.iter().map(text).collect::<Vec<_>>().join(if form == Form::And {
+            " AND "
+        } else {
+            " OR "
+        });
         self.enclosed(joined, Scalar::Bool, form).of(&parts)
     }
 
-    fn row_comparison(&self, left: Vec<Written>, symbol: &str, right: Vec<Written>) -> Result<Written> {
+    fn row_comparison(
+        &self,
+        left: Vec<Written>,
+        symbol: &str,
+        right: Vec<Written>,
+    ) -> Result<Written> {
         if matches!(symbol, "=" | "<>" | "!=") {
-            let parts = left.into_iter().zip(right).map(|(left, right)| self.operator(symbol, left, right)).collect::<Result<Vec<_>>>()?;
+            let parts = left
+                .into_iter()
+                .zip(right)
+                .map(|(left, right)| self.operator(symbol, left, right))
+                .collect::<Result<Vec<_>>>()?;
             return Ok(self.all_or_any(if symbol == "=" { Form::And } else { Form::Or }, parts));
         }
         let (mut lefts, mut rights) = (Vec::new(), Vec::new());
         for (left, right) in left.into_iter().zip(right) {
-            let signature = resolve::operator_signature(&self.binder.cx(), symbol, &[left.ty, right.ty]).ok_or_else(|| unknown(symbol))?;
+            let signature =
+                resolve::operator_signature(&self.binder.cx(), symbol, &[left.ty, right.ty])
+                    .ok_or_else(|| unknown(symbol))?;
             lefts.push(self.taken_as(left, signature.args[0])?);
             rights.push(self.taken_as(right, signature.args[1])?);
         }
@@ -174,36 +272,70 @@ impl Writer<'_, '_> {
     }
 
     /// The entries of a row, or the one value.
-    pub(super) fn entries(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Vec<Written>> {
+    pub(super) fn entries(
+        &self,
+        tree: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Vec<Written>> {
         match row(tree) {
             Some(entries) => self.spread(&entries, level, indent),
             None => Ok(vec![self.expression(tree, level, indent)?]),
         }
     }
 
-    pub(super) fn between(&self, value: Written, low: Written, high: Written, negated: bool) -> Result<Written> {
-        let (above, below, form) = if negated { ("<", ">", Form::Or) } else { (">=", "<=", Form::And) };
-        let parts = vec![self.operator(above, value.clone(), low)?, self.operator(below, value, high)?];
+    pub(super) fn between(
+        &self,
+        value: Written,
+        low: Written,
+        high: Written,
+        negated: bool,
+    ) -> Result<Written> {
+        let (above, below, form) =
+            if negated { ("<", ">", Form::Or) } else { (">=", "<=", Form::And) };
+        let parts =
+            vec![self.operator(above, value.clone(), low)?, self.operator(below, value, high)?];
         Ok(self.all_or_any(form, parts))
     }
 
     /// `value IN (…)`: constants become an array, what names columns is compared by itself.
-    pub(super) fn in_list(&self, value: &Tree, list: &[Tree], negated: bool, level: &Level<'_>, indent: usize) -> Result<Written> {
+    pub(super) fn in_list(
+        &self,
+        value: &Tree,
+        list: &[Tree],
+        negated: bool,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         let (symbol, form) = if negated { ("<>", Form::And) } else { ("=", Form::Or) };
         if row(value).is_some() {
             let left = self.entries(value, level, indent)?;
-            let compared = list.iter().map(|item| self.row_comparison(left.clone(), symbol, self.entries(item, level, indent)?));
+            let compared = list.iter().map(|item| {
+                self.row_comparison(left.clone(), symbol, self.entries(item, level, indent)?)
+            });
             return Ok(self.all_or_any(form, compared.collect::<Result<_>>()?));
         }
         let value = self.expression(value, level, indent)?;
-        let items = list.iter().map(|item| self.expression(item, level, indent)).collect::<Result<Vec<_>>>()?;
-        let (mut constants, mut others): (Vec<_>, Vec<_>) = items.iter().cloned().partition(|item| !item.has_columns);
+        let items = list
+            .iter()
+            .map(|item| self.expression(item, level, indent))
+            .collect::<Result<Vec<_>>>()?;
+        let (mut constants, mut others): (Vec<_>, Vec<_>) =
+            items.iter().cloned().partition(|item| !item.has_columns);
         let mut parts = Vec::new();
-        let common = self.common_type(std::iter::once(&value).chain(&constants).map(|item| item.ty));
+        let common =
+            self.common_type(std::iter::once(&value).chain(&constants).map(|item| item.ty));
         match common.filter(|_| constants.len() > 1) {
             Some(ty) => {
-                constants = constants.into_iter().map(|item| self.taken_as(item, Some(ty))).collect::<Result<_>>()?;
-                let array = Written::new(format!("ARRAY[{}]", texts(&constants)), SqlType::array_of(ty), Form::Plain);
+                constants = constants
+                    .into_iter()
+                    .map(|item| self.taken_as(item, Some(ty)))
+                    .collect::<Result<_>>()?;
+                let array = Written::new(
+                    format!("ARRAY[{}]", texts(&constants)),
+                    SqlType::array_of(ty),
+                    Form::Plain,
+                );
                 parts.push(self.any_all(value.clone(), symbol, array, negated)?);
             }
             None => others = items,
@@ -215,9 +347,17 @@ impl Writer<'_, '_> {
     }
 
     /// `value op ANY (array)`, `value op ALL (array)`.
-    pub(super) fn any_all(&self, value: Written, symbol: &str, array: Written, all: bool) -> Result<Written> {
+    pub(super) fn any_all(
+        &self,
+        value: Written,
+        symbol: &str,
+        array: Written,
+        all: bool,
+    ) -> Result<Written> {
         let element = if array.open.is_some() { array.ty } else { array.ty.element() };
-        let signature = resolve::operator_signature(&self.binder.cx(), symbol, &[value.ty, element]).ok_or_else(|| unknown(symbol))?;
+        let signature =
+            resolve::operator_signature(&self.binder.cx(), symbol, &[value.ty, element])
+                .ok_or_else(|| unknown(symbol))?;
         let value = self.taken_as(value, signature.args[0])?;
         let array = self.taken_as(array, signature.args[1].map(SqlType::array_of))?;
         // Without a cast it would be a subquery of the elements.
@@ -226,24 +366,43 @@ impl Writer<'_, '_> {
         } else {
             String::new()
         };
-        let text = format!("{} {symbol} {} ({}{cast})", self.operand(&value), if all { "ALL" } else { "ANY" }, array.text);
+        let text = format!(
+            "{} {symbol} {} ({}{cast})",
+            self.operand(&value),
+            if all { "ALL" } else { "ANY" },
+            array.text
+        );
         Ok(self.enclosed(text, Scalar::Bool, Form::AnyAll).of([&value, &array]))
     }
 
     /// `IS NULL`, `IS TRUE` and their like.
     pub(super) fn test(&self, part: &Written, words: &str) -> Written {
-        self.enclosed(format!("{} {words}", self.operand(part)), Scalar::Bool, Form::Test).of([part])
+        self.enclosed(format!("{} {words}", self.operand(part)), Scalar::Bool, Form::Test)
+            .of([part])
     }
 
-    pub(super) fn is_distinct(&self, left: &Tree, right: &Tree, negated: bool, level: &Level<'_>, indent: usize) -> Result<Written> {
-        let (left, right) = (self.expression(left, level, indent)?, self.expression(right, level, indent)?);
+    pub(super) fn is_distinct(
+        &self,
+        left: &Tree,
+        right: &Tree,
+        negated: bool,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
+        let (left, right) =
+            (self.expression(left, level, indent)?, self.expression(right, level, indent)?);
         for (side, other) in [(&right, &left), (&left, &right)] {
             if side.open == Some(None) {
-                return Ok(self.test(&self.settled(other.clone())?, if negated { "IS NULL" } else { "IS NOT NULL" }));
+                return Ok(self.test(
+                    &self.settled(other.clone())?,
+                    if negated { "IS NULL" } else { "IS NOT NULL" },
+                ));
             }
         }
-        let signature = resolve::operator_signature(&self.binder.cx(), "=", &[left.ty, right.ty]).ok_or_else(|| unknown("="))?;
-        let (left, right) = (self.taken_as(left, signature.args[0])?, self.taken_as(right, signature.args[1])?);
+        let signature = resolve::operator_signature(&self.binder.cx(), "=", &[left.ty, right.ty])
+            .ok_or_else(|| unknown("="))?;
+        let (left, right) =
+            (self.taken_as(left, signature.args[0])?, self.taken_as(right, signature.args[1])?);
         let text = format!("{} IS DISTINCT FROM {}", self.operand(&left), self.operand(&right));
         let distinct = self.enclosed(text, Scalar::Bool, Form::Test).of([&left, &right]);
         Ok(if negated { self.not(distinct) } else { distinct })
@@ -251,14 +410,16 @@ impl Writer<'_, '_> {
 
     /// The type that several have in common.
     pub(super) fn common_type(&self, types: impl Iterator<Item = SqlType>) -> Option<SqlType> {
-        let null = datafusion::logical_expr::Expr::Literal(datafusion::common::ScalarValue::Null, None);
-        let all: Vec<_> = types.map(|ty| functions::typed_expr::TypedExpr::new(null.clone(), ty)).collect();
+        let null =
+            datafusion::logical_expr::Expr::Literal(datafusion::common::ScalarValue::Null, None);
+        let all: Vec<_> =
+            types.map(|ty| functions::typed_expr::TypedExpr::new(null.clone(), ty)).collect();
         resolve::common_type(&self.binder.cx(), &all, "").ok()
     }
 }
 
-/// Whether conditions stand in parentheses as they are written here for BETWEEN or IN, each in its own. They stay a group, so that a definition restored
-/// from a dump is written as it was.
+/// Whether conditions stand in parentheses as they are written here for BETWEEN or IN, each in its
+/// own. They stay a group, so that a definition restored from a dump is written as it was.
 fn is_written_group(tree: &Tree) -> bool {
     let Tree::Nested(inner) = tree else { return false };
     let Tree::BinaryOp { op, .. } = inner.as_ref() else { return false };

@@ -24,13 +24,22 @@ impl Writer<'_, '_> {
     pub(super) fn whole_row(&self, level: &Level<'_>, at: usize, ty: SqlType) -> Written {
         let written = match level.env.scope.tables[at].is_value {
             true => Written::new(level.at(at, 0), ty, Form::Column),
-            false => Written::new(format!("{}{WHOLE_ROW}{}", quote_ident(&level.items[at].name), self.type_name(ty)), ty, Form::WholeRow),
+            false => Written::new(
+                format!("{}{WHOLE_ROW}{}", quote_ident(&level.items[at].name), self.type_name(ty)),
+                ty,
+                Form::WholeRow,
+            ),
         };
         Written { has_columns: true, ..written }
     }
 
     /// `t.*` as one value.
-    pub(super) fn row_of(&self, name: &ObjectName, level: &Level<'_>, indent: usize) -> Result<Written> {
+    pub(super) fn row_of(
+        &self,
+        name: &ObjectName,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         let ty = self.binder.row_of_item(name, level.env)?.ty;
         match level.item_named(name)? {
             Some((inside, at)) => Ok(self.whole_row(inside, at, ty)),
@@ -39,14 +48,26 @@ impl Writer<'_, '_> {
     }
 
     /// The columns of `t.*`, where `t` is a FROM item or a column.
-    pub(super) fn columns_of(&self, name: &ObjectName, level: &Level<'_>, indent: usize) -> Result<Vec<Output>> {
-        let Some((inside, at)) = level.item_named(name)? else { return self.fields_of(&column_of(name)?, level, indent) };
+    pub(super) fn columns_of(
+        &self,
+        name: &ObjectName,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Vec<Output>> {
+        let Some((inside, at)) = level.item_named(name)? else {
+            return self.fields_of(&column_of(name)?, level, indent);
+        };
         let columns = inside.env.scope.tables[at].columns.iter().enumerate();
         Ok(columns.map(|(place, column)| Output::column(inside.at(at, place), column)).collect())
     }
 
     /// The columns of `(row).*`.
-    pub(super) fn fields_of(&self, row: &Tree, level: &Level<'_>, indent: usize) -> Result<Vec<Output>> {
+    pub(super) fn fields_of(
+        &self,
+        row: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Vec<Output>> {
         let written = self.expression(row, level, indent)?;
         let field = |(name, value): (String, functions::typed_expr::TypedExpr)| {
             let text = format!("({}).{}", written.text, quote_ident(&name));
@@ -56,7 +77,12 @@ impl Writer<'_, '_> {
     }
 
     /// The columns that an expression stands for; `None` when it has no `.*`.
-    pub(super) fn expanded(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Option<Vec<Output>>> {
+    pub(super) fn expanded(
+        &self,
+        tree: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Option<Vec<Output>>> {
         match tree {
             Tree::QualifiedWildcard(name, _) => self.columns_of(name, level, indent).map(Some),
             tree => starred(tree).map(|row| self.fields_of(&row, level, indent)).transpose(),
@@ -64,7 +90,12 @@ impl Writer<'_, '_> {
     }
 
     /// The entries of a row or of VALUES.
-    pub(super) fn spread(&self, trees: &[Tree], level: &Level<'_>, indent: usize) -> Result<Vec<Written>> {
+    pub(super) fn spread(
+        &self,
+        trees: &[Tree],
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Vec<Written>> {
         let mut entries = Vec::with_capacity(trees.len());
         for tree in trees {
             match self.expanded(tree, level, indent)? {
@@ -76,14 +107,24 @@ impl Writer<'_, '_> {
     }
 
     /// `ROW(…)`
-    pub(super) fn row_constructor(&self, trees: &[Tree], level: &Level<'_>, indent: usize) -> Result<Written> {
+    pub(super) fn row_constructor(
+        &self,
+        trees: &[Tree],
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         self.row(self.spread(trees, level, indent)?, None)
     }
 
     /// `ROW(…)` whose constants have the types of a row type's columns, or are texts.
     pub(super) fn row(&self, entries: Vec<Written>, ty: Option<SqlType>) -> Result<Written> {
-        let mut types = ty.and_then(SqlType::row_definition).into_iter().flat_map(|row| row.visible().map(|(_, column)| column.ty));
-        let typed = entries.iter().map(|entry| self.decided(entry.clone(), types.next().unwrap_or(Scalar::Text.into())));
+        let mut types = ty
+            .and_then(SqlType::row_definition)
+            .into_iter()
+            .flat_map(|row| row.visible().map(|(_, column)| column.ty));
+        let typed = entries
+            .iter()
+            .map(|entry| self.decided(entry.clone(), types.next().unwrap_or(Scalar::Text.into())));
         let text = format!("ROW({})", texts(&typed.collect::<Result<Vec<_>>>()?));
         let row = Written::new(text, Scalar::Record, Form::Plain).of(&entries);
         Ok(Written { entries: Some(entries), ..row })
@@ -92,7 +133,13 @@ impl Writer<'_, '_> {
 
 impl Output {
     pub(super) fn column(text: String, column: &crate::context::scope::ScopeColumn) -> Self {
-        Self { value: Written { has_columns: true, ..Written::new(text, column.value.ty, Form::Column) }, name: column.name.clone() }
+        Self {
+            value: Written {
+                has_columns: true,
+                ..Written::new(text, column.value.ty, Form::Column)
+            },
+            name: column.name.clone(),
+        }
     }
 }
 
@@ -111,7 +158,9 @@ impl<'e> Level<'e> {
     fn item_named(&self, name: &ObjectName) -> Result<Option<(&Level<'e>, usize)>> {
         let mut parts = name_parts(name)?;
         let (table, schema) = (parts.pop().unwrap_or_default(), parts.pop());
-        let is_it = |found: &crate::context::scope::ScopeTable| found.name == table && (schema.is_none() || found.schema == schema);
+        let is_it = |found: &crate::context::scope::ScopeTable| {
+            found.name == table && (schema.is_none() || found.schema == schema)
+        };
         let mut levels = std::iter::successors(Some(self), |level| level.outer);
         Ok(levels.find_map(|level| Some((level, level.env.scope.tables.iter().position(is_it)?))))
     }

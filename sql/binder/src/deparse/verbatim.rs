@@ -1,4 +1,5 @@
-//! Expressions that no other module has a rule for: their own words stay as they were written, and their operands are written as usual.
+//! Expressions that no other module has a rule for: their own words stay as they were written, and
+//! their operands are written as usual.
 
 use std::ops::ControlFlow;
 
@@ -9,7 +10,12 @@ use super::{Form, Level, Writer, Written};
 use crate::error::{BindError, Result};
 
 impl Writer<'_, '_> {
-    pub(super) fn verbatim(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
+    pub(super) fn verbatim(
+        &self,
+        tree: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         let ty = self.binder.expression(tree, level.env)?.ty;
         let mut copy = tree.clone();
         let mut operands = Operands { writer: self, level, indent, depth: 0, has_columns: false };

@@ -22,34 +22,57 @@ const PARTS_MAX: usize = 200;
 
 impl Binder<'_> {
     /// SET lists: (place of the column, its new value).
-    pub(crate) fn assignments(&self, info: &RelationInfo, list: &[Assignment], env: &Environment<'_>) -> Result<Vec<(usize, Expr)>> {
+    pub(crate) fn assignments(
+        &self,
+        info: &RelationInfo,
+        list: &[Assignment],
+        env: &Environment<'_>,
+    ) -> Result<Vec<(usize, Expr)>> {
         let mut assigned = Assigned::default();
         for assignment in list {
             match (&assignment.target, &assignment.value) {
-                (AssignmentTarget::ColumnName(name), tree) => self.assign_one(info, name, tree, env, &mut assigned)?,
-                (AssignmentTarget::Tuple(names), tree) if crate::expr::operators::has_stars(tree) => {
+                (AssignmentTarget::ColumnName(name), tree) => {
+                    self.assign_one(info, name, tree, env, &mut assigned)?
+                }
+                (AssignmentTarget::Tuple(names), tree)
+                    if crate::expr::operators::has_stars(tree) =>
+                {
                     let values = self.row_entries(tree, env)?;
                     if names.len() != values.len() {
-                        return Err(BindError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values"));
+                        return Err(BindError::new(
+                            SqlState::SYNTAX_ERROR,
+                            "number of columns does not match number of values",
+                        ));
                     }
                     self.assign_values(info, names, values, env, &mut assigned)?;
                 }
-                (AssignmentTarget::Tuple(names), tree) if crate::expr::operators::row(tree).is_some() => {
+                (AssignmentTarget::Tuple(names), tree)
+                    if crate::expr::operators::row(tree).is_some() =>
+                {
                     let trees = crate::expr::operators::row(tree).unwrap_or_default();
                     if names.len() != trees.len() {
-                        return Err(BindError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values"));
+                        return Err(BindError::new(
+                            SqlState::SYNTAX_ERROR,
+                            "number of columns does not match number of values",
+                        ));
                     }
                     for (name, tree) in names.iter().zip(&trees) {
                         self.assign_one(info, name, tree, env, &mut assigned)?;
                     }
                 }
-                (AssignmentTarget::Tuple(names), tree) if let Tree::Subquery(query) = unnested(tree) => {
+                (AssignmentTarget::Tuple(names), tree)
+                    if let Tree::Subquery(query) = unnested(tree) =>
+                {
                     let values = self.assigned_subquery(query, names.len(), env)?;
                     self.assign_values(info, names, values, env, &mut assigned)?;
                 }
                 (AssignmentTarget::Tuple(_), other) => {
-                    let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
-                    return Err(self.at_beginning(other, BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)));
+                    let message = "source for a multiple-column UPDATE item must be a sub-SELECT \
+                                   or ROW() expression";
+                    return Err(self.at_beginning(
+                        other,
+                        BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message),
+                    ));
                 }
             }
         }
@@ -69,9 +92,15 @@ impl Binder<'_> {
             let (name, steps) = embedded::assignment_target(name)?;
             let at = self.column_place(info, &name)?;
             let column = &info.columns[at];
-            refuse_generated(column, |name| format!("column \"{name}\" can only be updated to DEFAULT"))?;
+            refuse_generated(column, |name| {
+                format!("column \"{name}\" can only be updated to DEFAULT")
+            })?;
             if steps.is_empty() {
-                assigned.whole(column, at, resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr)?;
+                assigned.whole(
+                    column,
+                    at,
+                    resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr,
+                )?;
             } else {
                 self.assign_part(column, (at, &steps), value, env, assigned)?;
             }
@@ -96,19 +125,24 @@ impl Binder<'_> {
             refuse_default(&steps)?;
             return assigned.whole(column, at, self.default_value(info, at)?);
         }
-        refuse_generated(column, |name| format!("column \"{name}\" can only be updated to DEFAULT"))?;
+        refuse_generated(column, |name| {
+            format!("column \"{name}\" can only be updated to DEFAULT")
+        })?;
         if !steps.is_empty() {
-            return self.assign_part(column, (at, &steps), self.expression(tree, env)?, env, assigned).map_err(|error| {
-                match error.report().sqlstate {
-                    SqlState::DATATYPE_MISMATCH => target.iter().fold(error, |error, ident| self.error_at(ident, error)),
+            return self
+                .assign_part(column, (at, &steps), self.expression(tree, env)?, env, assigned)
+                .map_err(|error| match error.report().sqlstate {
+                    SqlState::DATATYPE_MISMATCH => {
+                        target.iter().fold(error, |error, ident| self.error_at(ident, error))
+                    }
                     _ => error,
-                }
-            });
+                });
         }
         assigned.whole(column, at, self.assigned(self.expression(tree, env)?, column, Some(tree))?)
     }
 
-    /// `SET a[1] = x`, `SET c.f = x`: the column with one part changed, on top of the parts that were changed before.
+    /// `SET a[1] = x`, `SET c.f = x`: the column with one part changed, on top of the parts that
+    /// were changed before.
     fn assign_part(
         &self,
         column: &ColumnInfo,
@@ -130,8 +164,18 @@ impl Binder<'_> {
         let whole = match before {
             Some(place) => TypedExpr::new(assigned.values[place].1.clone(), column.ty),
             None => {
-                let missing = || BindError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{}\" does not exist", column.name));
-                env.scope.tables.first().and_then(|t| t.columns.get(at)).map(|c| c.value.clone()).ok_or_else(missing)?
+                let missing = || {
+                    BindError::new(
+                        SqlState::UNDEFINED_COLUMN,
+                        format!("column \"{}\" does not exist", column.name),
+                    )
+                };
+                env.scope
+                    .tables
+                    .first()
+                    .and_then(|t| t.columns.get(at))
+                    .map(|c| c.value.clone())
+                    .ok_or_else(missing)?
             }
         };
         let changed = self.with_part(whole, column, steps, env, &mut || Ok(value.clone()));
@@ -154,15 +198,26 @@ impl Binder<'_> {
                 let tree = syntax::parse::parse_expression(text)?;
                 let scope = Scope::default();
                 let env = Environment::new(&scope, None, None, "DEFAULT expressions");
-                self.in_definition(
-                    || Ok(resolve::assignment_cast(&self.cx(), self.expression(&tree, &env)?, column.ty, &column.name)?.expr),
-                )
+                self.in_definition(|| {
+                    Ok(resolve::assignment_cast(
+                        &self.cx(),
+                        self.expression(&tree, &env)?,
+                        column.ty,
+                        &column.name,
+                    )?
+                    .expr)
+                })
             }
         }
     }
 
     /// A value as a column takes it.
-    pub(super) fn assigned(&self, value: TypedExpr, column: &ColumnInfo, tree: Option<&Tree>) -> Result<Expr> {
+    pub(super) fn assigned(
+        &self,
+        value: TypedExpr,
+        column: &ColumnInfo,
+        tree: Option<&Tree>,
+    ) -> Result<Expr> {
         let is_constant = value.is_unknown();
         match (resolve::assignment_cast(&self.cx(), value, column.ty, &column.name), tree) {
             (Ok(value), Some(tree)) if is_constant => {
@@ -206,7 +261,10 @@ pub(super) fn refuse_default(steps: &[Step]) -> Result<()> {
 }
 
 /// 428C9 for a value of a column that makes its own always.
-pub(super) fn refuse_generated(column: &ColumnInfo, message: impl Fn(&str) -> String) -> Result<()> {
+pub(super) fn refuse_generated(
+    column: &ColumnInfo,
+    message: impl Fn(&str) -> String,
+) -> Result<()> {
     let what = match column.generated {
         None | Some(Generated::IdentityByDefault) => return Ok(()),
         Some(Generated::Stored) => "a generated column",

@@ -25,14 +25,27 @@ struct Wanted {
 
 impl Binder<'_> {
     /// The unique key that ON CONFLICT names.
-    pub(crate) fn arbiter(&self, info: &RelationInfo, target: &ConflictTarget, table: &Scope) -> Result<Oid> {
+    pub(crate) fn arbiter(
+        &self,
+        info: &RelationInfo,
+        target: &ConflictTarget,
+        table: &Scope,
+    ) -> Result<Oid> {
         let names = match target {
             ConflictTarget::OnConstraint(name) => {
                 let wanted = syntax::ident::name_parts(name)?.pop().unwrap_or_default();
-                return info.unique_keys.iter().find(|k| k.name == wanted).map(|k| k.oid).ok_or_else(|| {
-                    let message = format!("constraint \"{wanted}\" for table \"{}\" does not exist", info.name);
-                    BindError::new(SqlState::UNDEFINED_OBJECT, message)
-                });
+                return info
+                    .unique_keys
+                    .iter()
+                    .find(|k| k.name == wanted)
+                    .map(|k| k.oid)
+                    .ok_or_else(|| {
+                        let message = format!(
+                            "constraint \"{wanted}\" for table \"{}\" does not exist",
+                            info.name
+                        );
+                        BindError::new(SqlState::UNDEFINED_OBJECT, message)
+                    });
             }
             ConflictTarget::Columns(names) => names,
         };
@@ -46,18 +59,32 @@ impl Binder<'_> {
                 return Ok(key.oid);
             }
         }
-        let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+        let message =
+            "there is no unique or exclusion constraint matching the ON CONFLICT specification";
         Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message))
     }
 
-    fn wanted(&self, info: &RelationInfo, elements: &[Tree], condition: Option<&Tree>, table: &Scope) -> Result<Wanted> {
+    fn wanted(
+        &self,
+        info: &RelationInfo,
+        elements: &[Tree],
+        condition: Option<&Tree>,
+        table: &Scope,
+    ) -> Result<Wanted> {
         let (mut attnums, mut expressions) = (Vec::new(), Vec::new());
         for element in elements {
             match crate::expr::unnested(element) {
                 Tree::Identifier(ident) => {
                     let name = ident_name(ident);
-                    let missing = || BindError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
-                    attnums.push(info.columns.iter().find(|c| c.name == name).ok_or_else(missing)?.attnum);
+                    let missing = || {
+                        BindError::new(
+                            SqlState::UNDEFINED_COLUMN,
+                            format!("column \"{name}\" does not exist"),
+                        )
+                    };
+                    attnums.push(
+                        info.columns.iter().find(|c| c.name == name).ok_or_else(missing)?.attnum,
+                    );
                 }
                 expression => expressions.push(self.of_row(expression, table)?),
             }
@@ -69,7 +96,9 @@ impl Binder<'_> {
     }
 
     fn of_row(&self, tree: &Tree, table: &Scope) -> Result<Expr> {
-        Ok(self.expression(tree, &Environment::new(table, None, None, "ON CONFLICT expressions"))?.expr)
+        Ok(self
+            .expression(tree, &Environment::new(table, None, None, "ON CONFLICT expressions"))?
+            .expr)
     }
 
     fn of_text(&self, text: &str, table: &Scope) -> Result<Expr> {
@@ -77,16 +106,24 @@ impl Binder<'_> {
         self.in_definition(|| self.of_row(&tree, table))
     }
 
-    /// Whether a key has just these columns and expressions, and holds for all rows that the condition leaves.
+    /// Whether a key has just these columns and expressions, and holds for all rows that the
+    /// condition leaves.
     fn fits(&self, key: &UniqueKey, wanted: &Wanted, table: &Scope) -> Result<bool> {
-        let mut attnums: Vec<i16> = key.attnums.iter().copied().filter(|attnum| *attnum > 0).collect();
+        let mut attnums: Vec<i16> =
+            key.attnums.iter().copied().filter(|attnum| *attnum > 0).collect();
         attnums.sort_unstable();
         attnums.dedup();
-        if attnums != wanted.attnums || key.expressions.is_empty() != wanted.expressions.is_empty() {
+        if attnums != wanted.attnums || key.expressions.is_empty() != wanted.expressions.is_empty()
+        {
             return Ok(false);
         }
-        let expressions = key.expressions.iter().map(|text| self.of_text(text, table)).collect::<Result<Vec<Expr>>>()?;
-        let same = expressions.iter().all(|e| wanted.expressions.contains(e)) && wanted.expressions.iter().all(|e| expressions.contains(e));
+        let expressions = key
+            .expressions
+            .iter()
+            .map(|text| self.of_text(text, table))
+            .collect::<Result<Vec<Expr>>>()?;
+        let same = expressions.iter().all(|e| wanted.expressions.contains(e))
+            && wanted.expressions.iter().all(|e| expressions.contains(e));
         let predicate = key.predicate.as_ref().map(|text| self.of_text(text, table)).transpose()?;
         Ok(same && conjuncts(predicate).iter().all(|part| wanted.condition.contains(part)))
     }

@@ -37,7 +37,9 @@ impl Binder<'_> {
         let shape = view.as_ref().map_or(&info, |view| &view.shape);
         let columns = insert::columns(insert);
         let named = self.insert_columns(shape, columns)?;
-        let places = |width| view.as_ref().map_or_else(|| Ok(named.clone()), |view| view.places(&named, width));
+        let places = |width| {
+            view.as_ref().map_or_else(|| Ok(named.clone()), |view| view.places(&named, width))
+        };
         let overriding = Overriding::of(insert)?;
         self.note_inserted(insert, shape, view.as_ref(), &named);
         let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
@@ -50,9 +52,13 @@ impl Binder<'_> {
             }
             Some(query) => match query.body.as_ref() {
                 SetExpr::Values(values)
-                    if query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none() =>
+                    if query.with.is_none()
+                        && query.order_by.is_none()
+                        && query.limit_clause.is_none()
+                        && query.fetch.is_none() =>
                 {
-                    let rows = self.insert_values(&info, places, values, columns, overriding, ctes)?;
+                    let rows =
+                        self.insert_values(&info, places, values, columns, overriding, ctes)?;
                     let plain = !rows.iter().flatten().any(crate::context::needs_plan);
                     (self.rows_plan(rows.clone(), &types)?, plain.then_some(rows))
                 }
@@ -61,16 +67,22 @@ impl Binder<'_> {
                     let relation = self.query(query, None, ctes)?;
                     self.keeps_open.set(false);
                     let places = places(relation.columns.len())?;
-                    (self.insert_query(&info, &places, relation, (query, columns), overriding)?.plan, None)
+                    (
+                        self.insert_query(&info, &places, relation, (query, columns), overriding)?
+                            .plan,
+                        None,
+                    )
                 }
             },
         };
         let alias = insert.table_alias.as_ref().map(|a| ident_name(&a.alias));
         let shown = alias.unwrap_or_else(|| shape.name.clone());
         let mut scope = row_scope("t", &shown, shape);
-        scope.tables[0].row_type = Some(view.as_ref().map_or_else(|| self.row_type(shape), |view| view.row_type));
+        scope.tables[0].row_type =
+            Some(view.as_ref().map_or_else(|| self.row_type(shape), |view| view.row_type));
         let mut on_conflict = self.on_conflict(insert.on.as_ref(), shape, &scope, ctes)?;
-        let is_upsert = on_conflict.is_some() && system_columns::is_returned(system_columns::XMAX, insert.returning.as_deref());
+        let is_upsert = on_conflict.is_some()
+            && system_columns::is_returned(system_columns::XMAX, insert.returning.as_deref());
         let given = given_columns(&mut scope, info.is_divided, is_upsert);
         self.stamp_rows(&mut scope, insert.returning.as_deref());
         let mut returning = self.returning(insert.returning.as_deref(), &scope, &given, ctes)?;
@@ -85,7 +97,8 @@ impl Binder<'_> {
             view_checks.clone_from(&view.checks);
         }
         if let Some(conflict) = on_conflict {
-            on_conflict = Some(self.beneath(view.as_ref(), || self.checked_conflict(conflict, &info))?);
+            on_conflict =
+                Some(self.beneath(view.as_ref(), || self.checked_conflict(conflict, &info))?);
         }
         Ok(BoundInsert {
             target: info.oid,
@@ -98,10 +111,18 @@ impl Binder<'_> {
     }
 
     /// The columns that an INSERT gives values for.
-    fn note_inserted(&self, insert: &Insert, shape: &RelationInfo, view: Option<&ViewTarget>, named: &[Place]) {
+    fn note_inserted(
+        &self,
+        insert: &Insert,
+        shape: &RelationInfo,
+        view: Option<&ViewTarget>,
+        named: &[Place],
+    ) {
         let width = match insert.source.as_ref().map(|query| query.body.as_ref()) {
             None => 0,
-            Some(SetExpr::Values(values)) if !values.rows.iter().flat_map(|row| &row.content).any(is_star) => {
+            Some(SetExpr::Values(values))
+                if !values.rows.iter().flat_map(|row| &row.content).any(is_star) =>
+            {
                 values.rows.first().map_or(0, |row| row.content.len())
             }
             Some(_) => named.len(),
@@ -111,9 +132,15 @@ impl Binder<'_> {
     }
 
     /// Places of the named columns, or of all.
-    pub(crate) fn insert_columns(&self, info: &RelationInfo, names: &[ObjectName]) -> Result<Vec<Place>> {
+    pub(crate) fn insert_columns(
+        &self,
+        info: &RelationInfo,
+        names: &[ObjectName],
+    ) -> Result<Vec<Place>> {
         if names.is_empty() {
-            return Ok((0..info.columns.len()).map(|at| Place { at, steps: Vec::new(), position: None }).collect());
+            return Ok((0..info.columns.len())
+                .map(|at| Place { at, steps: Vec::new(), position: None })
+                .collect());
         }
         let mut places: Vec<Place> = Vec::with_capacity(names.len());
         for name in names {
@@ -121,20 +148,29 @@ impl Binder<'_> {
             let at = self.column_place(info, &column)?;
             let has_elements = steps.iter().any(|step| matches!(step, Step::Elements(_)));
             let is_whole = |other: &Place| other.steps.is_empty() || steps.is_empty();
-            let is_same = |other: &Place| !has_elements && (other.steps.starts_with(&steps) || steps.starts_with(&other.steps));
+            let is_same = |other: &Place| {
+                !has_elements
+                    && (other.steps.starts_with(&steps) || steps.starts_with(&other.steps))
+            };
             let is_taken = |other: &Place| other.at == at && (is_whole(other) || is_same(other));
             if places.iter().any(is_taken) {
-                let message = format!("column \"{}\" specified more than once", info.columns[at].name);
+                let message =
+                    format!("column \"{}\" specified more than once", info.columns[at].name);
                 let error = BindError::new(SqlState::DUPLICATE_COLUMN, message);
                 return Err(self.at_name(&column, error));
             }
             let ident = name.0.first().and_then(|part| part.as_ident());
-            places.push(Place { at, steps, position: ident.and_then(|ident| self.position(ident)) });
+            places.push(Place {
+                at,
+                steps,
+                position: ident.and_then(|ident| self.position(ident)),
+            });
         }
         Ok(places)
     }
 
-    /// A row of all columns: the given ones cast, defaults in the others. Values beyond those given take their defaults too.
+    /// A row of all columns: the given ones cast, defaults in the others. Values beyond those given
+    /// take their defaults too.
     pub(crate) fn completed(
         &self,
         info: &RelationInfo,
@@ -157,7 +193,8 @@ impl Binder<'_> {
                 }
                 if !steps.is_empty() {
                     let before = row[at].take().map(|expr| TypedExpr::new(expr, column.ty));
-                    let before = before.unwrap_or_else(|| resolve::literal(&Datum::Null, column.ty));
+                    let before =
+                        before.unwrap_or_else(|| resolve::literal(&Datum::Null, column.ty));
                     let mut value = || Ok(value.clone());
                     let changed = self.with_part(before, column, steps, &env, &mut value);
                     row[at] = Some(changed.map_err(|error| error.at(*position))?.expr);
@@ -166,7 +203,10 @@ impl Binder<'_> {
                 row[at] = Some(self.assigned(value, column, tree)?);
             }
         }
-        row.into_iter().enumerate().map(|(at, value)| value.map_or_else(|| self.default_value(info, at), Ok)).collect()
+        row.into_iter()
+            .enumerate()
+            .map(|(at, value)| value.map_or_else(|| self.default_value(info, at), Ok))
+            .collect()
     }
 
     fn insert_values(
@@ -180,7 +220,11 @@ impl Binder<'_> {
     ) -> Result<Vec<Vec<Expr>>> {
         let scope = Scope::default();
         let env = Environment::new(&scope, None, ctes, "VALUES");
-        let given = values.rows.iter().map(|row| self.given_row(&row.content, &env)).collect::<Result<Vec<_>>>()?;
+        let given = values
+            .rows
+            .iter()
+            .map(|row| self.given_row(&row.content, &env))
+            .collect::<Result<Vec<_>>>()?;
         let width = given.first().map_or(0, Vec::len);
         let places = places(width)?;
         let mut rows = Vec::with_capacity(given.len());
@@ -189,7 +233,11 @@ impl Binder<'_> {
                 return Err(self.of_other_length(row));
             }
             if let Err(error) = self.check_columns(width, places.len(), named) {
-                return Err(row.content.get(places.len()).into_iter().fold(error, |error, tree| self.at_beginning(tree, error)));
+                return Err(row
+                    .content
+                    .get(places.len())
+                    .into_iter()
+                    .fold(error, |error, tree| self.at_beginning(tree, error)));
             }
             rows.push(self.completed(info, &places, given, overriding)?);
         }
@@ -197,13 +245,25 @@ impl Binder<'_> {
     }
 
     /// A row of VALUES that is inserted; `None` stands for DEFAULT.
-    pub(crate) fn given_row<'t>(&self, row: &'t [Tree], env: &Environment<'_>) -> Result<Vec<Option<Given<'t>>>> {
+    pub(crate) fn given_row<'t>(
+        &self,
+        row: &'t [Tree],
+        env: &Environment<'_>,
+    ) -> Result<Vec<Option<Given<'t>>>> {
         let mut given = Vec::with_capacity(row.len());
         for tree in row {
             if is_star(tree) {
-                given.extend(self.entries(std::slice::from_ref(tree), env)?.into_iter().map(|value| Some(Given { value, tree: None })));
+                given.extend(
+                    self.entries(std::slice::from_ref(tree), env)?
+                        .into_iter()
+                        .map(|value| Some(Given { value, tree: None })),
+                );
             } else {
-                given.push(if is_default(tree) { None } else { Some(Given { value: self.expression(tree, env)?, tree: Some(tree) }) });
+                given.push(if is_default(tree) {
+                    None
+                } else {
+                    Some(Given { value: self.expression(tree, env)?, tree: Some(tree) })
+                });
             }
         }
         Ok(given)
@@ -229,21 +289,31 @@ impl Binder<'_> {
             .map_err(|error| self.at_column(&query.body, places.len(), error))?;
         let relation = self.with_open_literals(relation);
         let tree = |at| crate::expr::positions::column_tree(&query.body, at);
-        let given = relation.columns.iter().enumerate().map(|(at, c)| Some(Given { value: c.value.clone(), tree: tree(at) })).collect();
+        let given = relation
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(at, c)| Some(Given { value: c.value.clone(), tree: tree(at) }))
+            .collect();
         let row = self.completed(info, places, given, overriding)?;
         let outputs = row.into_iter().zip(&info.columns);
-        let outputs =
-            outputs.map(|(expr, column)| Output { name: column.name.clone(), value: TypedExpr::new(expr, column.ty), origin: None });
+        let outputs = outputs.map(|(expr, column)| Output {
+            name: column.name.clone(),
+            value: TypedExpr::new(expr, column.ty),
+            origin: None,
+        });
         self.project(relation.plan, outputs.collect())
     }
 }
 
-/// Whether the only row of VALUES calls a function that gives several: then it stands for what SELECT makes of it.
+/// Whether the only row of VALUES calls a function that gives several: then it stands for what
+/// SELECT makes of it.
 fn makes_rows(values: &Values) -> bool {
     let [row] = values.rows.as_slice() else { return false };
     let is_set = |tree: &Tree| match tree {
-        Tree::Function(function) => syntax::ident::name_parts(&function.name)
-            .is_ok_and(|parts| parts.last().is_some_and(|name| resolve::is_set_returning(name, Extensions::ALL))),
+        Tree::Function(function) => syntax::ident::name_parts(&function.name).is_ok_and(|parts| {
+            parts.last().is_some_and(|name| resolve::is_set_returning(name, Extensions::ALL))
+        }),
         _ => false,
     };
     row.content.iter().any(is_set) && !row.content.iter().any(is_default)
@@ -251,7 +321,10 @@ fn makes_rows(values: &Values) -> bool {
 
 /// A query that has nothing but brackets around it.
 fn without_brackets(query: &sqlparser::ast::Query) -> &sqlparser::ast::Query {
-    let is_bare = query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
+    let is_bare = query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none();
     match query.body.as_ref() {
         SetExpr::Query(inner) if is_bare && query.locks.is_empty() => without_brackets(inner),
         _ => query,
@@ -266,7 +339,12 @@ fn selected(query: &sqlparser::ast::Query) -> Result<Option<sqlparser::ast::Quer
     }
     let mut selected = syntax::parse::parse_query("SELECT 1")?;
     if let SetExpr::Select(select) = selected.body.as_mut() {
-        select.projection = values.rows.iter().flat_map(|row| row.content.iter().cloned()).map(SelectItem::UnnamedExpr).collect();
+        select.projection = values
+            .rows
+            .iter()
+            .flat_map(|row| row.content.iter().cloned())
+            .map(SelectItem::UnnamedExpr)
+            .collect();
     }
     Ok(Some(sqlparser::ast::Query { body: selected.body, ..query.clone() }))
 }
@@ -277,15 +355,22 @@ pub(crate) struct Given<'t> {
     pub(crate) tree: Option<&'t Tree>,
 }
 
-/// Whether a value that an INSERT gives for the column is taken; `false`: the column's own value comes in its place.
+/// Whether a value that an INSERT gives for the column is taken; `false`: the column's own value
+/// comes in its place.
 fn overriding_allows(column: &ColumnInfo, overriding: Option<Overriding>) -> Result<bool> {
     match (column.generated, overriding) {
-        (Some(Generated::IdentityAlways | Generated::IdentityByDefault), Some(Overriding::User)) => Ok(false),
+        (
+            Some(Generated::IdentityAlways | Generated::IdentityByDefault),
+            Some(Overriding::User),
+        ) => Ok(false),
         (Some(Generated::IdentityAlways), Some(Overriding::System)) => Ok(true),
         _ => {
-            let message = |name: &str| format!("cannot insert a non-DEFAULT value into column \"{name}\"");
+            let message =
+                |name: &str| format!("cannot insert a non-DEFAULT value into column \"{name}\"");
             refuse_generated(column, message).map_err(|error| match column.generated {
-                Some(Generated::IdentityAlways) => SqlError::report(&error).with_hint("Use OVERRIDING SYSTEM VALUE to override.").into(),
+                Some(Generated::IdentityAlways) => SqlError::report(&error)
+                    .with_hint("Use OVERRIDING SYSTEM VALUE to override.")
+                    .into(),
                 _ => error,
             })?;
             Ok(true)
@@ -295,10 +380,16 @@ fn overriding_allows(column: &ColumnInfo, overriding: Option<Overriding>) -> Res
 
 pub(crate) fn check_width(values: usize, columns: usize, named: bool) -> Result<()> {
     if values > columns {
-        return Err(BindError::new(SqlState::SYNTAX_ERROR, "INSERT has more expressions than target columns"));
+        return Err(BindError::new(
+            SqlState::SYNTAX_ERROR,
+            "INSERT has more expressions than target columns",
+        ));
     }
     if named && values < columns {
-        return Err(BindError::new(SqlState::SYNTAX_ERROR, "INSERT has more target columns than expressions"));
+        return Err(BindError::new(
+            SqlState::SYNTAX_ERROR,
+            "INSERT has more target columns than expressions",
+        ));
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
-//! MERGE: the source's rows beside the target's, for each the first WHEN clause that holds, and the values that this one gives.
+//! MERGE: the source's rows beside the target's, for each the first WHEN clause that holds, and the
+//! values that this one gives.
 //!
-//! The number of the clause becomes a column first, so that each clause's condition is computed once, and only the chosen clause's values are computed.
+//! The number of the clause becomes a column first, so that each clause's condition is computed
+//! once, and only the chosen clause's values are computed.
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
@@ -9,8 +11,8 @@ use datafusion::logical_expr::{Case, Expr, JoinType, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    JoinConstraint, Merge, MergeAction as ActionTree, MergeClause, MergeClauseKind, MergeInsertKind, MergeUpdateKind, TableFactor,
-    TableWithJoins,
+    JoinConstraint, Merge, MergeAction as ActionTree, MergeClause, MergeClauseKind,
+    MergeInsertKind, MergeUpdateKind, TableFactor, TableWithJoins,
 };
 use syntax::rewrite::insert::Overriding;
 
@@ -41,7 +43,10 @@ struct Scopes {
 impl Binder<'_> {
     pub(crate) fn merge(&self, merge: &Merge, ctes: Option<&Ctes<'_>>) -> Result<BoundMerge> {
         let TableFactor::Table { name, alias, .. } = &merge.table else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", merge.table)));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("syntax error at or near \"{}\"", merge.table),
+            ));
         };
         check_reachable(&merge.clauses)?;
         let info = self.target(name)?;
@@ -50,15 +55,37 @@ impl Binder<'_> {
         let plan = self.secured(plan, &own, &info, &['r'])?;
         let old = own.columns.clone();
         let target = Source { plan, scope: Scope { tables: vec![own] } };
-        let source = self.sources(&[TableWithJoins { relation: merge.source.clone(), joins: Vec::new() }], None, ctes)?;
-        if let Some(own) = target.scope.tables.iter().find(|own| source.scope.tables.iter().any(|item| item.name == own.name)) {
-            let error = BindError::new(SqlState::DUPLICATE_ALIAS, format!("name \"{}\" specified more than once", own.name));
-            return Err(error.with_detail("The name is used both as MERGE target table and data source."));
+        let source = self.sources(
+            &[TableWithJoins { relation: merge.source.clone(), joins: Vec::new() }],
+            None,
+            ctes,
+        )?;
+        if let Some(own) = target
+            .scope
+            .tables
+            .iter()
+            .find(|own| source.scope.tables.iter().any(|item| item.name == own.name))
+        {
+            let error = BindError::new(
+                SqlState::DUPLICATE_ALIAS,
+                format!("name \"{}\" specified more than once", own.name),
+            );
+            return Err(
+                error.with_detail("The name is used both as MERGE target table and data source.")
+            );
         }
         let source_scope = source.scope.clone();
-        let inserts = merge.clauses.iter().any(|clause| clause.clause_kind != MergeClauseKind::Matched);
+        let inserts =
+            merge.clauses.iter().any(|clause| clause.clause_kind != MergeClauseKind::Matched);
         let kind = if inserts { JoinType::Left } else { JoinType::Inner };
-        let joined = self.join(source, target, kind, &JoinConstraint::On(merge.on.as_ref().clone()), None, ctes)?;
+        let joined = self.join(
+            source,
+            target,
+            kind,
+            &JoinConstraint::On(merge.on.as_ref().clone()),
+            None,
+            ctes,
+        )?;
         // As in UPDATE, the target comes first.
         let mut both = joined.scope;
         both.tables.rotate_right(1);
@@ -67,43 +94,78 @@ impl Binder<'_> {
         for clause in &merge.clauses {
             branches.push(self.branch(clause, &info, &scopes, &identity[0].expr, ctes)?);
         }
-        let chosen = branches.iter().zip(1..).map(|(branch, number)| (branch.condition.clone(), lit(number)));
-        let (plan, chosen) = self.extend(joined.plan, TypedExpr::new(case(chosen, lit(0)), Scalar::Int4))?;
+        let chosen = branches
+            .iter()
+            .zip(1..)
+            .map(|(branch, number)| (branch.condition.clone(), lit(number)));
+        let (plan, chosen) =
+            self.extend(joined.plan, TypedExpr::new(case(chosen, lit(0)), Scalar::Int4))?;
         let when = |number: i32| chosen.expr.clone().eq(lit(number));
-        let actions = branches.iter().zip(1..).map(|(branch, number)| (when(number), lit(branch.action as i32)));
+        let actions = branches
+            .iter()
+            .zip(1..)
+            .map(|(branch, number)| (when(number), lit(branch.action as i32)));
         let action = TypedExpr::new(case(actions, lit(0)), Scalar::Int4);
         let output = |value: TypedExpr| Output { name: String::new(), value, origin: None };
         let [key, version, table] = identity;
-        // The version as a number that SQL has: that of a row which this transaction has written itself is the greatest, and becomes -1.
+        // The version as a number that SQL has: that of a row which this transaction has written
+        // itself is the greatest, and becomes -1.
         let is_own = version.expr.clone().gt(lit(i64::MAX.cast_unsigned()));
-        let number = datafusion::logical_expr::try_cast(version.expr, arrow::datatypes::DataType::Int64);
+        let number =
+            datafusion::logical_expr::try_cast(version.expr, arrow::datatypes::DataType::Int64);
         let version = case(std::iter::once((is_own, lit(-1_i64))), number);
-        let mut outputs = vec![output(key), output(TypedExpr::new(version, Scalar::Int8)), output(table)];
+        let mut outputs =
+            vec![output(key), output(TypedExpr::new(version, Scalar::Int8)), output(table)];
         outputs.extend(old.into_iter().map(|column| output(column.value)));
         outputs.push(output(action));
         for (at, column) in info.columns.iter().enumerate() {
             let of_branches = branches.iter().zip(1..);
-            let values = of_branches.filter_map(|(branch, number)| Some((when(number), branch.values.as_ref()?[at].clone())));
+            let values = of_branches.filter_map(|(branch, number)| {
+                Some((when(number), branch.values.as_ref()?[at].clone()))
+            });
             let null = resolve::literal(&Datum::Null, column.ty).expr;
             outputs.push(output(TypedExpr::new(case(values, null), column.ty)));
         }
         Ok(BoundMerge { target: info.oid, source: self.project(plan, outputs)?.plan })
     }
 
-    fn branch(&self, clause: &MergeClause, info: &RelationInfo, scopes: &Scopes, key: &Expr, ctes: Option<&Ctes<'_>>) -> Result<Branch> {
+    fn branch(
+        &self,
+        clause: &MergeClause,
+        info: &RelationInfo,
+        scopes: &Scopes,
+        key: &Expr,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Branch> {
         let (is_matched, scope) = match clause.clause_kind {
             MergeClauseKind::Matched => (key.clone().is_not_null(), &scopes.both),
             MergeClauseKind::NotMatched => (key.clone().is_null(), &scopes.source),
             MergeClauseKind::NotMatchedByTarget | MergeClauseKind::NotMatchedBySource => {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"BY\""));
+                return Err(BindError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "syntax error at or near \"BY\"",
+                ));
             }
         };
         let condition = match &clause.predicate {
             None => is_matched,
-            Some(tree) => is_matched.and(self.condition(tree, &Environment::new(scope, None, ctes, "MERGE WHEN conditions"), "WHEN")?),
+            Some(tree) => is_matched.and(self.condition(
+                tree,
+                &Environment::new(scope, None, ctes, "MERGE WHEN conditions"),
+                "WHEN",
+            )?),
         };
         let env = Environment::new(scope, None, ctes, "MERGE");
-        let own = || scopes.both.tables.first().map(|t| t.columns.as_slice()).unwrap_or_default().iter().map(|column| column.value.clone());
+        let own = || {
+            scopes
+                .both
+                .tables
+                .first()
+                .map(|t| t.columns.as_slice())
+                .unwrap_or_default()
+                .iter()
+                .map(|column| column.value.clone())
+        };
         let (action, values) = match &clause.action {
             ActionTree::DoNothing { .. } => (MergeAction::Nothing, None),
             ActionTree::Delete { .. } => {
@@ -112,10 +174,17 @@ impl Binder<'_> {
             }
             ActionTree::Update(update) => {
                 let MergeUpdateKind::Set(assignments) = &update.kind else {
-                    return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\""));
+                    return Err(BindError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "syntax error at or near \"*\"",
+                    ));
                 };
                 let assigned = self.assignments(info, assignments, &env)?;
-                self.note_use(info.oid, AccessKind::Update, assigned.iter().map(|(at, _)| info.columns[*at].attnum));
+                self.note_use(
+                    info.oid,
+                    AccessKind::Update,
+                    assigned.iter().map(|(at, _)| info.columns[*at].attnum),
+                );
                 let mut values: Vec<Expr> = own().map(|value| value.expr).collect();
                 for (at, value) in assigned {
                     values[at] = value;
@@ -124,12 +193,19 @@ impl Binder<'_> {
             }
             ActionTree::Insert(insert) => {
                 let MergeInsertKind::Values(rows) = &insert.kind else {
-                    return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"ROW\""));
+                    return Err(BindError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "syntax error at or near \"ROW\"",
+                    ));
                 };
                 let overriding = Overriding::of_action(&insert.columns);
                 let columns = &insert.columns[usize::from(overriding.is_some())..];
                 let places = self.insert_columns(info, columns)?;
-                self.note_use(info.oid, AccessKind::Insert, places.iter().map(|place| info.columns[place.at].attnum));
+                self.note_use(
+                    info.oid,
+                    AccessKind::Insert,
+                    places.iter().map(|place| info.columns[place.at].attnum),
+                );
                 let row = rows.rows.first().map(|row| row.content.as_slice()).unwrap_or_default();
                 let given = self.given_row(row, &env)?;
                 check_width(given.len(), places.len(), !columns.is_empty())?;
@@ -141,8 +217,12 @@ impl Binder<'_> {
         let condition = match action {
             MergeAction::Nothing => condition,
             MergeAction::Delete => self.checked_clause(info, condition, Some((&old, 'd')), None)?,
-            MergeAction::Update => self.checked_clause(info, condition, Some((&old, 'w')), new.map(|new| (new, 'w')))?,
-            MergeAction::Insert => self.checked_clause(info, condition, None, new.map(|new| (new, 'a')))?,
+            MergeAction::Update => {
+                self.checked_clause(info, condition, Some((&old, 'w')), new.map(|new| (new, 'w')))?
+            }
+            MergeAction::Insert => {
+                self.checked_clause(info, condition, None, new.map(|new| (new, 'a')))?
+            }
         };
         Ok(Branch { action, condition, values })
     }
@@ -150,7 +230,8 @@ impl Binder<'_> {
 
 /// CASE of conditions and their values.
 pub(crate) fn case(branches: impl Iterator<Item = (Expr, Expr)>, otherwise: Expr) -> Expr {
-    let when_then_expr: Vec<_> = branches.map(|(condition, value)| (Box::new(condition), Box::new(value))).collect();
+    let when_then_expr: Vec<_> =
+        branches.map(|(condition, value)| (Box::new(condition), Box::new(value))).collect();
     if when_then_expr.is_empty() {
         return otherwise;
     }
@@ -160,7 +241,8 @@ pub(crate) fn case(branches: impl Iterator<Item = (Expr, Expr)>, otherwise: Expr
 /// A clause behind one of its kind that always holds is never reached.
 fn check_reachable(clauses: &[MergeClause]) -> Result<()> {
     for kind in [MergeClauseKind::Matched, MergeClauseKind::NotMatched] {
-        let of_kind: Vec<&MergeClause> = clauses.iter().filter(|clause| clause.clause_kind == kind).collect();
+        let of_kind: Vec<&MergeClause> =
+            clauses.iter().filter(|clause| clause.clause_kind == kind).collect();
         let always = of_kind.iter().position(|clause| clause.predicate.is_none());
         if always.is_some_and(|at| at + 1 < of_kind.len()) {
             let message = "unreachable WHEN clause specified after unconditional WHEN clause";

@@ -30,8 +30,14 @@ impl Binder<'_> {
             Some(OnInsert::OnConflict(conflict)) => conflict,
             Some(_) => return Err(BindError::unsupported("ON DUPLICATE KEY UPDATE")),
         };
-        let arbiter = conflict.conflict_target.as_ref().map(|target| self.arbiter(info, target, table)).transpose()?;
-        if let Some(key) = arbiter.and_then(|oid| info.unique_keys.iter().find(|key| key.oid == oid)) {
+        let arbiter = conflict
+            .conflict_target
+            .as_ref()
+            .map(|target| self.arbiter(info, target, table))
+            .transpose()?;
+        if let Some(key) =
+            arbiter.and_then(|oid| info.unique_keys.iter().find(|key| key.oid == oid))
+        {
             self.note_use(info.oid, AccessKind::Select, key.attnums.iter().copied());
         }
         let action = match &conflict.action {
@@ -49,29 +55,46 @@ impl Binder<'_> {
                 scope.append(row_scope("excluded", "excluded", info))?;
                 let env = Environment::new(&scope, None, ctes, "ON CONFLICT DO UPDATE");
                 let assignments = self.assignments(info, &update.assignments, &env)?;
-                self.note_use(info.oid, AccessKind::Update, assignments.iter().map(|(at, _)| info.columns[*at].attnum));
-                let filter = update.selection.as_ref().map(|tree| self.condition(tree, &env, "WHERE")).transpose()?;
+                self.note_use(
+                    info.oid,
+                    AccessKind::Update,
+                    assignments.iter().map(|(at, _)| info.columns[*at].attnum),
+                );
+                let filter = update
+                    .selection
+                    .as_ref()
+                    .map(|tree| self.condition(tree, &env, "WHERE"))
+                    .transpose()?;
                 self.conflict_update(info, assignments, filter)?
             }
         };
         Ok(Some(OnConflict { arbiter, action }))
     }
 
-    /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute. That gives the new values, or no row.
+    /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute.
+    /// That gives the new values, or no row.
     pub(crate) fn conflict_update(
         &self,
         info: &RelationInfo,
         assignments: Vec<(usize, Expr)>,
         filter: Option<Expr>,
     ) -> Result<ConflictAction> {
-        if !assignments.iter().map(|(_, value)| value).chain(&filter).any(|part| crate::context::needs_plan(part) || part.is_volatile()) {
+        if !assignments
+            .iter()
+            .map(|(_, value)| value)
+            .chain(&filter)
+            .any(|part| crate::context::needs_plan(part) || part.is_volatile())
+        {
             return Ok(ConflictAction::Update { assignments, filter, plan: None });
         }
         let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
         let rows = self.written_rows(&[("t", &types), ("excluded", &types)])?;
         let rows = filter.iter().cloned().try_fold(rows, crate::context::relation::filter)?;
-        let output =
-            |(at, value): &(usize, Expr)| Output { name: String::new(), value: TypedExpr::new(value.clone(), types[*at]), origin: None };
+        let output = |(at, value): &(usize, Expr)| Output {
+            name: String::new(),
+            value: TypedExpr::new(value.clone(), types[*at]),
+            origin: None,
+        };
         let plan = self.project(rows, assignments.iter().map(output).collect())?.plan;
         Ok(ConflictAction::Update { assignments, filter, plan: Some(Box::new(plan)) })
     }

@@ -1,4 +1,5 @@
-//! RETURNING: expressions over the rows that a change wrote, which the executor gives as `t.<i>` and `from.<i>`.
+//! RETURNING: expressions over the rows that a change wrote, which the executor gives as `t.<i>`
+//! and `from.<i>`.
 
 use crate::context::system_columns::{self, XMAX, XMIN};
 use common::sqlstate::SqlState;
@@ -21,18 +22,27 @@ use crate::schema::TABLE_OID;
 /// The tables of FROM or USING with their columns numbered as `from.<i>`.
 pub(crate) fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
     let mut tables = tables.to_vec();
-    for (at, column) in tables.iter_mut().flat_map(|t| t.columns.iter_mut().chain(&mut t.system)).enumerate() {
+    for (at, column) in
+        tables.iter_mut().flat_map(|t| t.columns.iter_mut().chain(&mut t.system)).enumerate()
+    {
         let place = Expr::Column(Column::new(Some(TableReference::bare("from")), at.to_string()));
         column.value = TypedExpr::new(place, column.value.ty).collated(column.value.collation);
     }
     tables
 }
 
-/// The system columns of an inserted row that are known when it is written: the `tableoid` of a partition, and the `xmax` of an upsert. They become what
-/// RETURNING is given beside the row.
-pub(crate) fn given_columns(scope: &mut Scope, is_divided: bool, is_upsert: bool) -> Vec<ScopeTable> {
-    let wanted = [(TABLE_OID, is_divided), (XMAX, is_upsert)].into_iter().filter(|(_, is_wanted)| *is_wanted);
-    let columns: Vec<ScopeColumn> = wanted.map(|(name, _)| system_columns::constant(name, 0)).collect();
+/// The system columns of an inserted row that are known when it is written: the `tableoid` of a
+/// partition, and the `xmax` of an upsert. They become what RETURNING is given beside the row.
+pub(crate) fn given_columns(
+    scope: &mut Scope,
+    is_divided: bool,
+    is_upsert: bool,
+) -> Vec<ScopeTable> {
+    let wanted = [(TABLE_OID, is_divided), (XMAX, is_upsert)]
+        .into_iter()
+        .filter(|(_, is_wanted)| *is_wanted);
+    let columns: Vec<ScopeColumn> =
+        wanted.map(|(name, _)| system_columns::constant(name, 0)).collect();
     if columns.is_empty() {
         return Vec::new();
     }
@@ -46,11 +56,15 @@ pub(crate) fn given_columns(scope: &mut Scope, is_divided: bool, is_upsert: bool
 }
 
 impl Binder<'_> {
-    /// Gives the rows that an INSERT or UPDATE writes their `xmin`, if its RETURNING list may name that.
+    /// Gives the rows that an INSERT or UPDATE writes their `xmin`, if its RETURNING list may name
+    /// that.
     pub(crate) fn stamp_rows(&self, scope: &mut Scope, items: Option<&[SelectItem]>) {
         let target = scope.tables.first_mut().filter(|target| !target.system.is_empty());
         if let Some(target) = target.filter(|_| system_columns::is_returned(XMIN, items)) {
-            target.system.push(system_columns::named(XMIN, TypedExpr::new(functions::row_stamp(), Scalar::Xid)));
+            target.system.push(system_columns::named(
+                XMIN,
+                TypedExpr::new(functions::row_stamp(), Scalar::Xid),
+            ));
             self.stamps_rows.set(true);
         }
     }
@@ -67,22 +81,41 @@ impl Binder<'_> {
         let env = Environment::new(scope, None, ctes, "RETURNING");
         let outputs = self.select_list(items, &env)?;
         if outputs.is_empty() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "RETURNING must have at least one column"));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "RETURNING must have at least one column",
+            ));
         }
-        let from_types: Vec<SqlType> = from.iter().flat_map(|t| t.columns.iter().chain(&t.system)).map(|c| c.value.ty).collect();
+        let from_types: Vec<SqlType> = from
+            .iter()
+            .flat_map(|t| t.columns.iter().chain(&t.system))
+            .map(|c| c.value.ty)
+            .collect();
         let mut expressions = Vec::with_capacity(outputs.len());
         let mut columns = Vec::with_capacity(outputs.len());
         for output in outputs {
             let value = resolve::settle_unknown(&self.cx(), output.value)?;
-            columns.push(OutputColumn { name: output.name, ty: value.ty, origin: output.origin, collation: value.collation.collation() });
+            columns.push(OutputColumn {
+                name: output.name,
+                ty: value.ty,
+                origin: output.origin,
+                collation: value.collation.collation(),
+            });
             expressions.push(value);
         }
         let mut plan = None;
         if expressions.iter().any(|value| crate::context::needs_plan(&value.expr)) {
-            let own: Vec<SqlType> = scope.tables.first().map(|t| t.columns.iter().map(|c| c.value.ty).collect()).unwrap_or_default();
+            let own: Vec<SqlType> = scope
+                .tables
+                .first()
+                .map(|t| t.columns.iter().map(|c| c.value.ty).collect())
+                .unwrap_or_default();
             let rows = self.written_rows(&[("t", &own), ("from", &from_types)])?;
             let types: Vec<SqlType> = expressions.iter().map(|value| value.ty).collect();
-            let outputs = expressions.iter().map(|value| Output { name: String::new(), value: value.clone(), origin: None }).collect();
+            let outputs = expressions
+                .iter()
+                .map(|value| Output { name: String::new(), value: value.clone(), origin: None })
+                .collect();
             let relation = self.project(rows, outputs)?;
             plan = Some(self.cast_columns(relation, &types)?.plan);
         }
@@ -92,13 +125,17 @@ impl Binder<'_> {
 
     /// The rows that a change writes, as columns `<qualifier>.<i>`.
     pub(crate) fn written_rows(&self, qualifiers: &[(&str, &[SqlType])]) -> Result<LogicalPlan> {
-        let types: Vec<SqlType> = qualifiers.iter().flat_map(|(_, types)| types.iter().copied()).collect();
+        let types: Vec<SqlType> =
+            qualifiers.iter().flat_map(|(_, types)| types.iter().copied()).collect();
         let scan = self.given_rows(WRITTEN_ROWS, &types)?;
         let mut fields = scan.schema().columns().into_iter();
         let mut named = Vec::with_capacity(types.len());
         for (qualifier, types) in qualifiers {
             for (at, field) in (0..types.len()).zip(&mut fields) {
-                named.push(Expr::Column(field).alias_qualified(Some(TableReference::bare(*qualifier)), at.to_string()));
+                named.push(
+                    Expr::Column(field)
+                        .alias_qualified(Some(TableReference::bare(*qualifier)), at.to_string()),
+                );
             }
         }
         Ok(LogicalPlan::Projection(Projection::try_new(named, std::sync::Arc::new(scan))?))

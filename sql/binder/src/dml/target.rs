@@ -14,7 +14,11 @@ use crate::view::updatable::{ViewChange, ViewTarget};
 
 impl Binder<'_> {
     /// The table that is written to, be it through a view.
-    pub(crate) fn written(&self, name: &ObjectName, change: ViewChange) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
+    pub(crate) fn written(
+        &self,
+        name: &ObjectName,
+        change: ViewChange,
+    ) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
         let info = self.relation(name)?;
         match (info.kind, &info.view) {
             // Triggers carry it out: it is written like a table.
@@ -27,7 +31,9 @@ impl Binder<'_> {
                 self.note_write(&info, Some(&target), change);
                 let mut base = Arc::clone(&target.base);
                 // The view's own defaults come before the table's.
-                for (at, column) in info.columns.iter().enumerate().filter(|(_, column)| column.default.is_some()) {
+                for (at, column) in
+                    info.columns.iter().enumerate().filter(|(_, column)| column.default.is_some())
+                {
                     if let Ok(place) = target.place(at, change) {
                         Arc::make_mut(&mut base).columns[place].default.clone_from(&column.default);
                     }
@@ -53,21 +59,32 @@ impl Binder<'_> {
             }
             RelationKind::View => {
                 let message = format!("cannot execute MERGE on relation \"{}\"", info.name);
-                Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail("This operation is not supported for views.").into())
+                Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail("This operation is not supported for views.")
+                    .into())
             }
-            RelationKind::Sequence => Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot change sequence \"{}\"", info.name))),
-            RelationKind::SystemView => {
-                Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot change relation \"{}\"", info.name)))
-            }
+            RelationKind::Sequence => Err(BindError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot change sequence \"{}\"", info.name),
+            )),
+            RelationKind::SystemView => Err(BindError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot change relation \"{}\"", info.name),
+            )),
         }
     }
 
     pub(crate) fn column_place(&self, info: &RelationInfo, name: &ObjectName) -> Result<usize> {
-        let [part] = name.0.as_slice() else { return Err(BindError::unsupported("an assignment to a part of a column")) };
-        let Some(ident) = part.as_ident() else { return Err(BindError::unsupported(format!("the column name {name}"))) };
+        let [part] = name.0.as_slice() else {
+            return Err(BindError::unsupported("an assignment to a part of a column"));
+        };
+        let Some(ident) = part.as_ident() else {
+            return Err(BindError::unsupported(format!("the column name {name}")));
+        };
         let wanted = ident_name(ident);
         info.columns.iter().position(|c| c.name == wanted).ok_or_else(|| {
-            let message = format!("column \"{wanted}\" of relation \"{}\" does not exist", info.name);
+            let message =
+                format!("column \"{wanted}\" of relation \"{}\" does not exist", info.name);
             self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message))
         })
     }

@@ -9,7 +9,10 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Delete, Expr as Tree, FromTable, SelectItem, TableFactor, TableWithJoins, Update, UpdateTableFromKind};
+use sqlparser::ast::{
+    Delete, Expr as Tree, FromTable, SelectItem, TableFactor, TableWithJoins, Update,
+    UpdateTableFromKind,
+};
 use syntax::ident::ident_name;
 
 use crate::accesses::AccessKind;
@@ -46,12 +49,18 @@ impl Target {
 
     /// Whether it is one table under its own name, be it a partitioned one.
     fn is_plain(&self) -> bool {
-        self.view.is_none() && self.info.kind == RelationKind::Table && (self.info.tree.is_none() || self.info.is_divided)
+        self.view.is_none()
+            && self.info.kind == RelationKind::Table
+            && (self.info.tree.is_none() || self.info.is_divided)
     }
 
     fn own_outputs(&self) -> impl Iterator<Item = Output> {
         let named = self.info.columns.iter().zip(&self.own);
-        named.map(|(column, value)| Output { name: column.name.clone(), value: value.clone(), origin: None })
+        named.map(|(column, value)| Output {
+            name: column.name.clone(),
+            value: value.clone(),
+            origin: None,
+        })
     }
 
     fn returning(&self, returning: Option<BoundReturning>) -> Result<Option<BoundReturning>> {
@@ -67,7 +76,9 @@ impl Binder<'_> {
         let from = match &update.from {
             None => &[][..],
             Some(UpdateTableFromKind::AfterSet(items)) => items.as_slice(),
-            Some(UpdateTableFromKind::BeforeSet(_)) => return Err(BindError::unsupported("FROM before SET")),
+            Some(UpdateTableFromKind::BeforeSet(_)) => {
+                return Err(BindError::unsupported("FROM before SET"));
+            }
         };
         let target = self.change_target(&update.table, from, ctes, ViewChange::Update)?;
         let plan = self.restricted(&target, update.selection.as_ref(), ctes)?;
@@ -82,27 +93,54 @@ impl Binder<'_> {
             view.refuse_twice(assigned.iter().map(|(at, _)| *at))?;
         }
 
-        let new = target.info.columns.iter().enumerate().map(|(at, column)| match assigned.iter().find(|(place, _)| *place == at) {
-            Some((_, value)) => TypedExpr::new(value.clone(), column.ty),
-            None => target.own[at].clone(),
+        let new = target.info.columns.iter().enumerate().map(|(at, column)| {
+            match assigned.iter().find(|(place, _)| *place == at) {
+                Some((_, value)) => TypedExpr::new(value.clone(), column.ty),
+                None => target.own[at].clone(),
+            }
         });
         let mut new: Vec<TypedExpr> = new.collect();
-        self.beneath(target.view.as_ref(), || self.demand_of_new(&target.info, &mut new, 'w', true))?;
+        self.beneath(target.view.as_ref(), || {
+            self.demand_of_new(&target.info, &mut new, 'w', true)
+        })?;
         let mut outputs = outputs_of(&target.identity);
         outputs.extend(target.own_outputs());
         let named = target.info.columns.iter().zip(new);
-        outputs.extend(named.map(|(column, value)| Output { name: column.name.clone(), value, origin: None }));
-        let (returning, source) =
-            self.change_source(plan, outputs, &target.scope, target.shape(), (update.returning.as_deref(), true), ctes)?;
-        let simple = if from.is_empty() && target.is_plain() && !is_current_of(update.selection.as_ref()) {
-            self.simple_change(&target.scope.tables[0], &target.info, update.selection.as_ref(), &update.assignments)?
-        } else {
-            None
-        };
+        outputs.extend(named.map(|(column, value)| Output {
+            name: column.name.clone(),
+            value,
+            origin: None,
+        }));
+        let (returning, source) = self.change_source(
+            plan,
+            outputs,
+            &target.scope,
+            target.shape(),
+            (update.returning.as_deref(), true),
+            ctes,
+        )?;
+        let simple =
+            if from.is_empty() && target.is_plain() && !is_current_of(update.selection.as_ref()) {
+                self.simple_change(
+                    &target.scope.tables[0],
+                    &target.info,
+                    update.selection.as_ref(),
+                    &update.assignments,
+                )?
+            } else {
+                None
+            };
         let assigned = assigned.into_iter().map(|(at, _)| at).collect();
         let returning = target.returning(returning)?;
         let view_checks = target.view.map(|view| view.checks).unwrap_or_default();
-        Ok(BoundUpdate { target: target.info.oid, source: source.plan, assigned, returning, simple, view_checks })
+        Ok(BoundUpdate {
+            target: target.info.oid,
+            source: source.plan,
+            assigned,
+            returning,
+            simple,
+            view_checks,
+        })
     }
 
     pub(crate) fn delete(&self, delete: &Delete, ctes: Option<&Ctes<'_>>) -> Result<BoundDelete> {
@@ -115,13 +153,25 @@ impl Binder<'_> {
         let plan = self.restricted(&target, delete.selection.as_ref(), ctes)?;
         let mut outputs = outputs_of(&target.identity);
         outputs.extend(target.own_outputs());
-        let (returning, source) =
-            self.change_source(plan, outputs, &target.scope, target.shape(), (delete.returning.as_deref(), false), ctes)?;
-        let simple = if using.is_empty() && target.is_plain() && !is_current_of(delete.selection.as_ref()) {
-            self.simple_change(&target.scope.tables[0], &target.info, delete.selection.as_ref(), &[])?
-        } else {
-            None
-        };
+        let (returning, source) = self.change_source(
+            plan,
+            outputs,
+            &target.scope,
+            target.shape(),
+            (delete.returning.as_deref(), false),
+            ctes,
+        )?;
+        let simple =
+            if using.is_empty() && target.is_plain() && !is_current_of(delete.selection.as_ref()) {
+                self.simple_change(
+                    &target.scope.tables[0],
+                    &target.info,
+                    delete.selection.as_ref(),
+                    &[],
+                )?
+            } else {
+                None
+            };
         let returning = target.returning(returning)?;
         Ok(BoundDelete { target: target.info.oid, source: source.plan, returning, simple })
     }
@@ -137,7 +187,10 @@ impl Binder<'_> {
             return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"JOIN\""));
         }
         let TableFactor::Table { name, alias, .. } = &item.relation else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", item.relation)));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("syntax error at or near \"{}\"", item.relation),
+            ));
         };
         let (info, view) = self.written(name, change)?;
         let (mut plan, mut table, identity) = self.target_scan(&info, alias.as_ref())?;
@@ -148,17 +201,23 @@ impl Binder<'_> {
             table = view.scope_table(table, &own, alias.is_some())?;
             plan = view.shown(self, plan, &own)?;
         }
-        let mut target = Target { info, plan, own, view, scope: Scope { tables: vec![table] }, identity };
+        let mut target =
+            Target { info, plan, own, view, scope: Scope { tables: vec![table] }, identity };
         if !others.is_empty() {
-            let source = self.sources(others, None, ctes).map_err(|error| self.out_of_reach(std::slice::from_ref(item), error))?;
+            let source = self
+                .sources(others, None, ctes)
+                .map_err(|error| self.out_of_reach(std::slice::from_ref(item), error))?;
             target.scope.append(source.scope)?;
             let joined = datafusion::logical_expr::LogicalPlanBuilder::from(target.plan);
-            target.plan = joined.join_on(source.plan, JoinType::Inner, [datafusion::logical_expr::lit(true)])?.build()?;
+            target.plan = joined
+                .join_on(source.plan, JoinType::Inner, [datafusion::logical_expr::lit(true)])?
+                .build()?;
         }
         Ok(target)
     }
 
-    /// The rows of a table that is written to: a scan, its columns under the alias, and the rows' keys and versions.
+    /// The rows of a table that is written to: a scan, its columns under the alias, and the rows'
+    /// keys and versions.
     pub(crate) fn target_scan(
         &self,
         info: &RelationInfo,
@@ -173,7 +232,11 @@ impl Binder<'_> {
             }
             let key = resolve::literal(&Datum::Bytea(Default::default()), Scalar::Bytea.into());
             let table = resolve::literal(&Datum::Oid(info.oid.0), Scalar::Oid.into());
-            return Ok((plan, own, [key, resolve::literal(&Datum::Int8(0), Scalar::Int8.into()), table]));
+            return Ok((
+                plan,
+                own,
+                [key, resolve::literal(&Datum::Int8(0), Scalar::Int8.into()), table],
+            ));
         }
         if let Some(alias) = alias {
             own.name = ident_name(&alias.name);
@@ -184,7 +247,12 @@ impl Binder<'_> {
         Ok((plan, own, identity))
     }
 
-    fn restricted(&self, target: &Target, condition: Option<&Tree>, ctes: Option<&Ctes<'_>>) -> Result<LogicalPlan> {
+    fn restricted(
+        &self,
+        target: &Target,
+        condition: Option<&Tree>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<LogicalPlan> {
         let plan = target.plan.clone();
         match condition {
             None => Ok(plan),
@@ -198,7 +266,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The rows to change: identity and columns, then what RETURNING needs of the other tables; each target row once.
+    /// The rows to change: identity and columns, then what RETURNING needs of the other tables;
+    /// each target row once.
     fn change_source(
         &self,
         plan: LogicalPlan,
@@ -210,10 +279,15 @@ impl Binder<'_> {
     ) -> Result<(Option<BoundReturning>, Relation)> {
         // The columns that USING has made are given to RETURNING like those of any table.
         let apart = |item: &ScopeTable| {
-            [ScopeTable { columns: item.joined.clone(), ..ScopeTable::default() }, ScopeTable { joined: Vec::new(), ..item.clone() }]
+            [
+                ScopeTable { columns: item.joined.clone(), ..ScopeTable::default() },
+                ScopeTable { joined: Vec::new(), ..item.clone() },
+            ]
         };
         let mut others: Vec<ScopeTable> = scope.tables[1..].iter().flat_map(apart).collect();
-        others.iter_mut().for_each(|table| table.system.retain(|column| system_columns::is_returned(&column.name, returning)));
+        others.iter_mut().for_each(|table| {
+            table.system.retain(|column| system_columns::is_returned(&column.name, returning))
+        });
         let is_joined = !others.is_empty();
         let mut shown = row_scope("t", &scope.tables[0].name, info);
         shown.tables[0].row_type = Some(self.row_type(info));
@@ -221,14 +295,25 @@ impl Binder<'_> {
             table.schema.clone_from(&scope.tables[0].schema);
         }
         // Which table of several a row is of comes with what the others give.
-        let has_own_table = |table: &ScopeTable| table.row.as_ref().is_some_and(|row| row.has_descendants);
-        let of_row = scope.tables[0].system.first().filter(|_| has_own_table(&scope.tables[0]) && returning.is_some());
-        others.extend(of_row.map(|column| ScopeTable { columns: vec![column.clone()], ..ScopeTable::default() }));
+        let has_own_table =
+            |table: &ScopeTable| table.row.as_ref().is_some_and(|row| row.has_descendants);
+        let of_row = scope.tables[0]
+            .system
+            .first()
+            .filter(|_| has_own_table(&scope.tables[0]) && returning.is_some());
+        others.extend(
+            of_row.map(|column| ScopeTable {
+                columns: vec![column.clone()],
+                ..ScopeTable::default()
+            }),
+        );
         let from: Vec<ScopeTable> = from_scope(&others);
         let named = from.len() - usize::from(of_row.is_some());
-        if let (Some(_), Some(table), Some(target)) =
-            (of_row, from.last(), shown.tables.first_mut().filter(|target| !target.system.is_empty()))
-        {
+        if let (Some(_), Some(table), Some(target)) = (
+            of_row,
+            from.last(),
+            shown.tables.first_mut().filter(|target| !target.system.is_empty()),
+        ) {
             target.system.splice(..1, table.columns.clone());
         }
         self.stamp_rows(&mut shown, returning.filter(|_| is_update));
@@ -237,19 +322,30 @@ impl Binder<'_> {
         if bound.is_some() {
             for column in others.iter().flat_map(|t| t.columns.iter().chain(&t.system)) {
                 // In the form that the type itself says.
-                let value = resolve::cast(&self.cx(), column.value.clone(), column.value.ty, CastContext::Implicit)?;
+                let value = resolve::cast(
+                    &self.cx(),
+                    column.value.clone(),
+                    column.value.ty,
+                    CastContext::Implicit,
+                )?;
                 outputs.push(Output { name: column.name.clone(), value, origin: None });
             }
         }
-        let has_key = !matches!(outputs.first().map(|output| &output.value.expr), Some(Expr::Literal(..)));
+        let has_key =
+            !matches!(outputs.first().map(|output| &output.value.expr), Some(Expr::Literal(..)));
         let mut relation = self.project(plan, outputs)?;
         if is_joined && has_key {
             // The key, and the table.
-            let row = [&relation.columns[0], &relation.columns[2]].map(|column| column.value.expr.clone());
+            let row = [&relation.columns[0], &relation.columns[2]]
+                .map(|column| column.value.expr.clone());
             let number = self.row_number(row.to_vec(), Vec::new())?;
             relation = self.with_window(relation, number)?;
             if let Some(number) = relation.columns.pop() {
-                let first = number.value.expr.eq(resolve::literal(&Datum::Int8(1), Scalar::Int8.into()).expr);
+                let first =
+                    number
+                        .value
+                        .expr
+                        .eq(resolve::literal(&Datum::Int8(1), Scalar::Int8.into()).expr);
                 relation.plan = filter(relation.plan, first)?;
                 relation = self.project(relation.plan, relation.columns)?;
             }
@@ -259,5 +355,8 @@ impl Binder<'_> {
 }
 
 fn outputs_of(identity: &RowIdentity) -> Vec<Output> {
-    identity.iter().map(|value| Output { name: String::new(), value: value.clone(), origin: None }).collect()
+    identity
+        .iter()
+        .map(|value| Output { name: String::new(), value: value.clone(), origin: None })
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! Calls of aggregates, and of GROUPING. A call belongs to the innermost query whose columns it names, which may be one around the place of the call.
+//! Calls of aggregates, and of GROUPING. A call belongs to the innermost query whose columns it
+//! names, which may be one around the place of the call.
 
 use common::sqlstate::SqlState;
 use common::types::Scalar;
@@ -8,7 +9,10 @@ use datafusion::logical_expr::{Expr, when};
 use functions::effects::{has_subquery, needs_guard};
 use functions::resolve::{self, AggregateCall, SortKey};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{DuplicateTreatment, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, OrderByExpr};
+use sqlparser::ast::{
+    DuplicateTreatment, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, OrderByExpr,
+};
 
 use crate::context::Binder;
 use crate::context::environment::{Collected, Environment};
@@ -21,10 +25,20 @@ use crate::error::{BindError, Result};
 pub(crate) const DIRECT_ARGUMENTS: &str = "direct arguments";
 
 impl Binder<'_> {
-    pub(crate) fn aggregate(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
-        let mut call = self.aggregate_call(name, function, &env.inside("aggregate", false, false))?;
+    pub(crate) fn aggregate(
+        &self,
+        name: &str,
+        function: &Function,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let mut call =
+            self.aggregate_call(name, function, &env.inside("aggregate", false, false))?;
         // What stands before WITHIN GROUP does not tell whose the aggregate is.
-        let args = call.args.iter().filter(|_| !call.within_group).chain(call.order_by.iter().map(|key| &key.expr));
+        let args = call
+            .args
+            .iter()
+            .filter(|_| !call.within_group)
+            .chain(call.order_by.iter().map(|key| &key.expr));
         if let Some(owner) = outer_owner(args.map(|arg| &arg.expr).chain(&call.filter), env) {
             let collected = collector(owner, "aggregate functions")?;
             return Ok(self.exported(self.aggregate(name, function, owner)?, collected));
@@ -35,27 +49,44 @@ impl Binder<'_> {
         }
 
         if call.within_group {
-            collected.direct_arguments.borrow_mut().extend(call.args.iter().map(|arg| arg.expr.clone()));
+            collected
+                .direct_arguments
+                .borrow_mut()
+                .extend(call.args.iter().map(|arg| arg.expr.clone()));
         }
         let bound = resolve::aggregate(&self.cx(), call)?;
-        // What the aggregate is wrapped in (a cast, say) stays around the column that stands for it.
+        // What the aggregate is wrapped in (a cast, say) stays around the column that stands for
+        // it.
         let expr = take_aggregates(bound.expr.clone(), &collected.aggregates)?;
         Ok(TypedExpr { expr, ..bound })
     }
 
     /// `GROUPING(…)`: which of the arguments the row's grouping set leaves out.
-    pub(crate) fn grouping_call(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
-        let (args, _) = self.arguments("grouping", function, &env.inside("GROUPING", false, false))?;
+    pub(crate) fn grouping_call(
+        &self,
+        function: &Function,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let (args, _) =
+            self.arguments("grouping", function, &env.inside("GROUPING", false, false))?;
         let args: Vec<Expr> = args.into_iter().map(|arg| arg.expr).collect();
         let owner = outer_owner(args.iter(), env);
         let collected = collector(owner.unwrap_or(env), "grouping operations")?;
         Ok(match owner {
             Some(owner) => self.exported(self.grouping_call(function, owner)?, collected),
-            None => TypedExpr::new(take_aggregates(grouping_udaf().call(args), &collected.aggregates)?, Scalar::Int4),
+            None => TypedExpr::new(
+                take_aggregates(grouping_udaf().call(args), &collected.aggregates)?,
+                Scalar::Int4,
+            ),
         })
     }
 
-    pub(crate) fn aggregate_call(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<AggregateCall> {
+    pub(crate) fn aggregate_call(
+        &self,
+        name: &str,
+        function: &Function,
+        env: &Environment<'_>,
+    ) -> Result<AggregateCall> {
         let mut call = AggregateCall {
             name: name.to_owned(),
             args: Vec::new(),
@@ -69,7 +100,10 @@ impl Binder<'_> {
             call.distinct = matches!(list.duplicate_treatment, Some(DuplicateTreatment::Distinct));
             if let [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] = list.args.as_slice() {
                 if list.duplicate_treatment.is_some() {
-                    return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\""));
+                    return Err(BindError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "syntax error at or near \"*\"",
+                    ));
                 }
                 call.star = true;
             } else {
@@ -83,13 +117,18 @@ impl Binder<'_> {
             for clause in &list.clauses {
                 match clause {
                     FunctionArgumentClause::OrderBy(_) if call.within_group => {
-                        return Err(BindError::new(SqlState::SYNTAX_ERROR, "cannot use multiple ORDER BY clauses with WITHIN GROUP"));
+                        return Err(BindError::new(
+                            SqlState::SYNTAX_ERROR,
+                            "cannot use multiple ORDER BY clauses with WITHIN GROUP",
+                        ));
                     }
                     FunctionArgumentClause::OrderBy(items) => {
                         call.order_by = self.sort_keys(items, env)?;
                         self.check_distinct_order(&call, items)?;
                     }
-                    other => return Err(BindError::unsupported(format!("{other} in an aggregate"))),
+                    other => {
+                        return Err(BindError::unsupported(format!("{other} in an aggregate")));
+                    }
                 }
             }
         }
@@ -104,8 +143,14 @@ impl Binder<'_> {
             let inside = env.inside("FILTER", false, false);
             let condition = self.condition(filter, &inside, "FILTER")?;
             // Arguments are computed for whole batches, before the filter is looked at.
-            let may_guard = !(call.within_group || condition.is_volatile() || call.distinct && !call.order_by.is_empty());
-            for arg in call.args.iter_mut().filter(|arg| may_guard && (needs_guard(&arg.expr) || has_subquery(&arg.expr))) {
+            let may_guard = !(call.within_group
+                || condition.is_volatile()
+                || call.distinct && !call.order_by.is_empty());
+            for arg in call
+                .args
+                .iter_mut()
+                .filter(|arg| may_guard && (needs_guard(&arg.expr) || has_subquery(&arg.expr)))
+            {
                 arg.expr = when(condition.clone(), std::mem::take(&mut arg.expr)).end()?;
             }
             call.filter = Some(condition);
@@ -118,30 +163,55 @@ impl Binder<'_> {
         if !call.distinct {
             return Ok(());
         }
-        let keys = call.args.iter().map(|arg| Ok(resolve::sort_key_expr(&self.cx(), arg.clone())?)).collect::<Result<Vec<_>>>()?;
-        let is_argument = |order: &SortKey| keys.iter().any(|key| key.expr == order.expr.expr && key.ty.scalar == order.expr.ty.scalar);
+        let keys = call
+            .args
+            .iter()
+            .map(|arg| Ok(resolve::sort_key_expr(&self.cx(), arg.clone())?))
+            .collect::<Result<Vec<_>>>()?;
+        let is_argument = |order: &SortKey| {
+            keys.iter()
+                .any(|key| key.expr == order.expr.expr && key.ty.scalar == order.expr.ty.scalar)
+        };
         match call.order_by.iter().position(|order| !is_argument(order)) {
             Some(at) => {
-                let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
-                Err(self.at_beginning(&items[at].expr, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)))
+                let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in \
+                               argument list";
+                Err(self.at_beginning(
+                    &items[at].expr,
+                    BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
+                ))
             }
             None => Ok(()),
         }
     }
 
-    pub(crate) fn sort_keys(&self, items: &[OrderByExpr], env: &Environment<'_>) -> Result<Vec<SortKey>> {
+    pub(crate) fn sort_keys(
+        &self,
+        items: &[OrderByExpr],
+        env: &Environment<'_>,
+    ) -> Result<Vec<SortKey>> {
         let key = |item: &OrderByExpr| {
             let (descending, nulls_first) = direction(item)?;
             let value = resolve::settle_unknown(&self.cx(), self.expression(&item.expr, env)?)?;
-            Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?, descending, nulls_first })
+            Ok(SortKey {
+                expr: resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?,
+                descending,
+                nulls_first,
+            })
         };
         items.iter().map(key).collect()
     }
 }
 
-/// The enclosing query that a call with these arguments belongs to; `None`: to the query in which it stands.
-fn outer_owner<'a, 'e>(args: impl Iterator<Item = &'a Expr> + Clone, env: &Environment<'e>) -> Option<&'e Environment<'e>> {
-    let is_named = |level: &Environment<'_>| args.clone().any(|arg| refers_to(arg, |column| level.has_column(column)));
+/// The enclosing query that a call with these arguments belongs to; `None`: to the query in which
+/// it stands.
+fn outer_owner<'a, 'e>(
+    args: impl Iterator<Item = &'a Expr> + Clone,
+    env: &Environment<'e>,
+) -> Option<&'e Environment<'e>> {
+    let is_named = |level: &Environment<'_>| {
+        args.clone().any(|arg| refers_to(arg, |column| level.has_column(column)))
+    };
     if args.clone().any(Expr::any_column_refs) || is_named(env) {
         return None;
     }
@@ -152,22 +222,31 @@ fn outer_owner<'a, 'e>(args: impl Iterator<Item = &'a Expr> + Clone, env: &Envir
 fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
     env.collected.filter(|_| env.aggregates_allowed).ok_or_else(|| {
         let message = match env.clause {
-            "aggregate" | DIRECT_ARGUMENTS => "aggregate function calls cannot be nested".to_owned(),
+            "aggregate" | DIRECT_ARGUMENTS => {
+                "aggregate function calls cannot be nested".to_owned()
+            }
             clause => format!("{what} are not allowed in {clause}"),
         };
         BindError::new(SqlState::GROUPING_ERROR, message)
     })
 }
 
-/// The place of a call among those of one operator, to which it is added if it is new. DataFusion names a result by its expression without casts, brackets
-/// and subqueries: where that name is taken, it gets another.
+/// The place of a call among those of one operator, to which it is added if it is new. DataFusion
+/// names a result by its expression without casts, brackets and subqueries: where that name is
+/// taken, it gets another.
 pub(crate) fn place_among(call: Expr, calls: &mut Vec<Expr>) -> usize {
-    let is_it = |known: &Expr| if let Expr::Alias(named) = known { *named.expr == call } else { *known == call };
+    let is_it = |known: &Expr| {
+        if let Expr::Alias(named) = known { *named.expr == call } else { *known == call }
+    };
     let draws_anew = matches!(call, Expr::AggregateFunction(_)) && call.is_volatile();
     calls.iter().position(is_it).filter(|_| !draws_anew).unwrap_or_else(|| {
         let column = result_column(&call);
         let is_taken = calls.iter().any(|known| result_column(known) == column);
-        calls.push(if is_taken { call.alias(crate::context::plan_name(&column.name, &calls.len().to_string())) } else { call });
+        calls.push(if is_taken {
+            call.alias(crate::context::plan_name(&column.name, &calls.len().to_string()))
+        } else {
+            call
+        });
         calls.len() - 1
     })
 }

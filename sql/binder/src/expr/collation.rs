@@ -7,18 +7,24 @@ use sqlparser::ast::ObjectName;
 
 use crate::error::{BindError, Result};
 
-/// The collation that a name means, among those that the server is born with and those that users made.
+/// The collation that a name means, among those that the server is born with and those that users
+/// made.
 pub fn named_collation(name: &ObjectName, settings: &SessionSettings) -> Result<Collation> {
     let parts = syntax::ident::name_parts(name)?;
     let found = match parts.as_slice() {
-        [single] => built_in_named(single)
-            .or_else(|| settings.search_path.iter().find_map(|schema| settings.types.collation(settings.schema_meant(schema), single))),
+        [single] => built_in_named(single).or_else(|| {
+            settings
+                .search_path
+                .iter()
+                .find_map(|schema| settings.types.collation(settings.schema_meant(schema), single))
+        }),
         [schema, single] if schema == "pg_catalog" => built_in_named(single),
         [schema, single] => settings.types.collation(settings.schema_meant(schema), single),
         _ => None,
     };
     found.ok_or_else(|| {
-        let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", parts.join("."));
+        let message =
+            format!("collation \"{}\" for encoding \"UTF8\" does not exist", parts.join("."));
         BindError::new(SqlState::UNDEFINED_OBJECT, message)
     })
 }

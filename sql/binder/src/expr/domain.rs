@@ -20,7 +20,11 @@ use crate::expr::type_name::NamedType;
 impl Binder<'_> {
     /// Checks what a constant has in it, as reading it does.
     pub(crate) fn check_parts(&self, value: &TypedExpr) -> Result<()> {
-        let Some(constant) = resolve::constant(&value.expr, value.ty).filter(|_| may_have_parts(value.ty)) else { return Ok(()) };
+        let Some(constant) =
+            resolve::constant(&value.expr, value.ty).filter(|_| may_have_parts(value.ty))
+        else {
+            return Ok(());
+        };
         match domain_conditions(value.ty, value.ty.alias_oid(), &self.settings)? {
             Some(conditions) => Ok(conditions.check_parts(&constant, &self.settings)?),
             None => Ok(()),
@@ -29,31 +33,49 @@ impl Binder<'_> {
 
     /// The same for the literals among values that take this type from the others.
     pub(crate) fn check_literals(&self, values: &[TypedExpr], ty: SqlType) -> Result<()> {
-        let is_literal = |value: &&TypedExpr| value.is_unknown() && !resolve::is_open_parameter(value);
+        let is_literal =
+            |value: &&TypedExpr| value.is_unknown() && !resolve::is_open_parameter(value);
         let mut literals = values.iter().filter(|_| may_have_parts(ty)).filter(is_literal);
         literals.try_for_each(|literal| self.check_parts(&self.cast_to(literal.clone(), ty)?))
     }
 
-    /// Arguments of a call, of which those without a type are checked if they take a domain from the others.
+    /// Arguments of a call, of which those without a type are checked if they take a domain from
+    /// the others.
     pub(crate) fn in_domains_of_call(
         &self,
         args: Vec<TypedExpr>,
         signature: impl FnOnce(&[SqlType]) -> Option<resolve::Signature>,
     ) -> Result<Vec<TypedExpr>> {
-        if !args.iter().any(TypedExpr::is_unknown) || args.iter().all(|arg| arg.ty.alias.is_none()) {
+        if !args.iter().any(TypedExpr::is_unknown) || args.iter().all(|arg| arg.ty.alias.is_none())
+        {
             return Ok(args);
         }
-        let Some(signature) = signature(&args.iter().map(|arg| arg.ty).collect::<Vec<_>>()) else { return Ok(args) };
+        let Some(signature) = signature(&args.iter().map(|arg| arg.ty).collect::<Vec<_>>()) else {
+            return Ok(args);
+        };
         let checked = |(arg, ty): (TypedExpr, Option<SqlType>)| {
-            let domain = ty.filter(|ty| arg.is_unknown() && !ty.is_domain_over_arrays()).and_then(|ty| ty.alias_oid());
+            let domain = ty
+                .filter(|ty| arg.is_unknown() && !ty.is_domain_over_arrays())
+                .and_then(|ty| ty.alias_oid());
             self.as_domain(arg, domain)
         };
         args.into_iter().zip(signature.args).map(checked).collect()
     }
 
-    /// The value, if it fulfils the conditions of the type's domain and of those in the type. What a constant has in it is looked at when it is read.
-    pub(crate) fn in_domain(&self, value: TypedExpr, named: &NamedType, is_constant: bool) -> Result<TypedExpr> {
-        let Some(conditions) = domain_conditions(named.ty, named.domain_oid().or(named.ty.alias_oid()), &self.settings)? else {
+    /// The value, if it fulfils the conditions of the type's domain and of those in the type. What
+    /// a constant has in it is looked at when it is read.
+    pub(crate) fn in_domain(
+        &self,
+        value: TypedExpr,
+        named: &NamedType,
+        is_constant: bool,
+    ) -> Result<TypedExpr> {
+        let Some(conditions) = domain_conditions(
+            named.ty,
+            named.domain_oid().or(named.ty.alias_oid()),
+            &self.settings,
+        )?
+        else {
             return Ok(value);
         };
         if is_constant {
@@ -69,15 +91,21 @@ fn may_have_parts(ty: SqlType) -> bool {
     ty.scalar.is_made() || ty.is_array && ty.alias.is_some()
 }
 
-/// What the domains in a type want of its values; `domain` is that of the values, or of arrays of it. `None`: nothing.
-pub fn domain_conditions(ty: SqlType, domain: Option<Oid>, settings: &SessionSettings) -> Result<Option<Conditions>> {
+/// What the domains in a type want of its values; `domain` is that of the values, or of arrays of
+/// it. `None`: nothing.
+pub fn domain_conditions(
+    ty: SqlType,
+    domain: Option<Oid>,
+    settings: &SessionSettings,
+) -> Result<Option<Conditions>> {
     let elements = |conditions| Conditions::Elements(Box::new(conditions));
     Ok(match (domain.and_then(|domain| settings.types.by_either_oid(domain)), ty.scalar) {
         (Some((domain, false)), _) => of_domain(domain, settings)?,
         (Some((domain, true)), _) => of_domain(domain, settings)?.map(elements),
         (None, _) if ty.is_array => domain_conditions(ty.element(), None, settings)?.map(elements),
         (None, Scalar::Range(kind) | Scalar::Multirange(kind)) => {
-            domain_conditions(kind.element(), kind.element().alias_oid(), settings)?.map(|of| Conditions::Bounds(ty.scalar, Box::new(of)))
+            domain_conditions(kind.element(), kind.element().alias_oid(), settings)?
+                .map(|of| Conditions::Bounds(ty.scalar, Box::new(of)))
         }
         (None, Scalar::Row(of)) => of_columns(of, settings)?,
         (None, _) => None,
@@ -87,21 +115,28 @@ pub fn domain_conditions(ty: SqlType, domain: Option<Oid>, settings: &SessionSet
 fn of_columns(row: RowType, settings: &SessionSettings) -> Result<Option<Conditions>> {
     let mut columns = Vec::new();
     for (at, attribute) in row.definition().visible() {
-        columns.extend(domain_conditions(attribute.ty, attribute.domain, settings)?.map(|conditions| (at, conditions)));
+        columns.extend(
+            domain_conditions(attribute.ty, attribute.domain, settings)?
+                .map(|conditions| (at, conditions)),
+        );
     }
     Ok((!columns.is_empty()).then_some(Conditions::Columns(columns)))
 }
 
 fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditions>> {
-    let (chain, reader) = (settings.types.domain_chain(ty.oid), LazyCell::new(|| settings.for_definition()));
+    let (chain, reader) =
+        (settings.types.domain_chain(ty.oid), LazyCell::new(|| settings.for_definition()));
     let Some(innermost) = chain.last().and_then(|ty| ty.domain()) else { return Ok(None) };
     let (base, mut checks) = (innermost.base, Vec::new());
     for domain in chain.iter().rev().filter_map(|ty| ty.domain()) {
         let mut sorted: Vec<_> = domain.checks.iter().collect();
         sorted.sort_by(|a, b| a.name.cmp(&b.name));
         for check in sorted {
-            let condition =
-                super::standalone::bind_check(&check.expression, &[(VALUE.to_owned(), base, domain.base.domain_collation())], &reader)?;
+            let condition = super::standalone::bind_check(
+                &check.expression,
+                &[(VALUE.to_owned(), base, domain.base.domain_collation())],
+                &reader,
+            )?;
             checks.push(Check::new(&check.name, &check.expression, condition.expr));
         }
     }
@@ -110,5 +145,11 @@ fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditi
     if within.is_none() && !not_null && checks.is_empty() {
         return Ok(None);
     }
-    Ok(Some(Conditions::Domain(Box::new(DomainConditions { name: ty.value_type().plain_name(), base, within, not_null, checks }))))
+    Ok(Some(Conditions::Domain(Box::new(DomainConditions {
+        name: ty.value_type().plain_name(),
+        base,
+        within,
+        not_null,
+        checks,
+    }))))
 }

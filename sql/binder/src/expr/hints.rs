@@ -41,14 +41,20 @@ impl Nearest {
 
 impl Binder<'_> {
     /// 42703 for `name` or `table.name`, with the columns that are most like it.
-    pub(crate) fn missing_column(&self, table: Option<&str>, name: &str, env: &Environment<'_>) -> BindError {
+    pub(crate) fn missing_column(
+        &self,
+        table: Option<&str>,
+        name: &str,
+        env: &Environment<'_>,
+    ) -> BindError {
         if matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
             && env.scope.columns().any(|column| column.name == common::row::TABLE_OID)
         {
             return BindError::unsupported(format!("the system column {name} in this place"));
         }
         let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
-        let report = Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
+        let report =
+            Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
         let mut nearest = Nearest { distance: DISTANCE_MAX + 1, found: Vec::new() };
         let mut level = Some(env);
         while let Some(around) = level {
@@ -58,17 +64,25 @@ impl Binder<'_> {
                     let distance = levenshtein(&column.name, name);
                     // More than half of the characters are others.
                     if distance <= name.len() / 2 {
-                        nearest.consider(distance + penalty, &format!("{}.{}", item.name, column.name));
+                        nearest.consider(
+                            distance + penalty,
+                            &format!("{}.{}", item.name, column.name),
+                        );
                     }
                 }
             }
             level = around.outer;
         }
         match nearest.found.as_slice() {
-            [one] => report.with_hint(format!("Perhaps you meant to reference the column \"{one}\".")).into(),
-            [one, other] => {
-                report.with_hint(format!("Perhaps you meant to reference the column \"{one}\" or the column \"{other}\".")).into()
-            }
+            [one] => report
+                .with_hint(format!("Perhaps you meant to reference the column \"{one}\"."))
+                .into(),
+            [one, other] => report
+                .with_hint(format!(
+                    "Perhaps you meant to reference the column \"{one}\" or the column \
+                     \"{other}\"."
+                ))
+                .into(),
             _ => report.into(),
         }
     }
@@ -76,19 +90,31 @@ impl Binder<'_> {
     /// The error of a type's name, or 3F000 when its schema is not there either.
     pub(crate) fn missing_type(&self, ty: &DataType, error: BindError) -> BindError {
         let DataType::Custom(name, _) = ty else { return error };
-        syntax::ident::name_parts(name).map_err(BindError::from).and_then(|parts| self.check_schema(&parts)).err().unwrap_or(error)
+        syntax::ident::name_parts(name)
+            .map_err(BindError::from)
+            .and_then(|parts| self.check_schema(&parts))
+            .err()
+            .unwrap_or(error)
     }
 
     /// 42P01 for a table that no FROM item is called by; one that has another name here is told.
     pub(crate) fn missing_item(&self, table: &str, env: &Environment<'_>) -> BindError {
         let named = self.relation(&ObjectName::from(vec![Ident::with_quote('"', table)])).ok();
-        let is_it = |item: &&ScopeTable, oid: Oid| item.columns.iter().any(|column| column.origin.is_some_and(|(of, _)| of == oid));
+        let is_it = |item: &&ScopeTable, oid: Oid| {
+            item.columns.iter().any(|column| column.origin.is_some_and(|(of, _)| of == oid))
+        };
         let mut level = Some(env);
         while let (Some(around), Some(info)) = (level, &named) {
-            if let Some(item) = around.scope.tables.iter().find(|item| is_it(item, info.oid) && item.name != table) {
-                let message = format!("invalid reference to FROM-clause entry for table \"{table}\"");
+            if let Some(item) =
+                around.scope.tables.iter().find(|item| is_it(item, info.oid) && item.name != table)
+            {
+                let message =
+                    format!("invalid reference to FROM-clause entry for table \"{table}\"");
                 return Report::new(SqlState::UNDEFINED_TABLE, message)
-                    .with_hint(format!("Perhaps you meant to reference the table alias \"{}\".", item.name))
+                    .with_hint(format!(
+                        "Perhaps you meant to reference the table alias \"{}\".",
+                        item.name
+                    ))
                     .into();
             }
             level = around.outer;
@@ -96,26 +122,48 @@ impl Binder<'_> {
         crate::context::scope::missing_from(table)
     }
 
-    /// A name that an item of a FROM clause did not find: another item may have it, which it cannot see.
+    /// A name that an item of a FROM clause did not find: another item may have it, which it cannot
+    /// see.
     pub(crate) fn out_of_reach(&self, items: &[TableWithJoins], error: BindError) -> BindError {
         let report = error.report();
         if !matches!(report.sqlstate, SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN) {
             return error;
         }
         const REACH: &str = "but it cannot be referenced from this part of the query.";
-        let factors = items.iter().flat_map(|item| std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation)));
+        let factors = items.iter().flat_map(|item| {
+            std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation))
+        });
         for factor in factors {
             let TableFactor::Table { name, alias, .. } = factor else { continue };
-            let Some(table) = alias.as_ref().map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident()).map(ident_name) else {
+            let Some(table) = alias
+                .as_ref()
+                .map(|alias| &alias.name)
+                .or_else(|| name.0.last()?.as_ident())
+                .map(ident_name)
+            else {
                 continue;
             };
             if report.message == crate::context::scope::missing_from(&table).report().message {
-                let message = format!("invalid reference to FROM-clause entry for table \"{table}\"");
-                return Report { message, ..report }.with_hint(format!("There is an entry for table \"{table}\", {REACH}")).into();
+                let message =
+                    format!("invalid reference to FROM-clause entry for table \"{table}\"");
+                return Report { message, ..report }
+                    .with_hint(format!("There is an entry for table \"{table}\", {REACH}"))
+                    .into();
             }
-            let Some(info) = self.relation(name).ok().filter(|_| report.sqlstate == SqlState::UNDEFINED_COLUMN) else { continue };
-            if let Some(column) = info.columns.iter().find(|c| report.message == format!("column \"{}\" does not exist", c.name)) {
-                let hint = format!("There is a column named \"{}\" in table \"{table}\", {REACH}", column.name);
+            let Some(info) =
+                self.relation(name).ok().filter(|_| report.sqlstate == SqlState::UNDEFINED_COLUMN)
+            else {
+                continue;
+            };
+            if let Some(column) = info
+                .columns
+                .iter()
+                .find(|c| report.message == format!("column \"{}\" does not exist", c.name))
+            {
+                let hint = format!(
+                    "There is a column named \"{}\" in table \"{table}\", {REACH}",
+                    column.name
+                );
                 return report.with_hint(hint).into();
             }
         }
@@ -145,7 +193,12 @@ mod tests {
     #[test]
     fn distances() {
         assert_eq!(
-            [levenshtein("id", "idd"), levenshtein("kitten", "sitting"), levenshtein("", "ab"), levenshtein("x", "x")],
+            [
+                levenshtein("id", "idd"),
+                levenshtein("kitten", "sitting"),
+                levenshtein("", "ab"),
+                levenshtein("x", "x")
+            ],
             [1, 3, 2, 0]
         );
     }

@@ -1,10 +1,13 @@
-//! Hypothetical-set aggregates: the rank that a row would have among the rows of a group. They are said by counting the rows that stand before it.
+//! Hypothetical-set aggregates: the rank that a row would have among the rows of a group. They are
+//! said by counting the rows that stand before it.
 
 use std::ops::ControlFlow;
 
 use common::sqlstate::SqlState;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArguments, visit_expressions_mut};
+use sqlparser::ast::{
+    Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArguments, visit_expressions_mut,
+};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
@@ -18,7 +21,12 @@ pub(crate) fn is_hypothetical(name: &str) -> bool {
 }
 
 impl Binder<'_> {
-    pub(crate) fn hypothetical(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn hypothetical(
+        &self,
+        name: &str,
+        function: &Function,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let arguments = match &function.args {
             FunctionArguments::List(list) => list.args.as_slice(),
             FunctionArguments::None | FunctionArguments::Subquery(_) => &[],
@@ -26,32 +34,41 @@ impl Binder<'_> {
         let keys = &function.within_group;
         if arguments.len() != keys.len() {
             let mut values = self.function_arguments(arguments, env)?;
-            values.extend(self.sort_keys(keys, env)?.iter().map(functions::resolve::SortKey::value));
+            values
+                .extend(self.sort_keys(keys, env)?.iter().map(functions::resolve::SortKey::value));
             let types: Vec<String> = values.iter().map(|value| value.ty.plain_name()).collect();
             let message = format!("function {name}({}) does not exist", types.join(", "));
             let report = common::error::Report::new(SqlState::UNDEFINED_FUNCTION, message);
             return Err(report
                 .with_hint(format!(
-                    "To use the hypothetical-set aggregate {name}, the number of hypothetical direct arguments (here {}) must match the number of ordering columns (here {}).",
+                    "To use the hypothetical-set aggregate {name}, the number of hypothetical \
+                     direct arguments (here {}) must match the number of ordering columns (here \
+                     {}).",
                     arguments.len(),
                     keys.len()
                 ))
                 .into());
         }
-        // Whether a row stands before the hypothetical one: it does by the first key in which they differ.
+        // Whether a row stands before the hypothetical one: it does by the first key in which they
+        // differ.
         let (mut before, mut same) = (String::from("false"), String::from("true"));
         let mut parts = Parts::default();
         for (argument, item) in arguments.iter().zip(keys).rev() {
             let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument else {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{argument}\"")));
+                return Err(BindError::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("syntax error at or near \"{argument}\""),
+                ));
             };
             self.check_direct_argument(value, &item.expr, env)?;
             let (descending, nulls_first) = direction(item)?;
-            let (key, value, op) = (&parts.named(&item.expr), &parts.named(value), if descending { ">" } else { "<" });
+            let (key, value, op) =
+                (&parts.named(&item.expr), &parts.named(value), if descending { ">" } else { "<" });
             let (null, other) = if nulls_first { (key, value) } else { (value, key) };
             let equal = format!("(({key}) IS NOT DISTINCT FROM ({value}))");
             before = format!(
-                "(coalesce(({key}) {op} ({value}), false) OR (({null}) IS NULL AND ({other}) IS NOT NULL) OR ({equal} AND {before}))"
+                "(coalesce(({key}) {op} ({value}), false) OR (({null}) IS NULL AND ({other}) IS \
+                 NOT NULL) OR ({equal} AND {before}))"
             );
             same = format!("({equal} AND {same})");
         }
@@ -62,13 +79,28 @@ impl Binder<'_> {
         };
         let text = match (name, keys.as_slice()) {
             ("rank", _) => format!("{} + 1", counted(&before)),
-            ("percent_rank", _) => format!("coalesce({}::float8 / nullif({}, 0), 0)", counted(&before), counted("true")),
+            ("percent_rank", _) => format!(
+                "coalesce({}::float8 / nullif({}, 0), 0)",
+                counted(&before),
+                counted("true")
+            ),
             ("cume_dist", _) => {
-                format!("({} + 1)::float8 / ({} + 1)", counted(&format!("({before} OR {same})")), counted("true"))
+                format!(
+                    "({} + 1)::float8 / ({} + 1)",
+                    counted(&format!("({before} OR {same})")),
+                    counted("true")
+                )
             }
             (_, keys) => {
                 let row: Vec<String> = keys.iter().map(|item| parts.named(&item.expr)).collect();
-                format!("{} + 1", counted(&before).replacen("count(*)", &format!("count(DISTINCT ROW({}))", row.join(", ")), 1))
+                format!(
+                    "{} + 1",
+                    counted(&before).replacen(
+                        "count(*)",
+                        &format!("count(DISTINCT ROW({}))", row.join(", ")),
+                        1
+                    )
+                )
             }
         };
         let tree = parts.put_into(syntax::parse::parse_expression(&text)?);
@@ -76,7 +108,12 @@ impl Binder<'_> {
     }
 
     /// A direct argument has the type of its key, and is the same for all rows of a group.
-    fn check_direct_argument(&self, argument: &Tree, key: &Tree, env: &Environment<'_>) -> Result<()> {
+    fn check_direct_argument(
+        &self,
+        argument: &Tree,
+        key: &Tree,
+        env: &Environment<'_>,
+    ) -> Result<()> {
         let inside = env.inside(DIRECT_ARGUMENTS, false, false);
         let value = self.expression(argument, &inside)?;
         let bound = [self.expression(key, &env.inside("aggregate", false, false))?, value];
@@ -89,7 +126,8 @@ impl Binder<'_> {
     }
 }
 
-/// Expressions that stand in a text by names of their own, so that they keep their places in the statement.
+/// Expressions that stand in a text by names of their own, so that they keep their places in the
+/// statement.
 #[derive(Default)]
 struct Parts<'a>(Vec<&'a Tree>);
 
@@ -102,7 +140,9 @@ impl<'a> Parts<'a> {
     fn put_into(&self, mut text: Tree) -> Tree {
         let _ = visit_expressions_mut(&mut text, |part: &mut Tree| {
             let at = match part {
-                Tree::Identifier(ident) => ident.value.strip_prefix('\u{1}').and_then(|at| at.parse::<usize>().ok()),
+                Tree::Identifier(ident) => {
+                    ident.value.strip_prefix('\u{1}').and_then(|at| at.parse::<usize>().ok())
+                }
                 _ => None,
             };
             if let Some(meant) = at.and_then(|at| self.0.get(at)) {

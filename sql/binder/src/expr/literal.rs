@@ -35,16 +35,27 @@ impl Binder<'_> {
         /// The protocol counts parameters in 16 bits.
         const PARAMETERS_MAX: usize = 65_535;
         if self.names.is_some() {
-            let missing = || BindError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {name}"));
+            let missing = || {
+                BindError::new(
+                    SqlState::UNDEFINED_PARAMETER,
+                    format!("there is no parameter {name}"),
+                )
+            };
             return self.or_variable(None, &[name.to_owned()])?.ok_or_else(missing);
         }
         if name.starts_with(':') {
             return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \":\""));
         }
-        let index = name.strip_prefix('$').and_then(|n| n.parse::<usize>().ok()).filter(|n| (1..=PARAMETERS_MAX).contains(n));
+        let index = name
+            .strip_prefix('$')
+            .and_then(|n| n.parse::<usize>().ok())
+            .filter(|n| (1..=PARAMETERS_MAX).contains(n));
         match index {
             Some(index) => Ok(resolve::parameter(&self.cx(), index)),
-            None => Err(BindError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {name}"))),
+            None => Err(BindError::new(
+                SqlState::UNDEFINED_PARAMETER,
+                format!("there is no parameter {name}"),
+            )),
         }
     }
 
@@ -52,23 +63,40 @@ impl Binder<'_> {
     pub(crate) fn typed_string(&self, typed: &TypedString) -> Result<TypedExpr> {
         let mut named = super::type_name::named_type(&typed.data_type, &self.settings)?;
         // Elsewhere these have the length 1.
-        if matches!(typed.data_type, DataType::Char(None) | DataType::Character(None) | DataType::Bit(None)) {
+        if matches!(
+            typed.data_type,
+            DataType::Char(None) | DataType::Character(None) | DataType::Bit(None)
+        ) {
             named.ty = named.ty.without_typmod();
         }
-        let text = string(&typed.value.value).ok_or_else(|| BindError::unsupported(format!("the literal {typed}")))?;
-        let value = resolve::cast(&self.cx(), resolve::unknown_literal(text), named.ty, CastContext::Explicit)?;
+        let text = string(&typed.value.value)
+            .ok_or_else(|| BindError::unsupported(format!("the literal {typed}")))?;
+        let value = resolve::cast(
+            &self.cx(),
+            resolve::unknown_literal(text),
+            named.ty,
+            CastContext::Explicit,
+        )?;
         self.in_domain(value, &named, true)
     }
 
     /// `interval '1' day`, `interval '1-2' year to month`.
     pub(crate) fn interval(&self, interval: &Interval) -> Result<TypedExpr> {
         let sqlparser::ast::Expr::Value(value) = interval.value.as_ref() else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", interval.value)));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("syntax error at or near \"{}\"", interval.value),
+            ));
         };
         let Some(text) = string(&value.value) else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{value}\"")));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("syntax error at or near \"{value}\""),
+            ));
         };
-        let word = |unit: &Option<DateTimeField>| unit.as_ref().map(|unit| unit.to_string().to_lowercase());
+        let word = |unit: &Option<DateTimeField>| {
+            unit.as_ref().map(|unit| unit.to_string().to_lowercase())
+        };
         let (first, last) = (word(&interval.leading_field), word(&interval.last_field));
         let precision = interval.fractional_seconds_precision.or(interval.leading_precision);
         let ty = syntax::built_in_types::interval(first.as_deref(), last.as_deref(), precision)?;
@@ -76,7 +104,8 @@ impl Binder<'_> {
     }
 }
 
-/// A number: the smallest of integer, bigint and numeric that holds it. `negative`: a sign stood before it.
+/// A number: the smallest of integer, bigint and numeric that holds it. `negative`: a sign stood
+/// before it.
 pub(crate) fn number(digits: &str, negative: bool) -> Result<TypedExpr> {
     let signed = if negative { format!("-{digits}") } else { digits.to_owned() };
     if let Ok(value) = signed.parse::<i32>() {
@@ -88,7 +117,10 @@ pub(crate) fn number(digits: &str, negative: bool) -> Result<TypedExpr> {
     match types::numeric::input::parse_numeric(&signed) {
         Ok(value) => Ok(resolve::literal(&Datum::Numeric(value), Scalar::Numeric.into())),
         Err(error) if Numeric::from_str(&signed).is_ok() => Err(FunctionError::Value(error).into()),
-        Err(_) => Err(BindError::new(SqlState::SYNTAX_ERROR, format!("trailing junk after numeric literal at or near \"{digits}\""))),
+        Err(_) => Err(BindError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("trailing junk after numeric literal at or near \"{digits}\""),
+        )),
     }
 }
 

@@ -8,7 +8,10 @@ use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{BinaryOperator, Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, UnaryOperator, Value};
+use sqlparser::ast::{
+    BinaryOperator, Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    UnaryOperator, Value,
+};
 use syntax::operator::OperatorName;
 
 use crate::context::Binder;
@@ -20,7 +23,13 @@ use crate::expr::unnested;
 const LIST_MIN: usize = 3;
 
 impl Binder<'_> {
-    pub(crate) fn binary(&self, left: &Tree, op: &BinaryOperator, right: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn binary(
+        &self,
+        left: &Tree,
+        op: &BinaryOperator,
+        right: &Tree,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         match op {
             BinaryOperator::And | BinaryOperator::Or => return self.logical(left, op, right, env),
             BinaryOperator::Overlaps => return self.overlaps(left, right, env),
@@ -48,13 +57,25 @@ impl Binder<'_> {
     }
 
     /// An operator before its operand for which the parser has no word of its own.
-    pub(crate) fn prefixed(&self, prefix: &Ident, operand: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let name = OperatorName::of_prefix(prefix).ok_or_else(|| BindError::unsupported(format!("the expression {prefix} …")))?;
+    pub(crate) fn prefixed(
+        &self,
+        prefix: &Ident,
+        operand: &Tree,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let name = OperatorName::of_prefix(prefix)
+            .ok_or_else(|| BindError::unsupported(format!("the expression {prefix} …")))?;
         let operand = self.expression(operand, env)?;
         self.named_operator(&name, vec![operand])
     }
 
-    fn logical(&self, left: &Tree, op: &BinaryOperator, right: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn logical(
+        &self,
+        left: &Tree,
+        op: &BinaryOperator,
+        right: &Tree,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         // A long chain leans to the left: go down it without recursion.
         let mut operands = vec![right];
         let mut first = left;
@@ -66,12 +87,21 @@ impl Binder<'_> {
         }
         operands.push(first);
         let name = if matches!(op, BinaryOperator::And) { "AND" } else { "OR" };
-        let conditions = operands.into_iter().rev().map(|operand| self.condition(operand, env, name)).collect::<Result<Vec<_>>>()?;
+        let conditions = operands
+            .into_iter()
+            .rev()
+            .map(|operand| self.condition(operand, env, name))
+            .collect::<Result<Vec<_>>>()?;
         let both = if name == "AND" { Expr::and } else { Expr::or };
         Ok(TypedExpr::new(balanced(conditions, both).unwrap_or_else(|| lit(true)), Scalar::Bool))
     }
 
-    pub(crate) fn unary(&self, op: UnaryOperator, operand: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn unary(
+        &self,
+        op: UnaryOperator,
+        operand: &Tree,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         // Signs before a number are a part of it.
         let (mut inner, mut negative) = (unnested(operand), true);
         while let Tree::UnaryOp { op: UnaryOperator::Minus, expr } = inner {
@@ -107,9 +137,15 @@ impl Binder<'_> {
         let mut entries = Vec::with_capacity(trees.len());
         for tree in trees {
             match tree {
-                Tree::QualifiedWildcard(name, _) => entries.extend(self.columns_of_item(name, env)?),
+                Tree::QualifiedWildcard(name, _) => {
+                    entries.extend(self.columns_of_item(name, env)?)
+                }
                 tree => match super::rows::starred(tree) {
-                    Some(row) => entries.extend(super::rows::fields(&self.expanded_row(&row, env)?)?.into_iter().map(|(_, value)| value)),
+                    Some(row) => entries.extend(
+                        super::rows::fields(&self.expanded_row(&row, env)?)?
+                            .into_iter()
+                            .map(|(_, value)| value),
+                    ),
                     None => entries.push(self.expression(tree, env)?),
                 },
             }
@@ -118,22 +154,42 @@ impl Binder<'_> {
     }
 
     /// `(a, b) < (c, d)`: column by column, the first difference decides.
-    fn row_comparison(&self, left: &[Tree], op: &str, right: &[Tree], env: &Environment<'_>) -> Result<TypedExpr> {
+    fn row_comparison(
+        &self,
+        left: &[Tree],
+        op: &str,
+        right: &[Tree],
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let (left, right) = (self.entries(left, env)?, self.entries(right, env)?);
         if left.len() != right.len() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "unequal number of entries in row expressions",
+            ));
         }
         self.compare_rows(&left, op, &right)
     }
 
-    pub(crate) fn compare_rows(&self, left: &[TypedExpr], op: &str, right: &[TypedExpr]) -> Result<TypedExpr> {
+    pub(crate) fn compare_rows(
+        &self,
+        left: &[TypedExpr],
+        op: &str,
+        right: &[TypedExpr],
+    ) -> Result<TypedExpr> {
         if left.is_empty() {
-            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length"));
+            return Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot compare rows of zero length",
+            ));
         }
         let compare = |op: &str, at: usize| {
             let compared = self.operator(op, left[at].clone(), right[at].clone())?;
             if compared.ty != Scalar::Bool.into() {
-                let message = format!("row comparison operator must yield type boolean, not type {}", compared.ty.plain_name());
+                let message = format!(
+                    "row comparison operator must yield type boolean, not type {}",
+                    compared.ty.plain_name()
+                );
                 return Err(BindError::new(SqlState::DATATYPE_MISMATCH, message));
             }
             Ok(compared)
@@ -158,9 +214,14 @@ impl Binder<'_> {
             }
             _ => {
                 compare(op, 0)?;
-                let message = format!("could not determine interpretation of row comparison operator {op}");
+                let message =
+                    format!("could not determine interpretation of row comparison operator {op}");
                 let report = common::error::Report::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-                return Err(report.with_hint("Row comparison operators must be associated with btree operator families.").into());
+                return Err(report
+                    .with_hint(
+                        "Row comparison operators must be associated with btree operator families.",
+                    )
+                    .into());
             }
         };
         Ok(TypedExpr::new(expr, Scalar::Bool))
@@ -168,8 +229,11 @@ impl Binder<'_> {
 
     fn overlaps(&self, left: &Tree, right: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
         let pair = |tree, side: &str| {
-            let message = format!("wrong number of parameters on {side} side of OVERLAPS expression");
-            row(tree).filter(|ends| ends.len() == 2).ok_or_else(|| BindError::new(SqlState::SYNTAX_ERROR, message))
+            let message =
+                format!("wrong number of parameters on {side} side of OVERLAPS expression");
+            row(tree)
+                .filter(|ends| ends.len() == 2)
+                .ok_or_else(|| BindError::new(SqlState::SYNTAX_ERROR, message))
         };
         let (left, right) = (pair(left, "left")?, pair(right, "right")?);
         let mut args = self.all(&left, env)?;
@@ -177,37 +241,75 @@ impl Binder<'_> {
         self.call_of_grammar("overlaps", args)
     }
 
-    pub(crate) fn is_distinct(&self, left: &Tree, right: &Tree, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn is_distinct(
+        &self,
+        left: &Tree,
+        right: &Tree,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let op = if negated { "IS NOT DISTINCT FROM" } else { "IS DISTINCT FROM" };
         if let (Some(left), Some(right)) = (spread_row(left), spread_row(right)) {
             return self.distinct_entries(&left, &right, negated, env);
         }
         // Beside NULL no equality is needed.
-        if let Some((value, _)) = [(left, right), (right, left)].into_iter().find(|(_, other)| is_null(other)) {
+        if let Some((value, _)) =
+            [(left, right), (right, left)].into_iter().find(|(_, other)| is_null(other))
+        {
             let value = resolve::leave_open(&self.cx(), self.expression(value, env)?)?.expr;
-            return Ok(TypedExpr::new(if negated { value.is_null() } else { value.is_not_null() }, Scalar::Bool));
+            return Ok(TypedExpr::new(
+                if negated { value.is_null() } else { value.is_not_null() },
+                Scalar::Bool,
+            ));
         }
         let (left, right) = (self.expression(left, env)?, self.expression(right, env)?);
         Ok(resolve::binary_operator(&self.cx(), op, left, right)?)
     }
 
     /// The same for rows.
-    fn distinct_entries(&self, left: &[Tree], right: &[Tree], negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn distinct_entries(
+        &self,
+        left: &[Tree],
+        right: &[Tree],
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let (left, right) = (self.entries(left, env)?, self.entries(right, env)?);
         if left.len() != right.len() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "unequal number of entries in row expressions",
+            ));
         }
         let mut differs = lit(false);
         for (left, right) in left.into_iter().zip(right) {
-            differs = differs.or(resolve::binary_operator(&self.cx(), "IS DISTINCT FROM", left, right)?.expr);
+            differs = differs.or(resolve::binary_operator(
+                &self.cx(),
+                "IS DISTINCT FROM",
+                left,
+                right,
+            )?
+            .expr);
         }
-        Ok(TypedExpr::new(if negated { Expr::Not(Box::new(differs)) } else { differs }, Scalar::Bool))
+        Ok(TypedExpr::new(
+            if negated { Expr::Not(Box::new(differs)) } else { differs },
+            Scalar::Bool,
+        ))
     }
 
-    pub(crate) fn between(&self, value: &Tree, low: &Tree, high: &Tree, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn between(
+        &self,
+        value: &Tree,
+        low: &Tree,
+        high: &Tree,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         if spread_row(value).is_some() {
-            let within =
-                self.binary(value, &BinaryOperator::GtEq, low, env)?.expr.and(self.binary(value, &BinaryOperator::LtEq, high, env)?.expr);
+            let within = self
+                .binary(value, &BinaryOperator::GtEq, low, env)?
+                .expr
+                .and(self.binary(value, &BinaryOperator::LtEq, high, env)?.expr);
             return Ok(TypedExpr::new(if negated { !within } else { within }, Scalar::Bool));
         }
         let cx = self.cx();
@@ -220,10 +322,18 @@ impl Binder<'_> {
         Ok(TypedExpr::new(expr, Scalar::Bool))
     }
 
-    pub(crate) fn in_list(&self, value: &Tree, list: &[Tree], negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn in_list(
+        &self,
+        value: &Tree,
+        list: &[Tree],
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let expr = match spread_row(value) {
             Some(_) => {
-                let equal = list.iter().map(|item| Ok(self.binary(value, &BinaryOperator::Eq, item, env)?.expr));
+                let equal = list
+                    .iter()
+                    .map(|item| Ok(self.binary(value, &BinaryOperator::Eq, item, env)?.expr));
                 balanced(equal.collect::<Result<_>>()?, Expr::or).unwrap_or_else(|| lit(false))
             }
             None => {
@@ -240,7 +350,14 @@ impl Binder<'_> {
         let cx = self.cx();
         let (value, items) = self.decided_items(value, items)?;
         if value.expr.is_volatile() && !value.ty.is_array {
-            return Ok(resolve::any_all(&cx, value, "=", resolve::array_constructor(&cx, items)?, false)?.expr);
+            return Ok(resolve::any_all(
+                &cx,
+                value,
+                "=",
+                resolve::array_constructor(&cx, items)?,
+                false,
+            )?
+            .expr);
         }
         let mut compared = Vec::with_capacity(items.len());
         let same_form = |ty: Scalar| {
@@ -263,14 +380,18 @@ impl Binder<'_> {
         let plain: Option<Vec<(&Expr, &Expr)>> = compared
             .iter()
             .map(|e| match e {
-                Expr::BinaryExpr(b) if b.op == datafusion::logical_expr::Operator::Eq => Some((b.left.as_ref(), b.right.as_ref())),
+                Expr::BinaryExpr(b) if b.op == datafusion::logical_expr::Operator::Eq => {
+                    Some((b.left.as_ref(), b.right.as_ref()))
+                }
                 _ => None,
             })
             .collect();
         if let Some(plain) = plain
             && plain.len() >= LIST_MIN
             && same_form(value.ty.scalar)
-            && plain.iter().all(|(left, right)| *left == plain[0].0 && matches!(right, Expr::Literal(..)))
+            && plain
+                .iter()
+                .all(|(left, right)| *left == plain[0].0 && matches!(right, Expr::Literal(..)))
         {
             let list = plain.iter().map(|(_, right)| (*right).clone()).collect();
             return Ok(Expr::InList(InList::new(Box::new(plain[0].0.clone()), list, false)));
@@ -279,15 +400,24 @@ impl Binder<'_> {
     }
 
     /// Both sides of IN, what is open of the type that all have in common, if they have one.
-    fn decided_items(&self, value: TypedExpr, items: Vec<TypedExpr>) -> Result<(TypedExpr, Vec<TypedExpr>)> {
+    fn decided_items(
+        &self,
+        value: TypedExpr,
+        items: Vec<TypedExpr>,
+    ) -> Result<(TypedExpr, Vec<TypedExpr>)> {
         let cx = self.cx();
         let all: Vec<TypedExpr> = std::iter::once(&value).chain(&items).cloned().collect();
         let constants = items.iter().filter(|item| !item.expr.any_column_refs()).count();
-        let common = resolve::common_type(&cx, &all, "IN").ok().filter(|_| constants > 1 && !all.iter().all(TypedExpr::is_unknown));
+        let common = resolve::common_type(&cx, &all, "IN")
+            .ok()
+            .filter(|_| constants > 1 && !all.iter().all(TypedExpr::is_unknown));
         let decided = |item: TypedExpr| match common {
-            // Other numbers meet a real as doubles, and a character(n) may make one of a text, but not in a list.
+            // Other numbers meet a real as doubles, and a character(n) may make one of a text, but
+            // not in a list.
             Some(ty)
-                if item.is_unknown() || (ty.scalar == Scalar::Float4 || ty.scalar.category() == 'S') && !item.expr.any_column_refs() =>
+                if item.is_unknown()
+                    || (ty.scalar == Scalar::Float4 || ty.scalar.category() == 'S')
+                        && !item.expr.any_column_refs() =>
             {
                 resolve::cast(&cx, item, ty.without_typmod(), CastContext::Implicit)
             }
@@ -298,7 +428,14 @@ impl Binder<'_> {
     }
 
     /// LIKE and ILIKE under their operators' names.
-    pub(crate) fn like(&self, op: &str, value: &Tree, pattern: &Tree, escape: Option<&Tree>, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn like(
+        &self,
+        op: &str,
+        value: &Tree,
+        pattern: &Tree,
+        escape: Option<&Tree>,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let value = self.expression(value, env)?;
         let mut pattern = self.expression(pattern, env)?;
         if let Some(escape) = escape {
@@ -326,7 +463,14 @@ impl Binder<'_> {
     }
 
     /// `x op ANY (array or query)`, `x op ALL (…)`.
-    pub(crate) fn any_all(&self, left: &Tree, name: &OperatorName, right: &Tree, all: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn any_all(
+        &self,
+        left: &Tree,
+        name: &OperatorName,
+        right: &Tree,
+        all: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let right = unnested(right);
         if let Tree::Subquery(query) = right {
             let left = self.row_entries(left, env)?;
@@ -343,12 +487,21 @@ impl Binder<'_> {
         self.over_elements(value, &name.symbol, array, all, env)
     }
 
-    pub(crate) fn at_time_zone(&self, value: &Tree, zone: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn at_time_zone(
+        &self,
+        value: &Tree,
+        zone: &Tree,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let (value, zone) = (self.expression(value, env)?, self.expression(zone, env)?);
         self.call_of_grammar("timezone", vec![zone, value])
     }
 
-    pub(crate) fn cast_to(&self, value: TypedExpr, ty: common::types::SqlType) -> Result<TypedExpr> {
+    pub(crate) fn cast_to(
+        &self,
+        value: TypedExpr,
+        ty: common::types::SqlType,
+    ) -> Result<TypedExpr> {
         if let Some(oid) = self.constant_object(&value, ty)? {
             return Ok(oid);
         }
@@ -356,19 +509,34 @@ impl Binder<'_> {
     }
 
     /// `'orders'::regclass` of a constant is known while binding.
-    fn constant_object(&self, value: &TypedExpr, ty: common::types::SqlType) -> Result<Option<TypedExpr>> {
-        if ty.scalar != Scalar::Regclass || ty.is_array || !matches!(value.ty.scalar, Scalar::Unknown | Scalar::Text) {
+    fn constant_object(
+        &self,
+        value: &TypedExpr,
+        ty: common::types::SqlType,
+    ) -> Result<Option<TypedExpr>> {
+        if ty.scalar != Scalar::Regclass
+            || ty.is_array
+            || !matches!(value.ty.scalar, Scalar::Unknown | Scalar::Text)
+        {
             return Ok(None);
         }
-        let Some(common::datum::Datum::Text(text)) = resolve::constant(&value.expr, value.ty) else { return Ok(None) };
+        let Some(common::datum::Datum::Text(text)) = resolve::constant(&value.expr, value.ty)
+        else {
+            return Ok(None);
+        };
         if text.parse::<u32>().is_ok() || text == "-" {
             return Ok(None);
         }
         let name = syntax::ident::parse_name(&text)?;
         let parts = syntax::ident::name_parts(&name)?;
         let found = match parts.as_slice() {
-            [relation] => self.settings.relation_schemas().find_map(|schema| self.view.relation_oid(schema, relation)),
-            [schema, relation] => self.view.relation_oid(self.settings.schema_meant(schema), relation),
+            [relation] => self
+                .settings
+                .relation_schemas()
+                .find_map(|schema| self.view.relation_oid(schema, relation)),
+            [schema, relation] => {
+                self.view.relation_oid(self.settings.schema_meant(schema), relation)
+            }
             [database, schema, relation] if **database == *self.settings.database => {
                 self.view.relation_oid(self.settings.schema_meant(schema), relation)
             }
@@ -380,7 +548,10 @@ impl Binder<'_> {
         };
         match found {
             Some(oid) => Ok(Some(resolve::literal(&common::datum::Datum::Oid(oid.0), ty))),
-            None => Err(BindError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{text}\" does not exist"))),
+            None => Err(BindError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation \"{text}\" does not exist"),
+            )),
         }
     }
 }
@@ -409,7 +580,9 @@ pub(crate) fn spread_row(tree: &Tree) -> Option<Vec<Tree>> {
     match tree {
         Tree::Tuple(entries) => Some(entries.clone()),
         Tree::Nested(inner) if matches!(inner.as_ref(), Tree::Tuple(_)) => spread_row(inner),
-        Tree::Function(function) if function.name.to_string().eq_ignore_ascii_case("row") && function.over.is_none() => {
+        Tree::Function(function)
+            if function.name.to_string().eq_ignore_ascii_case("row") && function.over.is_none() =>
+        {
             let FunctionArguments::List(list) = &function.args else { return None };
             let entry = |arg: &FunctionArg| match arg {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => Some(tree.clone()),

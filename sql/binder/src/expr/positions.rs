@@ -1,8 +1,8 @@
-//! Where in the text an error is, as PostgreSQL points at it: at the operator that does not exist, at the constant that cannot be read, or else where
-//! the expression begins.
+//! Where in the text an error is, as PostgreSQL points at it: at the operator that does not exist,
+//! at the constant that cannot be read, or else where the expression begins.
 //!
-//! The syntax tree knows places of names and values alone. What stands beside these is looked for in the text, which costs nothing until there is an
-//! error.
+//! The syntax tree knows places of names and values alone. What stands beside these is looked for
+//! in the text, which costs nothing until there is an error.
 
 use std::ops::ControlFlow;
 
@@ -12,8 +12,8 @@ use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    ArrayElemTypeDef, CastKind, DataType, Expr as Tree, ObjectName, Query, SelectItem, SetExpr, Spanned, TypedString, UnaryOperator, Value,
-    visit_expressions,
+    ArrayElemTypeDef, CastKind, DataType, Expr as Tree, ObjectName, Query, SelectItem, SetExpr,
+    Spanned, TypedString, UnaryOperator, Value, visit_expressions,
 };
 use syntax::position::{Location, char_position, offset_of, position_of};
 
@@ -35,7 +35,8 @@ impl Binder<'_> {
         let is_about_data = report.sqlstate.as_str().starts_with("22");
         let place = match is_about_data {
             // An error that no constant makes is one of computing, which PostgreSQL does later.
-            true => constant_in(tree, &report.message).and_then(|constant| offset_of(constant, self.source)),
+            true => constant_in(tree, &report.message)
+                .and_then(|constant| offset_of(constant, self.source)),
             false => self.operator_place(tree).or_else(|| self.beginning(tree)),
         };
         error.at(place.map(|offset| char_position(self.source, offset)))
@@ -51,25 +52,36 @@ impl Binder<'_> {
 
     /// An error of a query in brackets, at the first of these.
     pub(crate) fn at_bracket(&self, query: &Query, error: BindError) -> BindError {
-        let place = offset_of(query.span().start, self.source).and_then(|start| self.source.get(..start)?.rfind('('));
-        error.at(place.filter(|_| self.views.borrow().is_empty()).map(|offset| char_position(self.source, offset)))
+        let place = offset_of(query.span().start, self.source)
+            .and_then(|start| self.source.get(..start)?.rfind('('));
+        error.at(place
+            .filter(|_| self.views.borrow().is_empty())
+            .map(|offset| char_position(self.source, offset)))
     }
 
     /// An error of a type, at its name.
     pub(crate) fn at_type(&self, ty: &DataType, error: BindError) -> BindError {
         match ty {
             DataType::Custom(name, _) => self.at_name(name, error),
-            DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => self.at_type(element, error),
+            DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
+                self.at_type(element, error)
+            }
             _ => error,
         }
     }
 
-    /// An error of the type that an expression is cast to: at its name, or else behind what stands between the two.
+    /// An error of the type that an expression is cast to: at its name, or else behind what stands
+    /// between the two.
     pub(crate) fn at_cast(&self, expr: &Tree, ty: &DataType, error: BindError) -> BindError {
         let place = || {
             let end = offset_of(expr.span().end, self.source)?;
             let behind = self.source.get(end..)?.to_ascii_lowercase();
-            let sign = behind.find("::").map(|at| at + 2).into_iter().chain(behind.find(" as ").map(|at| at + 4)).min()?;
+            let sign = behind
+                .find("::")
+                .map(|at| at + 2)
+                .into_iter()
+                .chain(behind.find(" as ").map(|at| at + 4))
+                .min()?;
             let blanks = behind.get(sign..)?.len() - behind.get(sign..)?.trim_start().len();
             Some(char_position(self.source, end + sign + blanks))
         };
@@ -80,7 +92,10 @@ impl Binder<'_> {
     /// An error of reading a constant, if the expression is one: at the constant.
     pub(crate) fn at_constant(&self, tree: &Tree, error: BindError) -> BindError {
         match super::unnested(tree) {
-            Tree::Value(value) if super::literal::string(&value.value).is_some() && self.views.borrow().is_empty() => {
+            Tree::Value(value)
+                if super::literal::string(&value.value).is_some()
+                    && self.views.borrow().is_empty() =>
+            {
                 error.at(position_of(value.span.start, self.source))
             }
             _ => error,
@@ -88,13 +103,23 @@ impl Binder<'_> {
     }
 
     /// An expression as the condition of a clause.
-    pub(crate) fn condition(&self, tree: &Tree, env: &Environment<'_>, clause: &str) -> Result<Expr> {
+    pub(crate) fn condition(
+        &self,
+        tree: &Tree,
+        env: &Environment<'_>,
+        clause: &str,
+    ) -> Result<Expr> {
         let bound = self.expression(tree, env)?;
-        let condition = resolve::to_boolean(&self.cx(), bound, clause).map_err(|e| self.at_beginning(tree, e.into()))?.expr;
+        let condition = resolve::to_boolean(&self.cx(), bound, clause)
+            .map_err(|e| self.at_beginning(tree, e.into()))?
+            .expr;
         // CASE has words of its own for it.
         if clause != "CASE/WHEN" && crate::context::placeholders::has_set(&condition) {
             let message = format!("argument of {clause} must not return a set");
-            return Err(self.at_beginning(tree, BindError::new(common::sqlstate::SqlState::DATATYPE_MISMATCH, message)));
+            return Err(self.at_beginning(
+                tree,
+                BindError::new(common::sqlstate::SqlState::DATATYPE_MISMATCH, message),
+            ));
         }
         Ok(condition)
     }
@@ -103,7 +128,9 @@ impl Binder<'_> {
     pub(crate) fn note_place(&self, column: &Expr, place: Location, env: &Environment<'_>) {
         let (Expr::Column(column) | Expr::OuterReferenceColumn(_, column)) = column else { return };
         // Inside of an aggregate a column is no matter of the groups.
-        if env.collected.is_some() && (env.aggregates_allowed || env.clause == super::aggregates::DIRECT_ARGUMENTS) {
+        if env.collected.is_some()
+            && (env.aggregates_allowed || env.clause == super::aggregates::DIRECT_ARGUMENTS)
+        {
             self.column_places.borrow_mut().entry(column.clone()).or_insert(place);
         }
     }
@@ -112,7 +139,9 @@ impl Binder<'_> {
     pub(crate) fn at_place_of(&self, column: &Expr, error: BindError) -> BindError {
         let places = self.column_places.borrow();
         let place = if let Expr::Column(column) = column { places.get(column) } else { None };
-        error.at(place.filter(|_| self.views.borrow().is_empty()).and_then(|place| position_of(*place, self.source)))
+        error.at(place
+            .filter(|_| self.views.borrow().is_empty())
+            .and_then(|place| position_of(*place, self.source)))
     }
 
     /// An error of an output column of a query, at its expression there.
@@ -132,7 +161,12 @@ impl Binder<'_> {
     }
 
     /// The type that expressions have in common; the first that has another is the one in the way.
-    pub(crate) fn common_type(&self, trees: &[&Tree], values: &[TypedExpr], what: &str) -> Result<SqlType> {
+    pub(crate) fn common_type(
+        &self,
+        trees: &[&Tree],
+        values: &[TypedExpr],
+        what: &str,
+    ) -> Result<SqlType> {
         let cx = self.cx();
         let ty = resolve::common_type(&cx, values, what).map_err(|error| {
             let fits = |count: &usize| resolve::common_type(&cx, &values[..*count], what).is_err();
@@ -147,12 +181,14 @@ impl Binder<'_> {
 
     /// The byte where an expression begins.
     fn beginning(&self, tree: &Tree) -> Option<usize> {
-        let before = |place: usize, word: &str| self.source.get(..place)?.to_ascii_lowercase().rfind(word);
+        let before =
+            |place: usize, word: &str| self.source.get(..place)?.to_ascii_lowercase().rfind(word);
         match tree {
             Tree::Nested(inner) => self.beginning(inner),
             Tree::BinaryOp { left, .. } => self.beginning(left),
             Tree::UnaryOp { op, expr } => {
-                let word = if *op == UnaryOperator::Not { "not".to_owned() } else { op.to_string() };
+                let word =
+                    if *op == UnaryOperator::Not { "not".to_owned() } else { op.to_string() };
                 before(self.beginning(expr)?, &word)
             }
             Tree::Prefixed { prefix, value } => {
@@ -162,7 +198,9 @@ impl Binder<'_> {
             Tree::Cast { kind: CastKind::DoubleColon, expr, .. } => self.beginning(expr),
             Tree::Cast { expr, .. } => before(self.beginning(expr)?, "cast"),
             Tree::Subquery(query) => before(offset_of(query.span().start, self.source)?, "("),
-            Tree::Exists { subquery, .. } => before(offset_of(subquery.span().start, self.source)?, "exists"),
+            Tree::Exists { subquery, .. } => {
+                before(offset_of(subquery.span().start, self.source)?, "exists")
+            }
             Tree::Tuple(entries) => before(self.beginning(entries.first()?)?, "("),
             Tree::Array(array) => before(self.beginning(array.elem.first()?)?, "array"),
             Tree::Extract { expr, .. } => before(self.beginning(expr)?, "extract"),
@@ -171,7 +209,9 @@ impl Binder<'_> {
             Tree::Overlay { expr, .. } => before(self.beginning(expr)?, "overlay"),
             Tree::Trim { expr, .. } => before(self.beginning(expr)?, "trim"),
             Tree::Case { operand: Some(operand), .. } => before(self.beginning(operand)?, "case"),
-            Tree::Case { operand: None, conditions, .. } => before(self.beginning(&conditions.first()?.condition)?, "case"),
+            Tree::Case { operand: None, conditions, .. } => {
+                before(self.beginning(&conditions.first()?.condition)?, "case")
+            }
             other => offset_of(other.span().start, self.source),
         }
     }
@@ -181,20 +221,27 @@ impl Binder<'_> {
         let (left, word) = match tree {
             Tree::Nested(inner) => return self.operator_place(inner),
             Tree::BinaryOp { left, op, .. } => (left, op.to_string()),
-            Tree::AnyOp { left, compare_op, .. } | Tree::AllOp { left, compare_op, .. } => (left, compare_op.to_string()),
-            Tree::InSubquery { expr, negated, .. } | Tree::InList { expr, negated, .. } => (expr, negated_word(*negated, "in")),
+            Tree::AnyOp { left, compare_op, .. } | Tree::AllOp { left, compare_op, .. } => {
+                (left, compare_op.to_string())
+            }
+            Tree::InSubquery { expr, negated, .. } | Tree::InList { expr, negated, .. } => {
+                (expr, negated_word(*negated, "in"))
+            }
             Tree::Between { expr, negated, .. } => (expr, negated_word(*negated, "between")),
             Tree::Like { expr, negated, .. } => (expr, negated_word(*negated, "like")),
             Tree::ILike { expr, negated, .. } => (expr, negated_word(*negated, "ilike")),
             Tree::SimilarTo { expr, negated, .. } => (expr, negated_word(*negated, "similar")),
-            Tree::IsDistinctFrom(left, _) | Tree::IsNotDistinctFrom(left, _) => (left, "is".to_owned()),
+            Tree::IsDistinctFrom(left, _) | Tree::IsNotDistinctFrom(left, _) => {
+                (left, "is".to_owned())
+            }
             Tree::AtTimeZone { timestamp, .. } => (timestamp, "at".to_owned()),
             Tree::Collate { expr, .. } => (expr, "collate".to_owned()),
             Tree::Cast { kind: CastKind::DoubleColon, expr, .. } => (expr, "::".to_owned()),
             _ => return None,
         };
         let end = offset_of(left.span().end, self.source)?;
-        let behind = self.source.get(end..)?.to_ascii_lowercase().find(&word.to_ascii_lowercase())?;
+        let behind =
+            self.source.get(end..)?.to_ascii_lowercase().find(&word.to_ascii_lowercase())?;
         Some(end + behind)
     }
 }
@@ -203,9 +250,15 @@ impl Binder<'_> {
 pub(crate) fn column_tree(query: &SetExpr, at: usize) -> Option<&Tree> {
     match query {
         // A star stands for any number of columns.
-        SetExpr::Select(select) => match (select.projection.get(at)?, select.projection.get(..at)?) {
-            (SelectItem::UnnamedExpr(tree) | SelectItem::ExprWithAlias { expr: tree, .. }, before) => {
-                let is_one = |item: &SelectItem| matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. });
+        SetExpr::Select(select) => match (select.projection.get(at)?, select.projection.get(..at)?)
+        {
+            (
+                SelectItem::UnnamedExpr(tree) | SelectItem::ExprWithAlias { expr: tree, .. },
+                before,
+            ) => {
+                let is_one = |item: &SelectItem| {
+                    matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. })
+                };
                 before.iter().all(is_one).then_some(tree)
             }
             _ => None,
@@ -221,23 +274,32 @@ fn negated_word(negated: bool, word: &str) -> String {
     if negated { "not" } else { word }.to_owned()
 }
 
-/// Where the constant text begins that a message is about: the one that it names, or else the first in the expression.
+/// Where the constant text begins that a message is about: the one that it names, or else the first
+/// in the expression.
 fn constant_in(tree: &Tree, message: &str) -> Option<Location> {
     let mut first = None;
     let named = visit_expressions(tree, |part| match part {
         Tree::Value(value) if matches!(&value.value, Value::Number(digits, _) if types::numeric::input::parse_numeric(digits).is_err()) => {
             ControlFlow::Break(value.span.start)
         }
-        Tree::Value(value) | Tree::TypedString(TypedString { value, .. }) => match super::literal::string(&value.value) {
-            Some(text) if message.contains(&format!("\"{text}\"")) => ControlFlow::Break(value.span.start),
-            None if !matches!(value.value, Value::HexStringLiteral(_) | Value::SingleQuotedByteStringLiteral(_)) => {
-                ControlFlow::Continue(())
+        Tree::Value(value) | Tree::TypedString(TypedString { value, .. }) => {
+            match super::literal::string(&value.value) {
+                Some(text) if message.contains(&format!("\"{text}\"")) => {
+                    ControlFlow::Break(value.span.start)
+                }
+                None if !matches!(
+                    value.value,
+                    Value::HexStringLiteral(_) | Value::SingleQuotedByteStringLiteral(_)
+                ) =>
+                {
+                    ControlFlow::Continue(())
+                }
+                _ => {
+                    first = first.or(Some(value.span.start));
+                    ControlFlow::Continue(())
+                }
             }
-            _ => {
-                first = first.or(Some(value.span.start));
-                ControlFlow::Continue(())
-            }
-        },
+        }
         _ => ControlFlow::Continue(()),
     });
     named.break_value().or(first)

@@ -13,7 +13,10 @@ use functions::resolve::routines::Chosen;
 use functions::resolve::{self, SetReturning};
 use functions::routines::{self, Routine, RoutineType};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, Function, Ident, ObjectName, SelectItem, SetExpr, Statement, TableAlias, Value, visit_expressions_mut};
+use sqlparser::ast::{
+    Expr as Tree, Function, Ident, ObjectName, SelectItem, SetExpr, Statement, TableAlias, Value,
+    visit_expressions_mut,
+};
 use syntax::ident::ident_name;
 use syntax::parse::Syntax;
 
@@ -41,11 +44,13 @@ impl GivenArguments {
     /// The call of a function of that name, as messages show it.
     pub(crate) fn shown(&self, name: &[String]) -> String {
         let positional = self.positional.iter().map(|arg| arg.ty.plain_name());
-        let named = self.named.iter().map(|(name, arg)| format!("{name} => {}", arg.ty.plain_name()));
+        let named =
+            self.named.iter().map(|(name, arg)| format!("{name} => {}", arg.ty.plain_name()));
         format!("{}({})", name.join("."), positional.chain(named).collect::<Vec<_>>().join(", "))
     }
 
-    /// In the order of the parameters of one of the server's own functions; whether the keyword VARIADIC was there.
+    /// In the order of the parameters of one of the server's own functions; whether the keyword
+    /// VARIADIC was there.
     pub(crate) fn arranged(self, name: &str) -> Result<(Vec<TypedExpr>, bool)> {
         if self.named.is_empty() {
             return Ok((self.positional, self.variadic));
@@ -64,7 +69,12 @@ impl BoundRoutine {
     /// The call as a set, whose column takes a name.
     pub(crate) fn into_set(self) -> SetReturning {
         let name = self.routine.column.clone().unwrap_or_default();
-        SetReturning { columns: vec![(name, self.value.ty)], expr: self.value, of_records: false, as_row: None }
+        SetReturning {
+            columns: vec![(name, self.value.ty)],
+            expr: self.value,
+            of_records: false,
+            as_row: None,
+        }
     }
 }
 
@@ -78,9 +88,12 @@ impl Binder<'_> {
         let (schema, name) = match parts.as_slice() {
             [name] => (None, name),
             [schema, name] => (Some(self.settings.schema_meant(schema)), name),
-            [database, schema, name] if **database == *self.settings.database => (Some(self.settings.schema_meant(schema)), name),
+            [database, schema, name] if **database == *self.settings.database => {
+                (Some(self.settings.schema_meant(schema)), name)
+            }
             [_, _, _] => {
-                let message = format!("cross-database references are not implemented: {}", parts.join("."));
+                let message =
+                    format!("cross-database references are not implemented: {}", parts.join("."));
                 let error = BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
                 return Err(match name.0.first().and_then(|part| part.as_ident()) {
                     Some(ident) => self.error_at(ident, error),
@@ -100,38 +113,77 @@ impl Binder<'_> {
         given: &GivenArguments,
         record: Option<SqlType>,
     ) -> Result<Option<BoundRoutine>> {
-        let types: Vec<SqlType> = given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).map(|arg| arg.ty).collect();
+        let types: Vec<SqlType> = given
+            .positional
+            .iter()
+            .chain(given.named.iter().map(|(_, value)| value))
+            .map(|arg| arg.ty)
+            .collect();
         let names: Vec<&str> = given.named.iter().map(|(name, _)| name.as_str()).collect();
         let parts = syntax::ident::name_parts(name)?;
         let own = match parts.as_slice() {
             [name] => Some(name.as_str()),
-            [schema, name] if super::call::is_of_extension_in(schema, name, &self.settings) => Some(name.as_str()),
+            [schema, name] if super::call::is_of_extension_in(schema, name, &self.settings) => {
+                Some(name.as_str())
+            }
             _ => None,
         };
-        // A function hides the server's own of the same arguments where the search path has pg_catalog behind its schema.
+        // A function hides the server's own of the same arguments where the search path has
+        // pg_catalog behind its schema.
         let path = &self.settings.search_path;
         let before = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
         let takes = |routine: &Arc<Routine>| {
-            routine.parameters.iter().map(|p| p.ty.clone()).eq(types.iter().map(|ty| RoutineType::Value(ty.without_typmod())))
+            routine
+                .parameters
+                .iter()
+                .map(|p| p.ty.clone())
+                .eq(types.iter().map(|ty| RoutineType::Value(ty.without_typmod())))
         };
-        let own = own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes));
+        let own =
+            own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes));
         let shown = || format!("function {}", given.shown(&parts));
-        let (routine, places, spreads) = match resolve::routines::choose(&self.cx(), routines, own, &types, &names, given.variadic) {
+        let (routine, places, spreads) = match resolve::routines::choose(
+            &self.cx(),
+            routines,
+            own,
+            &types,
+            &names,
+            given.variadic,
+        ) {
             Chosen::Routine { routine, places, spreads } => (routine, places, spreads),
             Chosen::BuiltIn => return Ok(None),
-            Chosen::Nothing if own.is_some_and(|name| resolve::function_exists(name, self.cx().extensions())) => return Ok(None),
+            Chosen::Nothing
+                if own
+                    .is_some_and(|name| resolve::function_exists(name, self.cx().extensions())) =>
+            {
+                return Ok(None);
+            }
             Chosen::Nothing => {
-                let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
-                return Err(Report::new(SqlState::UNDEFINED_FUNCTION, format!("{} does not exist", shown())).with_hint(hint).into());
+                let hint = "No function matches the given name and argument types. You might need \
+                            to add explicit type casts.";
+                return Err(Report::new(
+                    SqlState::UNDEFINED_FUNCTION,
+                    format!("{} does not exist", shown()),
+                )
+                .with_hint(hint)
+                .into());
             }
             Chosen::Ambiguous => {
-                let hint = "Could not choose a best candidate function. You might need to add explicit type casts.";
-                return Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("{} is not unique", shown())).with_hint(hint).into());
+                let hint = "Could not choose a best candidate function. You might need to add \
+                            explicit type casts.";
+                return Err(Report::new(
+                    SqlState::AMBIGUOUS_FUNCTION,
+                    format!("{} is not unique", shown()),
+                )
+                .with_hint(hint)
+                .into());
             }
         };
         self.accesses.borrow_mut().call(routine.oid);
         let mut taken: Vec<Vec<TypedExpr>> = vec![Vec::new(); routine.parameters.len()];
-        for (value, place) in given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).zip(places) {
+        for (value, place) in
+            given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).zip(places)
+        {
             taken[place].push(value.clone());
         }
         let mut args = Vec::with_capacity(taken.len());
@@ -144,7 +196,9 @@ impl Binder<'_> {
                     let scope = Scope::default();
                     let env = Environment::new(&scope, None, None, "DEFAULT expressions");
                     self.in_definition(|| match (self.expression(&tree, &env)?, &parameter.ty) {
-                        (value, RoutineType::Value(ty)) => Ok(resolve::cast(&self.cx(), value, *ty, CastContext::Assignment)?),
+                        (value, RoutineType::Value(ty)) => {
+                            Ok(resolve::cast(&self.cx(), value, *ty, CastContext::Assignment)?)
+                        }
                         (value, RoutineType::Polymorphic(_)) => Ok::<_, BindError>(value),
                     })?
                 }
@@ -169,7 +223,12 @@ impl Binder<'_> {
     }
 
     /// `(row).name`: a column, or else what the function of that name makes of the row.
-    pub(crate) fn field_or_call(&self, row: TypedExpr, name: &Ident, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn field_or_call(
+        &self,
+        row: TypedExpr,
+        name: &Ident,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let field = ident_name(name);
         match super::rows::field(&self.with_fields_read(row.clone(), Some(&field)), &field) {
             Ok(value) => Ok(value),
@@ -177,35 +236,61 @@ impl Binder<'_> {
         }
     }
 
-    /// `t.name` where the table has no such column: what the function of that name makes of its row.
-    pub(crate) fn computed_column(&self, table: &str, name: &Ident, env: &Environment<'_>) -> Result<Option<TypedExpr>> {
+    /// `t.name` where the table has no such column: what the function of that name makes of its
+    /// row.
+    pub(crate) fn computed_column(
+        &self,
+        table: &str,
+        name: &Ident,
+        env: &Environment<'_>,
+    ) -> Result<Option<TypedExpr>> {
         match self.whole_row(table, env)? {
             Some(row) => self.function_of_row(row, name, env),
             None => Ok(None),
         }
     }
 
-    fn function_of_row(&self, row: TypedExpr, name: &Ident, env: &Environment<'_>) -> Result<Option<TypedExpr>> {
+    fn function_of_row(
+        &self,
+        row: TypedExpr,
+        name: &Ident,
+        env: &Environment<'_>,
+    ) -> Result<Option<TypedExpr>> {
         let (function, name) = (ident_name(name), ObjectName::from(vec![name.clone()]));
         let routines = self.routines(&name)?;
-        if let Ok(Some(call)) = self.routine_call(&routines, &name, &GivenArguments::positional(vec![row.clone()]), None) {
+        if let Ok(Some(call)) = self.routine_call(
+            &routines,
+            &name,
+            &GivenArguments::positional(vec![row.clone()]),
+            None,
+        ) {
             return self.routine_value(call, env).map(Some);
         }
         // Rows become texts by casts that are written as such.
-        let is_cast = row.ty.scalar.is_row() && common::types::SCALARS.iter().any(|ty| ty.3 == function);
+        let is_cast =
+            row.ty.scalar.is_row() && common::types::SCALARS.iter().any(|ty| ty.3 == function);
         Ok(resolve::call(&self.cx(), &function, vec![row], false).ok().filter(|_| !is_cast))
     }
 
     /// The value of a call in an expression.
-    pub(crate) fn routine_value(&self, call: BoundRoutine, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn routine_value(
+        &self,
+        call: BoundRoutine,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         if call.routine.is_procedure {
             let message = format!("{} is a procedure", signature_of(&call.routine));
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("To call a procedure, use CALL.").into());
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("To call a procedure, use CALL.")
+                .into());
         }
         if !call.routine.returns_set {
             return Ok(call.value);
         }
-        let collected = env.collected.filter(|_| env.sets_allowed).ok_or_else(|| crate::context::placeholders::not_allowed(env.clause))?;
+        let collected = env
+            .collected
+            .filter(|_| env.sets_allowed)
+            .ok_or_else(|| crate::context::placeholders::not_allowed(env.clause))?;
         let ty = call.value.ty;
         let mut sets = collected.sets.borrow_mut();
         sets.push(call.into_set());
@@ -222,45 +307,82 @@ impl Binder<'_> {
         let env = Environment::new(&scope, None, None, "CALL arguments");
         let given = self.given_arguments(function, &env)?;
         if given.positional.iter().any(|arg| functions::effects::has_subquery(&arg.expr)) {
-            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in CALL argument"));
+            return Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in CALL argument",
+            ));
         }
         let routines = self.routines(&function.name)?;
-        let call = if routines.is_empty() { None } else { self.routine_call(&routines, &function.name, &given, None)? };
+        let call = if routines.is_empty() {
+            None
+        } else {
+            self.routine_call(&routines, &function.name, &given, None)?
+        };
         let Some(call) = call else {
-            let types: Vec<String> = given.positional.iter().map(|arg| arg.ty.plain_name()).collect();
+            let types: Vec<String> =
+                given.positional.iter().map(|arg| arg.ty.plain_name()).collect();
             let name = syntax::ident::name_parts(&function.name)?.join(".");
             let message = format!("procedure {name}({}) does not exist", types.join(", "));
-            let hint = "No procedure matches the given name and argument types. You might need to add explicit type casts.";
+            let hint = "No procedure matches the given name and argument types. You might need to \
+                        add explicit type casts.";
             return Err(Report::new(SqlState::UNDEFINED_FUNCTION, message).with_hint(hint).into());
         };
         if !call.routine.is_procedure {
             let message = format!("{} is not a procedure", signature_of(&call.routine));
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("To call a function, use SELECT.").into());
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("To call a function, use SELECT.")
+                .into());
         }
-        let attributes = call.value.ty.row_definition().map(|row| row.visible().map(|(_, attribute)| attribute).collect::<Vec<_>>());
+        let attributes = call
+            .value
+            .ty
+            .row_definition()
+            .map(|row| row.visible().map(|(_, attribute)| attribute).collect::<Vec<_>>());
         let columns = attributes.unwrap_or_default().into_iter();
         let columns = columns
-            .map(|attribute| OutputColumn { name: attribute.name.clone(), ty: attribute.ty, origin: None, collation: None })
+            .map(|attribute| OutputColumn {
+                name: attribute.name.clone(),
+                ty: attribute.ty,
+                origin: None,
+                collation: None,
+            })
             .collect();
         Ok(BoundStatement::Call(Box::new(BoundCall { call: call.value.expr, columns })))
     }
 
     /// The value as one of a domain, if there is one.
     pub(crate) fn as_domain(&self, value: TypedExpr, domain: Option<Oid>) -> Result<TypedExpr> {
-        let Some((domain, of_elements)) = domain.and_then(|oid| self.settings.types.by_either_oid(oid)) else { return Ok(value) };
-        let ty = if of_elements { SqlType::array_of(domain.value_type()) } else { domain.value_type() };
+        let Some((domain, of_elements)) =
+            domain.and_then(|oid| self.settings.types.by_either_oid(oid))
+        else {
+            return Ok(value);
+        };
+        let ty =
+            if of_elements { SqlType::array_of(domain.value_type()) } else { domain.value_type() };
         let value = resolve::cast(&self.cx(), value, ty, CastContext::Assignment)?;
-        self.in_domain(value, &NamedType { ty, domain: Some(Arc::clone(domain)), of_elements }, false)
+        self.in_domain(
+            value,
+            &NamedType { ty, domain: Some(Arc::clone(domain)), of_elements },
+            false,
+        )
     }
 
-    /// What a function in SQL computes, with the arguments in it, where it is nothing but an expression: then it may run anywhere.
+    /// What a function in SQL computes, with the arguments in it, where it is nothing but an
+    /// expression: then it may run anywhere.
     fn inlined(&self, routine: &Routine, args: &[TypedExpr]) -> Result<Option<TypedExpr>> {
         let RoutineType::Value(result) = &routine.result else { return Ok(None) };
-        let Some(tree) = routine.sql.as_deref().filter(|_| !routine.returns_set && !routine.is_procedure).and_then(only_expression) else {
+        let Some(tree) = routine
+            .sql
+            .as_deref()
+            .filter(|_| !routine.returns_set && !routine.is_procedure)
+            .and_then(only_expression)
+        else {
             return Ok(None);
         };
         if self.inlining.contains(&routine.oid)
-            || args.iter().any(|arg| arg.expr.is_volatile() || functions::effects::has_subquery(&arg.expr))
+            || args
+                .iter()
+                .any(|arg| arg.expr.is_volatile() || functions::effects::has_subquery(&arg.expr))
         {
             return Ok(None);
         }
@@ -269,32 +391,54 @@ impl Binder<'_> {
         let mut is_null: Option<Expr> = None;
         for (at, (parameter, arg)) in routine.parameters.iter().zip(args).enumerate() {
             let RoutineType::Value(ty) = &parameter.ty else { return Ok(None) };
-            let value = resolve::cast(&cx, arg.clone(), ty.without_typmod(), CastContext::Implicit)?;
+            let value =
+                resolve::cast(&cx, arg.clone(), ty.without_typmod(), CastContext::Implicit)?;
             let value = self.as_domain(value, parameter.domain)?;
             if routine.is_strict {
                 let test = value.expr.clone().is_null();
-                is_null = Some(is_null.map_or_else(|| test.clone(), |before| before.or(test.clone())));
+                is_null =
+                    Some(is_null.map_or_else(|| test.clone(), |before| before.or(test.clone())));
             }
             let names = parameter.name.iter().cloned().chain([format!("${}", at + 1)]);
-            columns.extend(names.map(|name| ScopeColumn { name, arrow: value.arrow(), value: value.clone(), origin: None, merged: false }));
+            columns.extend(names.map(|name| ScopeColumn {
+                name,
+                arrow: value.arrow(),
+                value: value.clone(),
+                origin: None,
+                merged: false,
+            }));
         }
         let table = ScopeTable { name: routine.name.clone(), columns, ..ScopeTable::default() };
         let scope = Scope { tables: vec![table] };
         let mut inlining = self.inlining.clone();
         inlining.push(routine.oid);
-        let inside = Binder { inlining, ..Binder::new(self.view, self.settings.of_session(), self.parameters, "") };
-        let bound = inside.expression(&tree, &Environment::new(&scope, None, None, "a function's body"));
+        let inside = Binder {
+            inlining,
+            ..Binder::new(self.view, self.settings.of_session(), self.parameters, "")
+        };
+        let bound =
+            inside.expression(&tree, &Environment::new(&scope, None, None, "a function's body"));
         // What is wrong with it is told when it runs.
-        let Ok(value) = bound.and_then(|value| Ok(resolve::cast(&cx, value, result.without_typmod(), CastContext::Assignment)?)) else {
+        let Ok(value) = bound.and_then(|value| {
+            Ok(resolve::cast(&cx, value, result.without_typmod(), CastContext::Assignment)?)
+        }) else {
             return Ok(None);
         };
         let value = self.as_domain(value, routine.result_domain)?;
         // In a table's definition the declaration counts, not the body.
-        if routine.is_immutable && !self.view.has_relations() && !routines::is_immutable(&value.expr, &self.settings.routines) {
+        if routine.is_immutable
+            && !self.view.has_relations()
+            && !routines::is_immutable(&value.expr, &self.settings.routines)
+        {
             return Ok(None);
         }
         // It does what its body does.
-        inside.accesses.take().routines.into_iter().for_each(|routine| self.accesses.borrow_mut().call(routine));
+        inside
+            .accesses
+            .take()
+            .routines
+            .into_iter()
+            .for_each(|routine| self.accesses.borrow_mut().call(routine));
         self.calls_routines.set(self.calls_routines.get() || inside.calls_routines.get());
         let Some(is_null) = is_null else { return Ok(Some(value)) };
         let null = datafusion::common::ScalarValue::try_from(&value.arrow())?;
@@ -308,14 +452,18 @@ impl Binder<'_> {
 }
 
 /// The types of a column definition list behind a call: `AS t (a int, b text)`.
-pub(crate) fn defined_row(alias: Option<&TableAlias>, settings: &functions::context::SessionSettings) -> Result<Option<SqlType>> {
+pub(crate) fn defined_row(
+    alias: Option<&TableAlias>,
+    settings: &functions::context::SessionSettings,
+) -> Result<Option<SqlType>> {
     let definitions = alias.map(|alias| alias.columns.as_slice()).unwrap_or_default();
     let mut columns = Vec::with_capacity(definitions.len());
     for column in definitions {
         let Some(ty) = &column.data_type else { return Ok(None) };
         columns.push((ident_name(&column.name), super::type_name::sql_type(ty, settings)?));
     }
-    Ok((!columns.is_empty()).then(|| Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into()))
+    Ok((!columns.is_empty())
+        .then(|| Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into()))
 }
 
 /// A routine as messages name it.
@@ -324,7 +472,11 @@ fn signature_of(routine: &Routine) -> String {
         RoutineType::Value(ty) => ty.plain_name(),
         RoutineType::Polymorphic(name) => name.clone(),
     };
-    format!("{}({})", routine.name, routine.parameters.iter().map(ty).collect::<Vec<_>>().join(", "))
+    format!(
+        "{}({})",
+        routine.name,
+        routine.parameters.iter().map(ty).collect::<Vec<_>>().join(", ")
+    )
 }
 
 /// The expression of a text that is `SELECT` and an expression; its `$n` are names.
@@ -340,12 +492,15 @@ fn only_expression(text: &str) -> Option<Tree> {
         return None;
     }
     let mut tree = match select.projection.as_slice() {
-        [SelectItem::UnnamedExpr(tree) | SelectItem::ExprWithAlias { expr: tree, .. }] => tree.clone(),
+        [SelectItem::UnnamedExpr(tree) | SelectItem::ExprWithAlias { expr: tree, .. }] => {
+            tree.clone()
+        }
         _ => return None,
     };
     let mut has_query = false;
     let _ = visit_expressions_mut(&mut tree, |part: &mut Tree| {
-        has_query |= matches!(part, Tree::Subquery(_) | Tree::Exists { .. } | Tree::InSubquery { .. });
+        has_query |=
+            matches!(part, Tree::Subquery(_) | Tree::Exists { .. } | Tree::InSubquery { .. });
         if let Tree::Value(value) = part
             && let Value::Placeholder(name) = &value.value
         {

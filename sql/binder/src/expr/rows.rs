@@ -27,11 +27,15 @@ pub(crate) const PRESENT: &str = "\u{1}present";
 impl Binder<'_> {
     /// The side of an outer join that may be missing.
     pub(crate) fn optional(&self, Source { plan, mut scope }: Source) -> Result<Source> {
-        let mark = (self.missing_rows.get() == MissingRows::Marked)
-            .then(|| Column::new(Some(self.unique("p")), crate::context::plan_name("", &self.unique("p"))));
+        let mark = (self.missing_rows.get() == MissingRows::Marked).then(|| {
+            Column::new(Some(self.unique("p")), crate::context::plan_name("", &self.unique("p")))
+        });
         for item in scope.tables.iter_mut().filter(|item| !item.optional) {
             item.optional = true;
-            let value = mark.clone().filter(|_| item.primary_key.is_empty()).map(|mark| TypedExpr::new(Expr::Column(mark), Scalar::Bool));
+            let value = mark
+                .clone()
+                .filter(|_| item.primary_key.is_empty())
+                .map(|mark| TypedExpr::new(Expr::Column(mark), Scalar::Bool));
             item.system.extend(value.map(|value| ScopeColumn {
                 name: PRESENT.into(),
                 arrow: value.arrow(),
@@ -42,9 +46,9 @@ impl Binder<'_> {
         }
         let plan = match (mark, plan) {
             (None, plan) => plan,
-            (Some(mark), LogicalPlan::Subquery(lateral)) => {
-                LogicalPlan::Subquery(as_subquery(with_column(Arc::unwrap_or_clone(lateral.subquery), mark, lit(true))?))
-            }
+            (Some(mark), LogicalPlan::Subquery(lateral)) => LogicalPlan::Subquery(as_subquery(
+                with_column(Arc::unwrap_or_clone(lateral.subquery), mark, lit(true))?,
+            )),
             (Some(mark), plan) => with_column(plan, mark, lit(true))?,
         };
         Ok(Source { plan, scope })
@@ -56,7 +60,12 @@ impl Binder<'_> {
     }
 
     /// The same; where an outer join has none it is NULL if it `may_miss`, and else a row of NULLs.
-    fn item_row(&self, name: &str, env: &Environment<'_>, may_miss: bool) -> Result<Option<TypedExpr>> {
+    fn item_row(
+        &self,
+        name: &str,
+        env: &Environment<'_>,
+        may_miss: bool,
+    ) -> Result<Option<TypedExpr>> {
         for (depth, level) in std::iter::successors(Some(env), |level| level.outer).enumerate() {
             let Some(item) = level.scope.table(None, name)? else { continue };
             if may_miss {
@@ -66,19 +75,37 @@ impl Binder<'_> {
             }
             let value = |column: &ScopeColumn| match depth {
                 0 => column.value.clone(),
-                _ => TypedExpr { expr: outer_reference(column, level.scope), ..column.value.clone() },
+                _ => {
+                    TypedExpr { expr: outer_reference(column, level.scope), ..column.value.clone() }
+                }
             };
             let row = match item.columns.as_slice() {
                 [only] if item.is_value => return Ok(Some(value(only))),
                 _ => {
-                    let columns: Vec<&ScopeColumn> = if may_miss { item.row_columns().collect() } else { item.columns.iter().collect() };
+                    let columns: Vec<&ScopeColumn> = if may_miss {
+                        item.row_columns().collect()
+                    } else {
+                        item.columns.iter().collect()
+                    };
                     let ty = item.row_type.filter(|_| columns.len() == item.row_columns().count());
-                    resolve::row_value(columns.into_iter().map(|column| (column.name.clone(), value(column))).collect(), ty, false)
+                    resolve::row_value(
+                        columns
+                            .into_iter()
+                            .map(|column| (column.name.clone(), value(column)))
+                            .collect(),
+                        ty,
+                        false,
+                    )
                 }
             };
             if item.optional && may_miss {
-                if let Some(witness) = item.primary_key.first().map(|at| &item.columns[*at]).or(item.column(PRESENT)?) {
-                    return Ok(Some(TypedExpr { expr: when(value(witness).expr.is_not_null(), row.expr).end()?, ..row }));
+                if let Some(witness) =
+                    item.primary_key.first().map(|at| &item.columns[*at]).or(item.column(PRESENT)?)
+                {
+                    return Ok(Some(TypedExpr {
+                        expr: when(value(witness).expr.is_not_null(), row.expr).end()?,
+                        ..row
+                    }));
                 }
                 if self.missing_rows.replace(MissingRows::Wanted) == MissingRows::Marked {
                     return Err(Report::internal("an outer join has not marked its rows").into());
@@ -101,12 +128,20 @@ impl Binder<'_> {
     }
 
     /// The entries of `ROW(…)`, in which `t.*` stands for the columns of a FROM item.
-    pub(crate) fn row_arguments(&self, args: &[FunctionArg], env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
+    pub(crate) fn row_arguments(
+        &self,
+        args: &[FunctionArg],
+        env: &Environment<'_>,
+    ) -> Result<Vec<TypedExpr>> {
         let mut entries = Vec::with_capacity(args.len());
         for arg in args {
             match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => entries.extend(self.columns_of_item(name, env)?),
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => entries.extend(self.entries(std::slice::from_ref(tree), env)?),
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
+                    entries.extend(self.columns_of_item(name, env)?)
+                }
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => {
+                    entries.extend(self.entries(std::slice::from_ref(tree), env)?)
+                }
                 other => entries.extend(self.function_arguments(std::slice::from_ref(other), env)?),
             }
         }
@@ -114,7 +149,11 @@ impl Binder<'_> {
     }
 
     /// `t.*` in a row.
-    pub(crate) fn columns_of_item(&self, name: &ObjectName, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
+    pub(crate) fn columns_of_item(
+        &self,
+        name: &ObjectName,
+        env: &Environment<'_>,
+    ) -> Result<Vec<TypedExpr>> {
         let row = self.with_fields_read(self.starred_item(name, env, false)?, None);
         Ok(match resolve::row_fields(&row) {
             Some(fields) => fields.into_iter().map(|(_, value)| value).collect(),
@@ -124,31 +163,50 @@ impl Binder<'_> {
     }
 
     /// `t.*` as an argument.
-    pub(crate) fn row_of_item(&self, name: &ObjectName, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn row_of_item(
+        &self,
+        name: &ObjectName,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         self.starred_item(name, env, true)
     }
 
-    fn starred_item(&self, name: &ObjectName, env: &Environment<'_>, may_miss: bool) -> Result<TypedExpr> {
+    fn starred_item(
+        &self,
+        name: &ObjectName,
+        env: &Environment<'_>,
+        may_miss: bool,
+    ) -> Result<TypedExpr> {
         let parts = syntax::ident::name_parts(name)?;
         let table = parts.last().map_or("", String::as_str);
         match self.item_row(table, env, may_miss)? {
             Some(row) => Ok(row),
-            None => self.starred_value(&parts, env)?.ok_or_else(|| crate::context::scope::missing_from(table)),
+            None => self
+                .starred_value(&parts, env)?
+                .ok_or_else(|| crate::context::scope::missing_from(table)),
         }
     }
 
-    /// What stands before `.*` if it is no FROM item: `(c).*` of a column is parsed as `c.*` is; or a variable.
-    pub(crate) fn starred_value(&self, name: &[String], env: &Environment<'_>) -> Result<Option<TypedExpr>> {
+    /// What stands before `.*` if it is no FROM item: `(c).*` of a column is parsed as `c.*` is; or
+    /// a variable.
+    pub(crate) fn starred_value(
+        &self,
+        name: &[String],
+        env: &Environment<'_>,
+    ) -> Result<Option<TypedExpr>> {
         let mut levels = std::iter::successors(Some(env), |level| level.outer);
         match name {
-            [column] if levels.any(|level| level.scope.star().any(|found| found.name == *column)) => {
+            [column]
+                if levels.any(|level| level.scope.star().any(|found| found.name == *column)) =>
+            {
                 self.expression(&Tree::Identifier(Ident::with_quote('"', column)), env).map(Some)
             }
             _ => self.or_variable(None, name),
         }
     }
 
-    /// A column of a table with a part of it replaced, to which `steps` lead; `value` is bound for the last. Subscripts are bound in `env`.
+    /// A column of a table with a part of it replaced, to which `steps` lead; `value` is bound for
+    /// the last. Subscripts are bound in `env`.
     pub(crate) fn with_part(
         &self,
         whole: TypedExpr,
@@ -159,13 +217,19 @@ impl Binder<'_> {
     ) -> Result<TypedExpr> {
         match steps.split_first() {
             None => Ok(resolve::assignment_cast(&self.cx(), value()?, whole.ty, &column.name)?),
-            Some((Step::Field(field), inner)) => self.with_field(whole, column, (field, inner), env, value),
+            Some((Step::Field(field), inner)) => {
+                self.with_field(whole, column, (field, inner), env, value)
+            }
             Some((Step::Elements(subscripts), inner)) => {
-                let subscripts = subscripts.iter().map(|s| self.subscript(s, env)).collect::<Result<Vec<_>>>()?;
+                let subscripts = subscripts
+                    .iter()
+                    .map(|s| self.subscript(s, env))
+                    .collect::<Result<Vec<_>>>()?;
                 let changed = if inner.is_empty() {
                     value()?
                 } else {
-                    let element = resolve::subscript(&self.cx(), whole.clone(), subscripts.clone())?;
+                    let element =
+                        resolve::subscript(&self.cx(), whole.clone(), subscripts.clone())?;
                     self.with_part(element, column, inner, env, value)?
                 };
                 Ok(resolve::assign_subscript(&self.cx(), whole, subscripts, changed, &column.name)?)
@@ -182,7 +246,13 @@ impl Binder<'_> {
         value: &mut dyn FnMut() -> Result<TypedExpr>,
     ) -> Result<TypedExpr> {
         let refused = |code, what: String| {
-            BindError::new(code, format!("cannot assign to field \"{field}\" of column \"{}\" because {what}", column.name))
+            BindError::new(
+                code,
+                format!(
+                    "cannot assign to field \"{field}\" of column \"{}\" because {what}",
+                    column.name
+                ),
+            )
         };
         let Some(definition) = row.ty.row_definition() else {
             let what = format!("its type {} is not a composite type", row.ty.plain_name());
@@ -196,28 +266,37 @@ impl Binder<'_> {
             let cast = resolve::assignment_cast(&self.cx(), value()?, attribute.ty, field);
             cast.map_err(|error| field_mismatch(error, field))?
         } else {
-            let part = resolve::row_field(&row, field).ok_or_else(|| BindError::unsupported("this assignment to a part of a column"))?;
+            let part = resolve::row_field(&row, field)
+                .ok_or_else(|| BindError::unsupported("this assignment to a part of a column"))?;
             self.with_part(part, column, inner, env, value)?
         };
-        resolve::with_row_field(row, field, changed).ok_or_else(|| BindError::unsupported("this assignment to a part of a column"))
+        resolve::with_row_field(row, field, changed)
+            .ok_or_else(|| BindError::unsupported("this assignment to a part of a column"))
     }
 }
 
 /// The words for a value that a column in a row cannot take.
 fn field_mismatch(error: functions::error::FunctionError, field: &str) -> BindError {
     match error {
-        functions::error::FunctionError::TypeMismatch { message, hint } => functions::error::FunctionError::TypeMismatch {
-            message: message.replacen(&format!("column \"{field}\""), &format!("subfield \"{field}\""), 1),
-            hint,
+        functions::error::FunctionError::TypeMismatch { message, hint } => {
+            functions::error::FunctionError::TypeMismatch {
+                message: message.replacen(
+                    &format!("column \"{field}\""),
+                    &format!("subfield \"{field}\""),
+                    1,
+                ),
+                hint,
+            }
+            .into()
         }
-        .into(),
         other => other.into(),
     }
 }
 
 /// `ROW(a, b)`, `(a, b)`.
 pub(crate) fn constructor(values: Vec<TypedExpr>) -> TypedExpr {
-    let fields = values.into_iter().enumerate().map(|(at, value)| (format!("f{}", at + 1), value)).collect();
+    let fields =
+        values.into_iter().enumerate().map(|(at, value)| (format!("f{}", at + 1), value)).collect();
     resolve::row_value(fields, None, false)
 }
 
@@ -228,14 +307,21 @@ pub(crate) fn field(row: &TypedExpr, name: &str) -> Result<TypedExpr> {
     }
     Err(match row.ty.row_definition() {
         Some(definition) if !definition.is_anonymous() => {
-            let message = format!("column \"{name}\" not found in data type {}", row.ty.plain_name());
+            let message =
+                format!("column \"{name}\" not found in data type {}", row.ty.plain_name());
             BindError::new(SqlState::UNDEFINED_COLUMN, message)
         }
         None if row.ty.scalar != Scalar::Record || row.ty.is_array => {
-            let message = format!("column notation .{name} applied to type {}, which is not a composite type", row.ty.plain_name());
+            let message = format!(
+                "column notation .{name} applied to type {}, which is not a composite type",
+                row.ty.plain_name()
+            );
             BindError::new(SqlState::WRONG_OBJECT_TYPE, message)
         }
-        _ => BindError::new(SqlState::UNDEFINED_COLUMN, format!("could not identify column \"{name}\" in record data type")),
+        _ => BindError::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("could not identify column \"{name}\" in record data type"),
+        ),
     })
 }
 
@@ -255,7 +341,9 @@ pub(crate) fn starred(tree: &Tree) -> Option<Tree> {
     let Tree::CompoundFieldAccess { root, access_chain } = tree else { return None };
     Some(match access_chain.split_last().filter(|_| is_star(access_chain))? {
         (_, []) => root.as_ref().clone(),
-        (_, before) => Tree::CompoundFieldAccess { root: root.clone(), access_chain: before.to_vec() },
+        (_, before) => {
+            Tree::CompoundFieldAccess { root: root.clone(), access_chain: before.to_vec() }
+        }
     })
 }
 

@@ -1,4 +1,5 @@
-//! Expressions that are bound outside a statement: defaults, checks, index expressions, trigger conditions, arguments of EXECUTE.
+//! Expressions that are bound outside a statement: defaults, checks, index expressions, trigger
+//! conditions, arguments of EXECUTE.
 
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -14,23 +15,40 @@ use crate::context::environment::Environment;
 use crate::context::scope::{NamedColumn, Scope, ScopeTable};
 use crate::error::{BindError, Result};
 
-/// Binds one expression over named columns, which become `t.<i>`, and casts it to `ty` as an assignment does: defaults, checks, partition bounds.
-pub fn bind_expression(text: &str, columns: &[NamedColumn], ty: SqlType, settings: &SessionSettings) -> Result<TypedExpr> {
+/// Binds one expression over named columns, which become `t.<i>`, and casts it to `ty` as an
+/// assignment does: defaults, checks, partition bounds.
+pub fn bind_expression(
+    text: &str,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
     bind_alone(text, columns, settings, "this expression", |binder, bound| {
         Ok(resolve::assignment_cast(&binder.cx(), bound, ty, "?column?")?)
     })
 }
 
 /// Binds what EXECUTE gives for the parameter `$number`, which is of type `ty`.
-pub fn bind_parameter_value(text: &str, number: usize, ty: SqlType, settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_parameter_value(
+    text: &str,
+    number: usize,
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
     bind_alone(text, &[], settings, "EXECUTE parameters", |binder, bound| {
         if has_subquery(&bound.expr) {
-            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in EXECUTE parameter"));
+            return Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in EXECUTE parameter",
+            ));
         }
         let (from, to) = (bound.ty.plain_name(), ty.plain_name());
         resolve::assignment_cast(&binder.cx(), bound, ty, "").map_err(|error| match error {
             FunctionError::TypeMismatch { hint, .. } => {
-                let message = format!("parameter ${number} of type {from} cannot be coerced to the expected type {to}");
+                let message = format!(
+                    "parameter ${number} of type {from} cannot be coerced to the expected type \
+                     {to}"
+                );
                 FunctionError::TypeMismatch { message, hint }.into()
             }
             other => other.into(),
@@ -39,10 +57,17 @@ pub fn bind_parameter_value(text: &str, number: usize, ty: SqlType, settings: &S
 }
 
 /// Binds the condition of a CHECK constraint.
-pub fn bind_check(text: &str, columns: &[NamedColumn], settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_check(
+    text: &str,
+    columns: &[NamedColumn],
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
     let bound = bind_alone(text, columns, settings, "check constraints", |binder, bound| {
         if has_subquery(&bound.expr) {
-            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in check constraint"));
+            return Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in check constraint",
+            ));
         }
         Ok(resolve::to_boolean(&binder.cx(), bound, "CHECK")?)
     })?;
@@ -50,10 +75,17 @@ pub fn bind_check(text: &str, columns: &[NamedColumn], settings: &SessionSetting
 }
 
 /// Binds the condition of a COPY … FROM.
-pub fn bind_copy_condition(text: &str, columns: &[NamedColumn], settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_copy_condition(
+    text: &str,
+    columns: &[NamedColumn],
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
     bind_alone(text, columns, settings, "COPY FROM WHERE conditions", |binder, bound| {
         if has_subquery(&bound.expr) {
-            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in COPY FROM WHERE condition"));
+            return Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in COPY FROM WHERE condition",
+            ));
         }
         Ok(resolve::to_boolean(&binder.cx(), bound, "WHERE")?)
     })
@@ -84,16 +116,27 @@ impl IndexPart {
 }
 
 /// Binds an expression or the condition of an index.
-pub fn bind_index_part(text: &str, columns: &[NamedColumn], part: IndexPart, settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_index_part(
+    text: &str,
+    columns: &[NamedColumn],
+    part: IndexPart,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
     bind_alone(text, columns, settings, part.plural(), |binder, bound| {
         if has_subquery(&bound.expr) {
-            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {}", part.singular())));
+            return Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cannot use subquery in {}", part.singular()),
+            ));
         }
         match part {
             // A constant of no type is text.
-            IndexPart::Expression if bound.is_unknown() => {
-                Ok(resolve::assignment_cast(&binder.cx(), bound, common::types::Scalar::Text.into(), "expr")?)
-            }
+            IndexPart::Expression if bound.is_unknown() => Ok(resolve::assignment_cast(
+                &binder.cx(),
+                bound,
+                common::types::Scalar::Text.into(),
+                "expr",
+            )?),
             IndexPart::Expression => Ok(bound),
             IndexPart::Predicate => Ok(resolve::to_boolean(&binder.cx(), bound, "WHERE")?),
         }
@@ -101,14 +144,24 @@ pub fn bind_index_part(text: &str, columns: &[NamedColumn], part: IndexPart, set
 }
 
 /// Binds the condition of a trigger, over the old and the new row.
-pub fn bind_trigger_condition(text: &str, columns: &[NamedColumn], settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_trigger_condition(
+    text: &str,
+    columns: &[NamedColumn],
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
     let tree = parse::parse_expression(text)?;
     let parameters = ParameterTypes::default();
     let binder = Binder::new(&crate::schema::NoCatalog, settings, &parameters, text);
-    let of_row = |row| Scope::of_row(row, columns).tables.into_iter().map(move |table| ScopeTable { name: String::from(row), ..table });
+    let of_row = |row| {
+        Scope::of_row(row, columns)
+            .tables
+            .into_iter()
+            .map(move |table| ScopeTable { name: String::from(row), ..table })
+    };
     let tables = ["old", "new"].into_iter().flat_map(of_row).collect();
     let scope = Scope { tables };
-    let bound = binder.expression(&tree, &Environment::new(&scope, None, None, "trigger WHEN conditions"))?;
+    let bound = binder
+        .expression(&tree, &Environment::new(&scope, None, None, "trigger WHEN conditions"))?;
     Ok(resolve::to_boolean(&binder.cx(), bound, "WHEN")?)
 }
 

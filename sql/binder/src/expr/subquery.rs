@@ -1,6 +1,7 @@
 //! Subqueries in expressions.
 //!
-//! EXISTS and IN stay as they are in filters where NULL counts as FALSE ([`Truth`]), and become joins; elsewhere both are said by counting.
+//! EXISTS and IN stay as they are in filters where NULL counts as FALSE ([`Truth`]), and become
+//! joins; elsewhere both are said by counting.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -38,12 +39,18 @@ impl Binder<'_> {
     fn one_column(relation: &Relation) -> Result<TypedExpr> {
         match relation.columns.as_slice() {
             [column] => Ok(column.value.clone()),
-            _ => Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")),
+            _ => {
+                Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column"))
+            }
         }
     }
 
     /// `(SELECT …)` as a value.
-    pub(crate) fn scalar_subquery(&self, query: &Query, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn scalar_subquery(
+        &self,
+        query: &Query,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let relation = self.subquery(query, env)?;
         let value = Self::one_column(&relation)?;
         let hides_null = functions::effects::hides_null(&relation.plan);
@@ -52,24 +59,46 @@ impl Binder<'_> {
     }
 
     /// `(SELECT …)` as a row of so many values.
-    pub(crate) fn row_subquery(&self, query: &Query, width: usize, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
+    pub(crate) fn row_subquery(
+        &self,
+        query: &Query,
+        width: usize,
+        env: &Environment<'_>,
+    ) -> Result<Vec<TypedExpr>> {
         self.row_values(self.subquery_of_width(query, width, env)?)
     }
 
-    fn subquery_of_width(&self, query: &Query, width: usize, env: &Environment<'_>) -> Result<Relation> {
+    fn subquery_of_width(
+        &self,
+        query: &Query,
+        width: usize,
+        env: &Environment<'_>,
+    ) -> Result<Relation> {
         let relation = self.subquery(query, env)?;
         match relation.columns.len().cmp(&width) {
-            Ordering::Less => Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery has too few columns")),
+            Ordering::Less => {
+                Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery has too few columns"))
+            }
             Ordering::Equal => Ok(relation),
-            Ordering::Greater => Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery has too many columns")),
+            Ordering::Greater => {
+                Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery has too many columns"))
+            }
         }
     }
 
     /// The values of several columns that a subquery sets.
-    pub(crate) fn assigned_subquery(&self, query: &Query, width: usize, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
+    pub(crate) fn assigned_subquery(
+        &self,
+        query: &Query,
+        width: usize,
+        env: &Environment<'_>,
+    ) -> Result<Vec<TypedExpr>> {
         let relation = self.subquery(query, env)?;
         if relation.columns.len() != width {
-            let error = BindError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
+            let error = BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "number of columns does not match number of values",
+            );
             return Err(self.at_bracket(query, error));
         }
         self.row_values(relation)
@@ -83,7 +112,12 @@ impl Binder<'_> {
     }
 
     /// `EXISTS (SELECT …)`.
-    pub(crate) fn exists(&self, query: &Query, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn exists(
+        &self,
+        query: &Query,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let mut relation = self.subquery(query, env)?;
         // A join that marks rows names its mark after a column.
         if relation.columns.is_empty() {
@@ -99,41 +133,69 @@ impl Binder<'_> {
 
     /// Whether a plan has a row, as a value: by counting.
     fn some(&self, plan: LogicalPlan) -> Result<Expr> {
-        let plan = if !is_correlated(&plan) { LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()? } else { plan };
+        let plan = if !is_correlated(&plan) {
+            LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()?
+        } else {
+            plan
+        };
         Ok(self.count(plan)?.gt(lit(0i64)))
     }
 
     /// `(SELECT count(*) FROM …)`.
     fn count(&self, plan: LogicalPlan) -> Result<Expr> {
-        let count = resolve::aggregate(&self.cx(), AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) })?;
+        let count = resolve::aggregate(
+            &self.cx(),
+            AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) },
+        )?;
         Ok(self.aggregated(plan, count)?.expr)
     }
 
     /// `x IN (SELECT …)`, also of a row.
-    pub(crate) fn in_subquery(&self, left: Vec<TypedExpr>, query: &Query, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn in_subquery(
+        &self,
+        left: Vec<TypedExpr>,
+        query: &Query,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let relation = self.subquery_of_width(query, left.len(), env)?;
         let is_join = match env.truth.get() {
             Truth::Value => false,
             Truth::Positive => !negated,
-            // Only this form knows NULLs without looking at each pair of rows, and only without correlation.
+            // Only this form knows NULLs without looking at each pair of rows, and only without
+            // correlation.
             Truth::Conjunct => !negated || !is_correlated(&relation.plan),
         };
         if let ([value], true) = (left.as_slice(), is_join)
             && !value.expr.is_volatile()
-            && let Expr::BinaryExpr(equal) = self.operator("=", value.clone(), Self::one_column(&relation)?)?.expr
+            && let Expr::BinaryExpr(equal) =
+                self.operator("=", value.clone(), Self::one_column(&relation)?)?.expr
             && equal.op == datafusion::logical_expr::Operator::Eq
-            && !self.is_made(&syntax::operator::OperatorName::bare("="), value.ty, relation.columns[0].value.ty)
+            && !self.is_made(
+                &syntax::operator::OperatorName::bare("="),
+                value.ty,
+                relation.columns[0].value.ty,
+            )
         {
             // Both sides in the form in which they are compared.
-            let keys = self.only_column(relation.plan, TypedExpr::new(*equal.right, Scalar::Bytea))?;
-            let expr = Expr::InSubquery(InSubquery::new(equal.left, as_subquery(keys.plan), negated));
+            let keys =
+                self.only_column(relation.plan, TypedExpr::new(*equal.right, Scalar::Bytea))?;
+            let expr =
+                Expr::InSubquery(InSubquery::new(equal.left, as_subquery(keys.plan), negated));
             return Ok(TypedExpr::new(expr, Scalar::Bool));
         }
         self.any(left, Sought { op: "=", truth: true }, relation, negated, env)
     }
 
     /// `x op ANY (SELECT …)` and `x op ALL (SELECT …)`.
-    pub(crate) fn quantified(&self, left: Vec<TypedExpr>, op: &str, query: &Query, all: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn quantified(
+        &self,
+        left: Vec<TypedExpr>,
+        op: &str,
+        query: &Query,
+        all: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         if matches!((op, all), ("=", false) | ("<>", true)) {
             return self.in_subquery(left, query, all, env);
         }
@@ -142,86 +204,168 @@ impl Binder<'_> {
         self.any(left, Sought { op, truth: !all }, relation, all, env)
     }
 
-    /// `x op ANY (array)` and ALL with an operator that no function of arrays knows: over the elements as the rows of a query.
-    pub(crate) fn over_elements(&self, left: TypedExpr, op: &str, array: TypedExpr, all: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    /// `x op ANY (array)` and ALL with an operator that no function of arrays knows: over the
+    /// elements as the rows of a query.
+    pub(crate) fn over_elements(
+        &self,
+        left: TypedExpr,
+        op: &str,
+        array: TypedExpr,
+        all: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let cx = self.cx();
-        let refused = |what| Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, format!("op ANY/ALL (array) requires {what}")));
-        let array = match resolve::operator_signature(&cx, op, &[left.ty, array.ty]).filter(|_| array.is_unknown()) {
-            Some(signature) => self.cast_to(array, common::types::SqlType::array_of(signature.args[1].unwrap_or(left.ty)))?,
+        let refused = |what| {
+            Err(BindError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("op ANY/ALL (array) requires {what}"),
+            ))
+        };
+        let array = match resolve::operator_signature(&cx, op, &[left.ty, array.ty])
+            .filter(|_| array.is_unknown())
+        {
+            Some(signature) => self.cast_to(
+                array,
+                common::types::SqlType::array_of(signature.args[1].unwrap_or(left.ty)),
+            )?,
             None => array,
         };
         if !array.ty.is_array {
             return refused("array on right side");
         }
-        if self.operator(op, left.clone(), resolve::literal(&Datum::Null, array.ty.element()))?.ty != Scalar::Bool.into() {
+        if self.operator(op, left.clone(), resolve::literal(&Datum::Null, array.ty.element()))?.ty
+            != Scalar::Bool.into()
+        {
             return refused("operator to yield boolean");
         }
         let elements = self.elements_of(self.as_outer(array.clone(), env)?)?;
-        let found = self.any(vec![left], Sought { op, truth: !all }, elements, all, &env.inside(env.clause, true, true))?;
+        let found = self.any(
+            vec![left],
+            Sought { op, truth: !all },
+            elements,
+            all,
+            &env.inside(env.clause, true, true),
+        )?;
         Ok(TypedExpr::new(when(array.expr.is_not_null(), found.expr).end()?, Scalar::Bool))
     }
 
     /// TRUE when a row is the sought one, NULL when one might be, FALSE otherwise; or the opposite.
-    fn any(&self, left: Vec<TypedExpr>, sought: Sought<'_>, relation: Relation, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn any(
+        &self,
+        left: Vec<TypedExpr>,
+        sought: Sought<'_>,
+        relation: Relation,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         if left.iter().any(|value| has_set(&value.expr)) {
-            return Err(BindError::new(SqlState::DATATYPE_MISMATCH, "row comparison operator must not return a set"));
+            return Err(BindError::new(
+                SqlState::DATATYPE_MISMATCH,
+                "row comparison operator must not return a set",
+            ));
         }
         if let Some(found) = self.in_array(&left, sought, &relation, env) {
-            return Ok(TypedExpr::new(if negated == sought.truth { !found } else { found }, Scalar::Bool));
+            return Ok(TypedExpr::new(
+                if negated == sought.truth { !found } else { found },
+                Scalar::Bool,
+            ));
         }
-        let inner = left.iter().map(|value| self.as_outer(value.clone(), env)).collect::<Result<Vec<_>>>()?;
-        let columns: Vec<TypedExpr> = relation.columns.iter().map(|column| column.value.clone()).collect();
+        let inner = left
+            .iter()
+            .map(|value| self.as_outer(value.clone(), env))
+            .collect::<Result<Vec<_>>>()?;
+        let columns: Vec<TypedExpr> =
+            relation.columns.iter().map(|column| column.value.clone()).collect();
         let holds = self.compare_rows(&inner, sought.op, &columns)?.expr;
         let matches = if sought.truth { holds } else { !holds };
         if env.truth.get() != Truth::Value {
             // Where NULL counts as FALSE, existence says it all.
-            return Ok(exists(filter(relation.plan, if negated { matches.is_not_false() } else { matches })?, negated));
+            return Ok(exists(
+                filter(relation.plan, if negated { matches.is_not_false() } else { matches })?,
+                negated,
+            ));
         }
         let found = match self.found_by_bounds(&left, sought, &relation)? {
             Some(found) => found,
             None => self.some(filter(relation.plan.clone(), matches.clone())?)?,
         };
         let open = self.open(&left, relation, matches)?;
-        let answer = when(found, lit(!negated)).when(open, lit(ScalarValue::Boolean(None))).otherwise(lit(negated))?;
+        let answer = when(found, lit(!negated))
+            .when(open, lit(ScalarValue::Boolean(None)))
+            .otherwise(lit(negated))?;
         Ok(TypedExpr::new(answer, Scalar::Bool))
     }
 
-    /// `x op ANY (ARRAY(…))` or ALL, for an `x` that has to stay where it is written: a volatile one, or what may be a key of the groups.
-    fn in_array(&self, left: &[TypedExpr], sought: Sought<'_>, relation: &Relation, env: &Environment<'_>) -> Option<Expr> {
+    /// `x op ANY (ARRAY(…))` or ALL, for an `x` that has to stay where it is written: a volatile
+    /// one, or what may be a key of the groups.
+    fn in_array(
+        &self,
+        left: &[TypedExpr],
+        sought: Sought<'_>,
+        relation: &Relation,
+        env: &Environment<'_>,
+    ) -> Option<Expr> {
         let [value] = left else { return None };
-        let is_of_groups = env.aggregates_allowed && env.collected.is_some_and(|collected| collected.has_groups);
-        let stays = value.expr.is_volatile() || is_of_groups && !matches!(value.expr, Expr::Column(_));
+        let is_of_groups =
+            env.aggregates_allowed && env.collected.is_some_and(|collected| collected.has_groups);
+        let stays =
+            value.expr.is_volatile() || is_of_groups && !matches!(value.expr, Expr::Column(_));
         if !stays || value.ty.is_array {
             return None;
         }
         let array = self.array_of_rows(relation.clone()).ok()?;
-        Some(resolve::any_all(&self.cx(), value.clone(), sought.op, array, !sought.truth).ok()?.expr)
+        Some(
+            resolve::any_all(&self.cx(), value.clone(), sought.op, array, !sought.truth).ok()?.expr,
+        )
     }
 
-    /// Whether the operator gives NULL for a row. A comparison of one value does so for NULLs alone, and then no pair of rows need be looked at.
+    /// Whether the operator gives NULL for a row. A comparison of one value does so for NULLs
+    /// alone, and then no pair of rows need be looked at.
     fn open(&self, left: &[TypedExpr], relation: Relation, matches: Expr) -> Result<Expr> {
-        let ([value], [column], false) = (left, relation.columns.as_slice(), is_correlated(&relation.plan)) else {
+        let ([value], [column], false) =
+            (left, relation.columns.as_slice(), is_correlated(&relation.plan))
+        else {
             return self.some(filter(relation.plan, matches.is_null())?);
         };
-        let nulls = self.some(filter(relation.plan.clone(), column.value.expr.clone().is_null())?)?;
-        let value = resolve::settle_unknown(&self.cx(), resolve::refreshed(&self.cx(), value.clone()))?;
+        let nulls =
+            self.some(filter(relation.plan.clone(), column.value.expr.clone().is_null())?)?;
+        let value =
+            resolve::settle_unknown(&self.cx(), resolve::refreshed(&self.cx(), value.clone()))?;
         Ok(nulls.or(value.expr.is_null().and(self.some(relation.plan)?)))
     }
 
-    /// `x < ANY (…)` is `x < max(…)`; the like for the other orders. Only where the bound is the same for all rows.
-    fn found_by_bounds(&self, left: &[TypedExpr], sought: Sought<'_>, relation: &Relation) -> Result<Option<Expr>> {
+    /// `x < ANY (…)` is `x < max(…)`; the like for the other orders. Only where the bound is the
+    /// same for all rows.
+    fn found_by_bounds(
+        &self,
+        left: &[TypedExpr],
+        sought: Sought<'_>,
+        relation: &Relation,
+    ) -> Result<Option<Expr>> {
         let bound = match (sought.op, sought.truth) {
             ("<" | "<=", true) | (">" | ">=", false) => "max",
             (">" | ">=", true) | ("<" | "<=", false) => "min",
             _ => return Ok(None),
         };
-        let ([value], [column], true) = (left, relation.columns.as_slice(), !is_correlated(&relation.plan)) else { return Ok(None) };
+        let ([value], [column], true) =
+            (left, relation.columns.as_slice(), !is_correlated(&relation.plan))
+        else {
+            return Ok(None);
+        };
         // The column's own order must be the comparison's.
-        let has_own_order = |side: &TypedExpr| matches!(side.ty.scalar, Scalar::Bpchar | Scalar::Citext | Scalar::Oid);
-        if value.collation != column.value.collation || has_own_order(value) != has_own_order(&column.value) {
+        let has_own_order = |side: &TypedExpr| {
+            matches!(side.ty.scalar, Scalar::Bpchar | Scalar::Citext | Scalar::Oid)
+        };
+        if value.collation != column.value.collation
+            || has_own_order(value) != has_own_order(&column.value)
+        {
             return Ok(None);
         }
-        let Ok(bound) = resolve::aggregate(&self.cx(), AggregateCall::plain(bound, vec![column.value.clone()])) else { return Ok(None) };
+        let Ok(bound) =
+            resolve::aggregate(&self.cx(), AggregateCall::plain(bound, vec![column.value.clone()]))
+        else {
+            return Ok(None);
+        };
         let bound = self.aggregated(relation.plan.clone(), bound)?;
         let holds = self.operator(sought.op, value.clone(), bound)?.expr;
         Ok(Some(if sought.truth { holds.is_true() } else { holds.is_false() }))
@@ -231,8 +375,13 @@ impl Binder<'_> {
     fn aggregated(&self, plan: LogicalPlan, aggregate: TypedExpr) -> Result<TypedExpr> {
         let list = std::cell::RefCell::default();
         let expr = super::aggregates::take_aggregates(aggregate.expr.clone(), &list)?;
-        let node = datafusion::logical_expr::Aggregate::try_new(Arc::new(plan), Vec::new(), list.into_inner())?;
-        let relation = self.only_column(LogicalPlan::Aggregate(node), TypedExpr { expr, ..aggregate })?;
+        let node = datafusion::logical_expr::Aggregate::try_new(
+            Arc::new(plan),
+            Vec::new(),
+            list.into_inner(),
+        )?;
+        let relation =
+            self.only_column(LogicalPlan::Aggregate(node), TypedExpr { expr, ..aggregate })?;
         let value = Self::one_column(&relation)?;
         Ok(TypedExpr { expr: scalar(relation.plan), ..value })
     }
@@ -257,14 +406,20 @@ impl Binder<'_> {
             Some((plan, order)) => (plan, vec![order]),
             None => (relation.plan, Vec::new()),
         };
-        let list = resolve::aggregate(&cx, AggregateCall { order_by, ..AggregateCall::plain("array_agg", vec![value]) })?;
+        let list = resolve::aggregate(
+            &cx,
+            AggregateCall { order_by, ..AggregateCall::plain("array_agg", vec![value]) },
+        )?;
         let empty = resolve::literal(&Datum::Array(common::array::Array::default()), list.ty);
         self.aggregated(plan, resolve::call(&cx, "coalesce", vec![list, empty], false)?)
     }
 }
 
 /// The sort that ends a plan, below a limit and a projection, and a value over the rows there.
-pub(crate) fn at_sort(plan: &LogicalPlan, value: &Expr) -> Option<(LogicalPlan, Expr, Vec<datafusion::logical_expr::SortExpr>)> {
+pub(crate) fn at_sort(
+    plan: &LogicalPlan,
+    value: &Expr,
+) -> Option<(LogicalPlan, Expr, Vec<datafusion::logical_expr::SortExpr>)> {
     match plan {
         LogicalPlan::Sort(sort) => Some((plan.clone(), value.clone(), sort.expr.clone())),
         LogicalPlan::Projection(projection) => {
@@ -274,7 +429,8 @@ pub(crate) fn at_sort(plan: &LogicalPlan, value: &Expr) -> Option<(LogicalPlan, 
         }
         LogicalPlan::Limit(limit) => {
             let (below, value, order) = at_sort(&limit.input, value)?;
-            let limited = datafusion::logical_expr::Limit { input: Arc::new(below), ..limit.clone() };
+            let limited =
+                datafusion::logical_expr::Limit { input: Arc::new(below), ..limit.clone() };
             Some((LogicalPlan::Limit(limited), value, order))
         }
         _ => None,

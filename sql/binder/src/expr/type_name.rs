@@ -26,7 +26,9 @@ pub struct NamedType {
 impl NamedType {
     /// What a column of the type notes: the domain's oid, or that of its arrays.
     pub fn domain_oid(&self) -> Option<Oid> {
-        self.domain.as_ref().map(|domain| if self.of_elements { domain.array_oid } else { domain.oid })
+        self.domain
+            .as_ref()
+            .map(|domain| if self.of_elements { domain.array_oid } else { domain.oid })
     }
 }
 
@@ -36,15 +38,18 @@ impl From<SqlType> for NamedType {
     }
 }
 
-/// The type that a type name means, among those that the server is born with and those that users made.
+/// The type that a type name means, among those that the server is born with and those that users
+/// made.
 pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedType> {
     match name {
         DataType::Custom(name, modifiers) if modifiers.is_empty() => {
             let parts = syntax::ident::name_parts(name)?;
             match found(&parts, settings) {
-                Some((found, false)) => {
-                    Ok(NamedType { ty: found.value_type(), domain: found.domain().map(|_| Arc::clone(found)), of_elements: false })
-                }
+                Some((found, false)) => Ok(NamedType {
+                    ty: found.value_type(),
+                    domain: found.domain().map(|_| Arc::clone(found)),
+                    of_elements: false,
+                }),
                 Some((element, true)) => array_of(NamedType {
                     ty: element.value_type(),
                     domain: element.domain().map(|_| Arc::clone(element)),
@@ -56,29 +61,47 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
                     .into()),
             }
         }
-        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _)) => {
-            array_of(named_type(element, settings).map_err(|error| match error.report() {
-                report if report.sqlstate == SqlState::UNDEFINED_OBJECT && !report.message.contains("[]") => {
-                    Report { message: report.message.replace("\" does not", "[]\" does not"), ..report }.into()
+        DataType::Array(
+            ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _),
+        ) => array_of(named_type(element, settings).map_err(|error| {
+            match error.report() {
+                report
+                    if report.sqlstate == SqlState::UNDEFINED_OBJECT
+                        && !report.message.contains("[]") =>
+                {
+                    Report {
+                        message: report.message.replace("\" does not", "[]\" does not"),
+                        ..report
+                    }
+                    .into()
                 }
                 _ => error,
-            })?)
-        }
-        // What the parser knows as a type of another database, as `string` or `datetime`, may be one that a user made.
+            }
+        })?),
+        // What the parser knows as a type of another database, as `string` or `datetime`, may be
+        // one that a user made.
         other => built_in(other).map(NamedType::from).or_else(|error| {
             let word = other.to_string().to_ascii_lowercase();
             match found(std::slice::from_ref(&word), settings) {
-                Some(_) => named_type(&DataType::Custom(sqlparser::ast::Ident::new(word).into(), Vec::new()), settings),
+                Some(_) => named_type(
+                    &DataType::Custom(sqlparser::ast::Ident::new(word).into(), Vec::new()),
+                    settings,
+                ),
                 None => Err(error.into()),
             }
         }),
     }
 }
 
-/// The type that a user made and a name means; whether it is that of its arrays. A reference in the place of the schema means its object.
+/// The type that a user made and a name means; whether it is that of its arrays. A reference in the
+/// place of the schema means its object.
 fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<UserType>, bool)> {
     match name {
-        [single] if SCALARS.iter().any(|row| row.3 == single && Extension::of_type(row.0).is_none()) => None,
+        [single]
+            if SCALARS.iter().any(|row| row.3 == single && Extension::of_type(row.0).is_none()) =>
+        {
+            None
+        }
         [single] => settings.types.found_or_array(&settings.search_path, single),
         [schema, single] => match Oid::of_reference(schema) {
             Some(oid) => settings.types.by_either_oid(oid),
@@ -96,8 +119,8 @@ pub(crate) fn polymorphic(name: &DataType) -> Option<bool> {
     matches!(name.as_str(), "anyarray" | "anyelement").then(|| name == "anyarray")
 }
 
-/// The domains of the information schema: name, oid, base type and its modifier. The oid of a domain's arrays is the one before its own. Values have the
-/// base type.
+/// The domains of the information schema: name, oid, base type and its modifier. The oid of a
+/// domain's arrays is the one before its own. Values have the base type.
 pub const STANDARD_DOMAINS: [(&str, Oid, Scalar, i32); 5] = [
     ("cardinal_number", Oid(13_221), Scalar::Int4, -1),
     ("character_data", Oid(13_224), Scalar::Varchar, -1),
@@ -108,17 +131,22 @@ pub const STANDARD_DOMAINS: [(&str, Oid, Scalar, i32); 5] = [
 
 fn of_information_schema(name: &[String]) -> Option<SqlType> {
     let [schema, name] = name else { return None };
-    let (.., scalar, typmod) = STANDARD_DOMAINS.into_iter().find(|domain| schema == "information_schema" && domain.0 == name)?;
+    let (.., scalar, typmod) = STANDARD_DOMAINS
+        .into_iter()
+        .find(|domain| schema == "information_schema" && domain.0 == name)?;
     Some(SqlType::with_typmod(scalar, typmod))
 }
 
-/// The type of a created extension that a name means. A bare name finds it whatever the search path is.
+/// The type of a created extension that a name means. A bare name finds it whatever the search path
+/// is.
 fn of_extension(name: &[String], settings: &SessionSettings) -> Option<SqlType> {
     let (last, schema) = name.split_last()?;
     let scalar = SCALARS.iter().find(|row| row.3 == last.strip_prefix('_').unwrap_or(last))?.0;
     let extension = Extension::of_type(scalar)?;
-    let is_there =
-        schema.last().map_or_else(|| settings.types.schema_of(extension).is_some(), |schema| settings.is_schema_of(schema, extension));
+    let is_there = schema.last().map_or_else(
+        || settings.types.schema_of(extension).is_some(),
+        |schema| settings.is_schema_of(schema, extension),
+    );
     is_there.then(|| SqlType { is_array: last.starts_with('_'), ..scalar.into() })
 }
 

@@ -12,7 +12,11 @@ use crate::error::Result;
 
 impl Binder<'_> {
     /// What a name means that may be a variable, where it is this column or none.
-    pub(crate) fn or_variable(&self, column: Option<TypedExpr>, parts: &[String]) -> Result<Option<TypedExpr>> {
+    pub(crate) fn or_variable(
+        &self,
+        column: Option<TypedExpr>,
+        parts: &[String],
+    ) -> Result<Option<TypedExpr>> {
         let Some(names) = self.names else { return Ok(column) };
         if column.is_some() && names.preference() == Preference::Column {
             return Ok(column);

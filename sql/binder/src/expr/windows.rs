@@ -9,9 +9,13 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use functions::context::CastContext;
-use functions::resolve::{self, AggregateCall, FrameEnd, FrameUnits, SortKey, SoughtFrame, WindowCall};
+use functions::resolve::{
+    self, AggregateCall, FrameEnd, FrameUnits, SortKey, SoughtFrame, WindowCall,
+};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, Function, NamedWindowDefinition, NamedWindowExpr, WindowSpec, WindowType};
+use sqlparser::ast::{
+    Expr as Tree, Function, NamedWindowDefinition, NamedWindowExpr, WindowSpec, WindowType,
+};
 use syntax::ident::ident_name;
 use syntax::rewrite::EXCLUSION;
 
@@ -21,15 +25,36 @@ use crate::context::placeholders::{WINDOW, placeholder};
 use crate::error::{BindError, Result};
 
 impl Binder<'_> {
-    pub(crate) fn window_function(&self, name: &str, function: &Function, over: &WindowType, env: &Environment<'_>) -> Result<TypedExpr> {
-        let collected = env.collected.filter(|_| env.windows_allowed).ok_or_else(|| match env.clause {
-            "window" => BindError::new(SqlState::WINDOWING_ERROR, "window function calls cannot be nested"),
-            "direct arguments" => BindError::new(SqlState::GROUPING_ERROR, "aggregate function calls cannot contain window function calls"),
-            "aggregate" => BindError::new(SqlState::GROUPING_ERROR, "aggregate function calls cannot contain window function calls"),
-            clause => BindError::new(SqlState::WINDOWING_ERROR, format!("window functions are not allowed in {clause}")),
-        })?;
+    pub(crate) fn window_function(
+        &self,
+        name: &str,
+        function: &Function,
+        over: &WindowType,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let collected =
+            env.collected.filter(|_| env.windows_allowed).ok_or_else(|| match env.clause {
+                "window" => BindError::new(
+                    SqlState::WINDOWING_ERROR,
+                    "window function calls cannot be nested",
+                ),
+                "direct arguments" => BindError::new(
+                    SqlState::GROUPING_ERROR,
+                    "aggregate function calls cannot contain window function calls",
+                ),
+                "aggregate" => BindError::new(
+                    SqlState::GROUPING_ERROR,
+                    "aggregate function calls cannot contain window function calls",
+                ),
+                clause => BindError::new(
+                    SqlState::WINDOWING_ERROR,
+                    format!("window functions are not allowed in {clause}"),
+                ),
+            })?;
         if !resolve::is_window(name) && !resolve::is_aggregate(name) {
-            let message = format!("OVER specified, but {name} is not a window function nor an aggregate function");
+            let message = format!(
+                "OVER specified, but {name} is not a window function nor an aggregate function"
+            );
             return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         let inside = env.inside("window", true, false);
@@ -40,8 +65,12 @@ impl Binder<'_> {
             *default = self.as_domain(default.clone(), value.ty.alias_oid())?;
         }
         let NamedWindow { mut spec, exclusion, .. } = match over {
-            WindowType::WindowSpec(spec) => self.with_base(String::new(), spec, env.named_windows)?,
-            WindowType::NamedWindow(window) => self.named_window(window, env.named_windows)?.clone(),
+            WindowType::WindowSpec(spec) => {
+                self.with_base(String::new(), spec, env.named_windows)?
+            }
+            WindowType::NamedWindow(window) => {
+                self.named_window(window, env.named_windows)?.clone()
+            }
         };
         let cx = self.cx();
         let (partition_by, order_by) = self.window_keys(&spec, env)?;
@@ -49,24 +78,40 @@ impl Binder<'_> {
             spec.window_frame = None;
             self.over_nothing(&mut call)?;
         }
-        let (frame, sought) = self.frame(&spec, &order_by, &env.inside("window definitions", true, false))?;
-        let bound = resolve::window(&cx, WindowCall { function: call, partition_by, order_by, frame, sought, exclusion })?;
+        let (frame, sought) =
+            self.frame(&spec, &order_by, &env.inside("window definitions", true, false))?;
+        let bound = resolve::window(
+            &cx,
+            WindowCall { function: call, partition_by, order_by, frame, sought, exclusion },
+        )?;
         let expr = take_windows(bound.expr.clone(), &collected.windows)?;
         Ok(TypedExpr { expr, ..bound })
     }
 
     /// PARTITION BY and ORDER BY.
-    fn window_keys(&self, spec: &WindowSpec, env: &Environment<'_>) -> Result<(Vec<Expr>, Vec<SortKey>)> {
+    fn window_keys(
+        &self,
+        spec: &WindowSpec,
+        env: &Environment<'_>,
+    ) -> Result<(Vec<Expr>, Vec<SortKey>)> {
         if let Some(frame) = &spec.window_frame {
             check_bounds(&frame.start_bound, frame.end_bound.as_ref())?;
         }
-        let definition = Environment { sets_allowed: true, ..env.inside("window definitions", true, false) };
+        let definition =
+            Environment { sets_allowed: true, ..env.inside("window definitions", true, false) };
         let order_by = self.sort_keys(&spec.order_by, &definition)?;
-        let key = |tree| Ok(resolve::group_key_expr(&self.cx(), self.expression(tree, &definition)?)?.expr);
+        let key = |tree| {
+            Ok(resolve::group_key_expr(&self.cx(), self.expression(tree, &definition)?)?.expr)
+        };
         let partition_by = spec.partition_by.iter().map(key).collect::<Result<_>>()?;
-        let is_of_groups = |frame: &sqlparser::ast::WindowFrame| frame.units == sqlparser::ast::WindowFrameUnits::Groups;
+        let is_of_groups = |frame: &sqlparser::ast::WindowFrame| {
+            frame.units == sqlparser::ast::WindowFrameUnits::Groups
+        };
         if order_by.is_empty() && spec.window_frame.as_ref().is_some_and(is_of_groups) {
-            return Err(BindError::new(SqlState::WINDOWING_ERROR, "GROUPS mode requires an ORDER BY clause"));
+            return Err(BindError::new(
+                SqlState::WINDOWING_ERROR,
+                "GROUPS mode requires an ORDER BY clause",
+            ));
         }
         Ok((partition_by, order_by))
     }
@@ -75,33 +120,46 @@ impl Binder<'_> {
     pub(crate) fn check_windows(&self, env: &Environment<'_>) -> Result<()> {
         let unused = Collected::default();
         let env = Environment { collected: Some(&unused), ..env.inside(env.clause, true, false) };
-        env.named_windows.iter().try_for_each(|window| self.window_keys(&window.spec, &env).map(drop))
+        env.named_windows
+            .iter()
+            .try_for_each(|window| self.window_keys(&window.spec, &env).map(drop))
     }
 
-    /// Makes a call over whatever frame one over an empty frame. Functions of the partition do not look at the frame.
+    /// Makes a call over whatever frame one over an empty frame. Functions of the partition do not
+    /// look at the frame.
     fn over_nothing(&self, call: &mut AggregateCall) -> Result<()> {
         match (call.name.as_str(), call.args.first_mut()) {
             ("first_value" | "last_value" | "nth_value", Some(value)) => {
                 let settled = resolve::settle_unknown(&self.cx(), value.clone())?;
                 *value = resolve::literal(&Datum::Null, settled.ty);
             }
-            (name, _) if !resolve::is_window(name) => call.filter = Some(datafusion::logical_expr::lit(false)),
+            (name, _) if !resolve::is_window(name) => {
+                call.filter = Some(datafusion::logical_expr::lit(false))
+            }
             _ => {}
         }
         Ok(())
     }
 
     /// The windows of a WINDOW clause, each with what it takes from those before it.
-    pub(crate) fn named_windows(&self, definitions: &[NamedWindowDefinition]) -> Result<Vec<NamedWindow>> {
+    pub(crate) fn named_windows(
+        &self,
+        definitions: &[NamedWindowDefinition],
+    ) -> Result<Vec<NamedWindow>> {
         let mut known: Vec<NamedWindow> = Vec::with_capacity(definitions.len());
         for NamedWindowDefinition(name, window) in definitions {
             let name = ident_name(name);
             if known.iter().any(|other| other.name == name) {
-                return Err(BindError::new(SqlState::WINDOWING_ERROR, format!("window \"{name}\" is already defined")));
+                return Err(BindError::new(
+                    SqlState::WINDOWING_ERROR,
+                    format!("window \"{name}\" is already defined"),
+                ));
             }
             let window = match window {
                 NamedWindowExpr::WindowSpec(spec) => self.with_base(name, spec, &known)?,
-                NamedWindowExpr::NamedWindow(other) => NamedWindow { name, ..self.named_window(other, &known)?.clone() },
+                NamedWindowExpr::NamedWindow(other) => {
+                    NamedWindow { name, ..self.named_window(other, &known)?.clone() }
+                }
             };
             known.push(window);
         }
@@ -109,22 +167,41 @@ impl Binder<'_> {
     }
 
     /// A window with what it takes from the one that it names.
-    fn with_base(&self, called: String, spec: &WindowSpec, known: &[NamedWindow]) -> Result<NamedWindow> {
+    fn with_base(
+        &self,
+        called: String,
+        spec: &WindowSpec,
+        known: &[NamedWindow],
+    ) -> Result<NamedWindow> {
         let mut spec = spec.clone();
         let exclusion = take_exclusion(&mut spec);
-        let Some(name) = spec.window_name.take() else { return Ok(NamedWindow { name: called, spec, exclusion }) };
+        let Some(name) = spec.window_name.take() else {
+            return Ok(NamedWindow { name: called, spec, exclusion });
+        };
         let base = &self.named_window(&name, known)?.spec;
-        let refused = |what: String| Err(self.error_at(&name, BindError::new(SqlState::WINDOWING_ERROR, what)));
+        let refused = |what: String| {
+            Err(self.error_at(&name, BindError::new(SqlState::WINDOWING_ERROR, what)))
+        };
         if !spec.partition_by.is_empty() {
-            return refused(format!("cannot override PARTITION BY clause of window \"{}\"", ident_name(&name)));
+            return refused(format!(
+                "cannot override PARTITION BY clause of window \"{}\"",
+                ident_name(&name)
+            ));
         }
         if !spec.order_by.is_empty() && !base.order_by.is_empty() {
-            return refused(format!("cannot override ORDER BY clause of window \"{}\"", ident_name(&name)));
+            return refused(format!(
+                "cannot override ORDER BY clause of window \"{}\"",
+                ident_name(&name)
+            ));
         }
         if base.window_frame.is_some() {
-            let message = format!("cannot copy window \"{}\" because it has a frame clause", ident_name(&name));
+            let message = format!(
+                "cannot copy window \"{}\" because it has a frame clause",
+                ident_name(&name)
+            );
             if called.is_empty() && spec.order_by.is_empty() && spec.window_frame.is_none() {
-                let report = Report::new(SqlState::WINDOWING_ERROR, message).with_hint("Omit the parentheses in this OVER clause.");
+                let report = Report::new(SqlState::WINDOWING_ERROR, message)
+                    .with_hint("Omit the parentheses in this OVER clause.");
                 return Err(self.error_at(&name, report.into()));
             }
             return refused(message);
@@ -136,16 +213,28 @@ impl Binder<'_> {
         Ok(NamedWindow { name: called, spec, exclusion })
     }
 
-    fn named_window<'w>(&self, name: &sqlparser::ast::Ident, known: &'w [NamedWindow]) -> Result<&'w NamedWindow> {
+    fn named_window<'w>(
+        &self,
+        name: &sqlparser::ast::Ident,
+        known: &'w [NamedWindow],
+    ) -> Result<&'w NamedWindow> {
         let wanted = ident_name(name);
         known.iter().find(|window| window.name == wanted).ok_or_else(|| {
-            let error = BindError::new(SqlState::UNDEFINED_OBJECT, format!("window \"{wanted}\" does not exist"));
+            let error = BindError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("window \"{wanted}\" does not exist"),
+            );
             self.error_at(name, error)
         })
     }
 
     /// The frame; as a second one, a frame that DataFusion does not find.
-    fn frame(&self, spec: &WindowSpec, order_by: &[SortKey], env: &Environment<'_>) -> Result<(WindowFrame, Option<SoughtFrame>)> {
+    fn frame(
+        &self,
+        spec: &WindowSpec,
+        order_by: &[SortKey],
+        env: &Environment<'_>,
+    ) -> Result<(WindowFrame, Option<SoughtFrame>)> {
         let Some(frame) = &spec.window_frame else {
             return Ok((WindowFrame::new(order_by.first().map(|_| false)), None));
         };
@@ -154,17 +243,25 @@ impl Binder<'_> {
         let (units, known) = match frame.units {
             sqlparser::ast::WindowFrameUnits::Rows => (FrameUnits::Rows, WindowFrameUnits::Rows),
             sqlparser::ast::WindowFrameUnits::Range => (FrameUnits::Range, WindowFrameUnits::Range),
-            sqlparser::ast::WindowFrameUnits::Groups => (FrameUnits::Groups, WindowFrameUnits::Groups),
+            sqlparser::ast::WindowFrameUnits::Groups => {
+                (FrameUnits::Groups, WindowFrameUnits::Groups)
+            }
         };
-        if units == FrameUnits::Range && bounds.into_iter().any(|bound| offset(bound).is_some()) && order_by.len() != 1 {
-            let message = "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
+        if units == FrameUnits::Range
+            && bounds.into_iter().any(|bound| offset(bound).is_some())
+            && order_by.len() != 1
+        {
+            let message =
+                "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
             return Err(BindError::new(SqlState::WINDOWING_ERROR, message));
         }
         let order = order_by.first();
-        let [start, end] =
-            [(bounds[0], "starting"), (bounds[1], "ending")].map(|(bound, end)| self.frame_end(bound, units, order, end, env));
+        let [start, end] = [(bounds[0], "starting"), (bounds[1], "ending")]
+            .map(|(bound, end)| self.frame_end(bound, units, order, end, env));
         let (start, end) = (start?, end?);
-        if let (Some(start), Some(end)) = (constant_bound(&start, units, true), constant_bound(&end, units, false)) {
+        if let (Some(start), Some(end)) =
+            (constant_bound(&start, units, true), constant_bound(&end, units, false))
+        {
             return Ok((WindowFrame::new_bounds(known, start, end), None));
         }
         Ok((WindowFrame::new(None), Some(SoughtFrame::new(units, &start, &end, order)?)))
@@ -182,16 +279,28 @@ impl Binder<'_> {
         Ok(match bound {
             Bound::CurrentRow => FrameEnd::CurrentRow,
             Bound::Preceding(None) | Bound::Following(None) => FrameEnd::Unbounded,
-            Bound::Preceding(Some(tree)) => FrameEnd::Preceding(self.frame_offset(tree, units, order, end, env)?),
-            Bound::Following(Some(tree)) => FrameEnd::Following(self.frame_offset(tree, units, order, end, env)?),
+            Bound::Preceding(Some(tree)) => {
+                FrameEnd::Preceding(self.frame_offset(tree, units, order, end, env)?)
+            }
+            Bound::Following(Some(tree)) => {
+                FrameEnd::Following(self.frame_offset(tree, units, order, end, env)?)
+            }
         })
     }
 
     /// An offset, as a constant where it is one.
-    fn frame_offset(&self, tree: &Tree, units: FrameUnits, order: Option<&SortKey>, end: &str, env: &Environment<'_>) -> Result<TypedExpr> {
+    fn frame_offset(
+        &self,
+        tree: &Tree,
+        units: FrameUnits,
+        order: Option<&SortKey>,
+        end: &str,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
         let value = self.expression(tree, env)?;
         let target = match order.filter(|_| units == FrameUnits::Range) {
-            Some(order) => distance_type(order.value().ty, &value).map_err(|error| self.at_beginning(tree, error))?,
+            Some(order) => distance_type(order.value().ty, &value)
+                .map_err(|error| self.at_beginning(tree, error))?,
             None => Scalar::Int8.into(),
         };
         let cast = resolve::cast(&self.cx(), value, target, CastContext::Assignment)?;
@@ -202,12 +311,17 @@ impl Binder<'_> {
                 FrameUnits::Groups => "GROUPS",
             };
             let message = format!("argument of {clause} must not contain variables");
-            return Err(self.at_beginning(tree, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)));
+            return Err(self
+                .at_beginning(tree, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)));
         }
-        let computed = ExprSimplifier::new(SimplifyContext::builder().build()).simplify(cast.expr.clone())?;
+        let computed =
+            ExprSimplifier::new(SimplifyContext::builder().build()).simplify(cast.expr.clone())?;
         let offset = TypedExpr { expr: computed, ..cast };
         match resolve::constant(&offset.expr, offset.ty) {
-            Some(Datum::Null) => Err(BindError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("frame {end} offset must not be null"))),
+            Some(Datum::Null) => Err(BindError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                format!("frame {end} offset must not be null"),
+            )),
             Some(Datum::Int8(n)) if n < 0 && units != FrameUnits::Range => {
                 let message = format!("frame {end} offset must not be negative");
                 Err(BindError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message))
@@ -228,7 +342,9 @@ fn offset(bound: &sqlparser::ast::WindowFrameBound) -> Option<&Tree> {
 /// An end of a frame that DataFusion finds: it counts rows and groups, and takes constants.
 fn constant_bound(end: &FrameEnd, units: FrameUnits, is_start: bool) -> Option<WindowFrameBound> {
     let count = |offset: &TypedExpr| match resolve::constant(&offset.expr, offset.ty) {
-        Some(Datum::Int8(n)) if units != FrameUnits::Range => Some(ScalarValue::UInt64(Some(u64::try_from(n).ok()?))),
+        Some(Datum::Int8(n)) if units != FrameUnits::Range => {
+            Some(ScalarValue::UInt64(Some(u64::try_from(n).ok()?)))
+        }
         _ => None,
     };
     Some(match end {
@@ -240,15 +356,26 @@ fn constant_bound(end: &FrameEnd, units: FrameUnits, is_start: bool) -> Option<W
     })
 }
 
-/// The type of a distance between values of a type: the value may be one that PostgreSQL adds to them in frames.
+/// The type of a distance between values of a type: the value may be one that PostgreSQL adds to
+/// them in frames.
 fn distance_type(ordered: SqlType, value: &TypedExpr) -> Result<SqlType> {
-    use Scalar::{Date, Float4, Float8, Int2, Int4, Int8, Interval, Numeric, Time, Timestamp, Timestamptz, Timetz};
+    use Scalar::{
+        Date, Float4, Float8, Int2, Int4, Int8, Interval, Numeric, Time, Timestamp, Timestamptz,
+        Timetz,
+    };
     let refused = |what: String| {
-        let message = format!("RANGE with offset PRECEDING/FOLLOWING is not supported for column type {what}");
+        let message = format!(
+            "RANGE with offset PRECEDING/FOLLOWING is not supported for column type {what}"
+        );
         Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
     };
     // Texts of any length have one order.
-    let shown = if ordered.scalar == Scalar::Varchar { SqlType { scalar: Scalar::Text, ..ordered } } else { ordered }.without_typmod();
+    let shown = if ordered.scalar == Scalar::Varchar {
+        SqlType { scalar: Scalar::Text, ..ordered }
+    } else {
+        ordered
+    }
+    .without_typmod();
     let (distance, taken): (Scalar, &[Scalar]) = match ordered.scalar {
         _ if ordered.is_array => return Err(refused(shown.to_string()).into()),
         // A distance may be beyond the column's type.
@@ -266,7 +393,8 @@ fn distance_type(ordered: SqlType, value: &TypedExpr) -> Result<SqlType> {
     Err(report.with_hint("Cast the offset value to an appropriate type.").into())
 }
 
-/// What the frame of a window leaves out: it stands before the name of the window that this one is made of.
+/// What the frame of a window leaves out: it stands before the name of the window that this one is
+/// made of.
 fn take_exclusion(spec: &mut WindowSpec) -> Option<resolve::Exclusion> {
     let name = spec.window_name.take_if(|name| name.value.starts_with(EXCLUSION))?;
     let (words, base) = name.value.strip_prefix(EXCLUSION)?.split_once(EXCLUSION)?;
@@ -276,7 +404,8 @@ fn take_exclusion(spec: &mut WindowSpec) -> Option<resolve::Exclusion> {
     resolve::Exclusion::of(words)
 }
 
-/// Whether a frame of rows or groups ends before it begins, as `2 PRECEDING AND 3 PRECEDING` does: no row has one in it.
+/// Whether a frame of rows or groups ends before it begins, as `2 PRECEDING AND 3 PRECEDING` does:
+/// no row has one in it.
 fn is_empty(frame: &sqlparser::ast::WindowFrame) -> bool {
     use sqlparser::ast::WindowFrameBound as Bound;
     if frame.units == sqlparser::ast::WindowFrameUnits::Range {
@@ -292,15 +421,26 @@ fn is_empty(frame: &sqlparser::ast::WindowFrame) -> bool {
 }
 
 /// What PostgreSQL refuses of a frame by its words.
-fn check_bounds(start: &sqlparser::ast::WindowFrameBound, end: Option<&sqlparser::ast::WindowFrameBound>) -> Result<()> {
+fn check_bounds(
+    start: &sqlparser::ast::WindowFrameBound,
+    end: Option<&sqlparser::ast::WindowFrameBound>,
+) -> Result<()> {
     use sqlparser::ast::WindowFrameBound as Bound;
     let message = match (start, end.unwrap_or(&Bound::CurrentRow)) {
         (Bound::Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
         (_, Bound::Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
-        (Bound::CurrentRow, Bound::Preceding(_)) => "frame starting from current row cannot have preceding rows",
-        (Bound::Following(_), Bound::Preceding(_)) => "frame starting from following row cannot have preceding rows",
-        (Bound::Following(_), Bound::CurrentRow) if end.is_none() => "frame starting from following row cannot end with current row",
-        (Bound::Following(_), Bound::CurrentRow) => "frame starting from following row cannot have preceding rows",
+        (Bound::CurrentRow, Bound::Preceding(_)) => {
+            "frame starting from current row cannot have preceding rows"
+        }
+        (Bound::Following(_), Bound::Preceding(_)) => {
+            "frame starting from following row cannot have preceding rows"
+        }
+        (Bound::Following(_), Bound::CurrentRow) if end.is_none() => {
+            "frame starting from following row cannot end with current row"
+        }
+        (Bound::Following(_), Bound::CurrentRow) => {
+            "frame starting from following row cannot have preceding rows"
+        }
         _ => return Ok(()),
     };
     Err(BindError::new(SqlState::WINDOWING_ERROR, message))

@@ -1,9 +1,13 @@
-//! Cursors: the query of a DECLARE, with the rows' keys beside its columns where WHERE CURRENT OF can name them; and that condition.
+//! Cursors: the query of a DECLARE, with the rows' keys beside its columns where WHERE CURRENT OF
+//! can name them; and that condition.
 
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, SetExpr, Value};
+use sqlparser::ast::{
+    Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, SetExpr,
+    Value,
+};
 use syntax::rewrite::current_of::CURRENT_OF;
 use syntax::statement::cursor::{CursorStatement, DeclareCursor};
 
@@ -17,7 +21,9 @@ use crate::schema::RelationInfo;
 impl Binder<'_> {
     pub(crate) fn cursor(&self, statement: &CursorStatement) -> Result<BoundStatement> {
         Ok(BoundStatement::Cursor(Box::new(match statement {
-            CursorStatement::Declare(declare) => BoundCursor::Declare(Box::new(self.declare(declare)?)),
+            CursorStatement::Declare(declare) => {
+                BoundCursor::Declare(Box::new(self.declare(declare)?))
+            }
             CursorStatement::Fetch { name, movement, is_move } => {
                 BoundCursor::Fetch { name: name.clone(), movement: *movement, is_move: *is_move }
             }
@@ -49,19 +55,32 @@ impl Binder<'_> {
         })
     }
 
-    /// A query whose rows are those of tables: locking, or of one table and nothing done to its rows. The keys stand behind its columns.
-    fn query_with_keys(&self, query: &Query) -> Result<Option<(BoundQuery, Vec<common::ids::Oid>)>> {
+    /// A query whose rows are those of tables: locking, or of one table and nothing done to its
+    /// rows. The keys stand behind its columns.
+    fn query_with_keys(
+        &self,
+        query: &Query,
+    ) -> Result<Option<(BoundQuery, Vec<common::ids::Oid>)>> {
         let relation = if !query.locks.is_empty() {
             let relation = self.locking_query(query, None, None)?;
-            let keys = self.locking.borrow().last().map(|locking| locking.locks.iter().map(|lock| lock.relation).collect::<Vec<_>>());
+            let keys =
+                self.locking.borrow().last().map(|locking| {
+                    locking.locks.iter().map(|lock| lock.relation).collect::<Vec<_>>()
+                });
             (relation, keys.unwrap_or_default())
         } else {
             let SetExpr::Select(select) = query.body.as_ref() else { return Ok(None) };
-            let is_grouped =
-                !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers) if items.is_empty() && modifiers.is_empty());
-            let has_more = query.with.is_some() || query.limit_clause.is_some() || query.fetch.is_some();
+            let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers) if items.is_empty() && modifiers.is_empty());
+            let has_more =
+                query.with.is_some() || query.limit_clause.is_some() || query.fetch.is_some();
             let is_one_item = matches!(select.from.as_slice(), [one] if one.joins.is_empty());
-            if has_more || is_grouped || select.distinct.is_some() || select.having.is_some() || select.into.is_some() || !is_one_item {
+            if has_more
+                || is_grouped
+                || select.distinct.is_some()
+                || select.having.is_some()
+                || select.into.is_some()
+                || !is_one_item
+            {
                 return Ok(None);
             }
             let mut keys = Vec::new();
@@ -76,7 +95,8 @@ impl Binder<'_> {
             });
             match bound {
                 Ok(relation) => (relation, keys),
-                // What is wrong with it, or that it does more than read rows, the general way tells.
+                // What is wrong with it, or that it does more than read rows, the general way
+                // tells.
                 Err(_) => {
                     self.locking.borrow_mut().clear();
                     self.parts.borrow_mut().clear();
@@ -90,11 +110,22 @@ impl Binder<'_> {
     }
 
     /// `CURRENT OF cursor`: the row is the cursor's. `None` for any other condition.
-    pub(crate) fn current_of(&self, condition: &Tree, info: &RelationInfo, row: &RowIdentity) -> Result<Option<TypedExpr>> {
+    pub(crate) fn current_of(
+        &self,
+        condition: &Tree,
+        info: &RelationInfo,
+        row: &RowIdentity,
+    ) -> Result<Option<TypedExpr>> {
         let Some(cursor) = cursor_of(condition) else { return Ok(None) };
         let [key, _, table] = row;
-        let (current, of) = (functions::cursor_row_key(cursor, info.oid), functions::cursor_row_table(cursor, info.oid));
-        Ok(Some(TypedExpr::new(key.expr.clone().eq(current).and(table.expr.clone().eq(of)), Scalar::Bool)))
+        let (current, of) = (
+            functions::cursor_row_key(cursor, info.oid),
+            functions::cursor_row_table(cursor, info.oid),
+        );
+        Ok(Some(TypedExpr::new(
+            key.expr.clone().eq(current).and(table.expr.clone().eq(of)),
+            Scalar::Bool,
+        )))
     }
 }
 
@@ -131,7 +162,8 @@ fn cursor_of(condition: &Tree) -> Option<&str> {
 }
 
 fn check_options(declare: &DeclareCursor) -> Result<()> {
-    let invalid = |message: String| Err(BindError::new(SqlState::INVALID_CURSOR_DEFINITION, message));
+    let invalid =
+        |message: String| Err(BindError::new(SqlState::INVALID_CURSOR_DEFINITION, message));
     if let Some((one, other)) = declare.conflict {
         return invalid(format!("cannot specify both {one} and {other}"));
     }
@@ -151,8 +183,10 @@ fn check_options(declare: &DeclareCursor) -> Result<()> {
         return not_supported("SCROLL CURSOR", "Scrollable cursors must be READ ONLY.");
     }
     if declare.insensitive == Some(true) {
-        let error =
-            BindError::new(SqlState::INVALID_CURSOR_DEFINITION, format!("DECLARE INSENSITIVE CURSOR ... FOR {clause} is not valid"));
+        let error = BindError::new(
+            SqlState::INVALID_CURSOR_DEFINITION,
+            format!("DECLARE INSENSITIVE CURSOR ... FOR {clause} is not valid"),
+        );
         return Err(error.with_detail("Insensitive cursors must be READ ONLY."));
     }
     Ok(())

@@ -1,14 +1,16 @@
 //! What tells equal rows from others: DISTINCT, UNION, INTERSECT and EXCEPT.
 //!
-//! Equal values need not look the same (`1.5` and `1.50`), so rows are told apart by the keys of their values (`resolve::group_key_expr`), and the first of
-//! several equal ones is shown.
+//! Equal values need not look the same (`1.5` and `1.50`), so rows are told apart by the keys of
+//! their values (`resolve::group_key_expr`), and the first of several equal ones is shown.
 
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;
 use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::functions_aggregate::first_last::first_value;
-use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Union};
+use datafusion::logical_expr::{
+    Aggregate, Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Union,
+};
 use functions::collation::Derivation;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -23,12 +25,19 @@ impl Binder<'_> {
     pub(crate) fn distinct(&self, relation: Relation) -> Result<Relation> {
         let keys = self.row_keys(&relation)?;
         if relation.columns.iter().zip(&keys).all(|(column, key)| column.value.expr == *key) {
-            return Ok(Relation { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(relation.plan))), ..relation });
+            return Ok(Relation {
+                plan: LogicalPlan::Distinct(Distinct::All(Arc::new(relation.plan))),
+                ..relation
+            });
         }
         let mut firsts = Vec::new();
         let outputs = relation.columns.into_iter().zip(&keys).map(|(column, key)| {
             let is_key = column.value.expr == *key;
-            let shown = if is_key { key.clone() } else { first_value(column.value.expr.clone(), Vec::new()) };
+            let shown = if is_key {
+                key.clone()
+            } else {
+                first_value(column.value.expr.clone(), Vec::new())
+            };
             let expr = Expr::Column(result_column(&shown));
             if !is_key {
                 firsts.push(shown);
@@ -41,12 +50,20 @@ impl Binder<'_> {
     }
 
     fn row_keys(&self, relation: &Relation) -> Result<Vec<Expr>> {
-        let key = |column: &Output| Ok(resolve::group_key_expr(&self.cx(), column.value.clone())?.expr);
+        let key =
+            |column: &Output| Ok(resolve::group_key_expr(&self.cx(), column.value.clone())?.expr);
         relation.columns.iter().map(key).collect()
     }
 
     /// UNION, INTERSECT, EXCEPT; `other` is the right one as it is written.
-    pub(crate) fn set_operation(&self, op: SetOperator, all: bool, left: Relation, right: Relation, other: &SetExpr) -> Result<Relation> {
+    pub(crate) fn set_operation(
+        &self,
+        op: SetOperator,
+        all: bool,
+        left: Relation,
+        right: Relation,
+        other: &SetExpr,
+    ) -> Result<Relation> {
         let name = match op {
             SetOperator::Union => "UNION",
             SetOperator::Except | SetOperator::Minus => "EXCEPT",
@@ -65,18 +82,23 @@ impl Binder<'_> {
         }
         let may_conflict = all && op == SetOperator::Union;
         let collations = left.columns.iter().zip(&right.columns);
-        let collations = collations.map(|(l, r)| l.value.collation.in_one_column(r.value.collation, may_conflict));
+        let collations = collations
+            .map(|(l, r)| l.value.collation.in_one_column(r.value.collation, may_conflict));
         let collations: Vec<Derivation> = collations.collect::<Result<_, _>>()?;
         let mut left = self.cast_columns(left, &types)?;
         let mut right = self.cast_columns(right, &types).map_err(|error| {
             let message = error.to_string();
             let is_it = |at: &usize| {
-                crate::expr::positions::column_tree(other, *at).is_some_and(|tree| message.contains(tree.to_string().trim_matches('\'')))
+                crate::expr::positions::column_tree(other, *at)
+                    .is_some_and(|tree| message.contains(tree.to_string().trim_matches('\'')))
             };
             self.at_column(other, (0..types.len()).find(is_it).unwrap_or(0), error)
         })?;
         for side in [&mut left, &mut right] {
-            side.columns.iter_mut().zip(&collations).for_each(|(column, collation)| column.value.collation = *collation);
+            side.columns
+                .iter_mut()
+                .zip(&collations)
+                .for_each(|(column, collation)| column.value.collation = *collation);
         }
         match op {
             SetOperator::Union => {
@@ -85,19 +107,34 @@ impl Binder<'_> {
                 if all { Ok(both) } else { self.distinct(both) }
             }
             SetOperator::Intersect => self.matched(left, right, JoinType::LeftSemi, all),
-            SetOperator::Except | SetOperator::Minus => self.matched(left, right, JoinType::LeftAnti, all),
+            SetOperator::Except | SetOperator::Minus => {
+                self.matched(left, right, JoinType::LeftAnti, all)
+            }
         }
     }
 
-    /// The rows of `left` that have, or have not, an equal one in `right`; with `all`, one for each.
-    fn matched(&self, left: Relation, right: Relation, join: JoinType, all: bool) -> Result<Relation> {
+    /// The rows of `left` that have, or have not, an equal one in `right`; with `all`, one for
+    /// each.
+    fn matched(
+        &self,
+        left: Relation,
+        right: Relation,
+        join: JoinType,
+        all: bool,
+    ) -> Result<Relation> {
         let columns = left.columns.clone();
         let (left, right) = (self.with_a_column(left)?, self.with_a_column(right)?);
         let left = if all { left } else { self.distinct(left)? };
         let (left, left_keys) = self.with_keys(left, all)?;
         let (right, right_keys) = self.with_keys(right, all)?;
         let plan = LogicalPlanBuilder::from(left)
-            .join_detailed(right, join, (left_keys, right_keys), None, NullEquality::NullEqualsNull)?
+            .join_detailed(
+                right,
+                join,
+                (left_keys, right_keys),
+                None,
+                NullEquality::NullEqualsNull,
+            )?
             .build()?;
         self.renamed(plan, columns)
     }
@@ -107,12 +144,18 @@ impl Binder<'_> {
         if !relation.columns.is_empty() {
             return Ok(relation);
         }
-        let value = TypedExpr::new(datafusion::logical_expr::lit(true), common::types::Scalar::Bool);
+        let value =
+            TypedExpr::new(datafusion::logical_expr::lit(true), common::types::Scalar::Bool);
         self.only_column(relation.plan, value)
     }
 
-    /// The rows with their keys behind them; when `numbered`, the number among its equals belongs to a row's key.
-    pub(crate) fn with_keys(&self, relation: Relation, numbered: bool) -> Result<(LogicalPlan, Vec<Column>)> {
+    /// The rows with their keys behind them; when `numbered`, the number among its equals belongs
+    /// to a row's key.
+    pub(crate) fn with_keys(
+        &self,
+        relation: Relation,
+        numbered: bool,
+    ) -> Result<(LogicalPlan, Vec<Column>)> {
         let keys = self.row_keys(&relation)?;
         let width = relation.columns.len();
         let relation = match numbered {
@@ -131,10 +174,11 @@ impl Binder<'_> {
             origin: None,
         }));
         let keyed = self.project(relation.plan, outputs)?;
-        let columns = keyed.columns.into_iter().skip(width).filter_map(|column| match column.value.expr {
-            Expr::Column(column) => Some(column),
-            _ => None,
-        });
+        let columns =
+            keyed.columns.into_iter().skip(width).filter_map(|column| match column.value.expr {
+                Expr::Column(column) => Some(column),
+                _ => None,
+            });
         Ok((keyed.plan, columns.collect()))
     }
 
@@ -150,17 +194,31 @@ impl Binder<'_> {
     }
 }
 
-/// The branches' columns have the union's names, which have no qualifier: when DataFusion finds that one branch is empty, it takes the other for the whole.
-/// A chain of unions becomes a single one: thousands of them are as deep as two.
-pub(crate) fn union(left: LogicalPlan, others: impl IntoIterator<Item = LogicalPlan>, all: bool) -> Result<LogicalPlan> {
+/// The branches' columns have the union's names, which have no qualifier: when DataFusion finds
+/// that one branch is empty, it takes the other for the whole. A chain of unions becomes a single
+/// one: thousands of them are as deep as two.
+pub(crate) fn union(
+    left: LogicalPlan,
+    others: impl IntoIterator<Item = LogicalPlan>,
+    all: bool,
+) -> Result<LogicalPlan> {
     let (schema, mut branches, first) = match union_below(&left, all) {
         Some(union) => (Arc::clone(&union.schema), union.inputs.clone(), None),
         None => (Arc::clone(left.schema()), Vec::new(), Some(left)),
     };
     for branch in first.into_iter().chain(others) {
         let names = schema.fields().iter().map(|field| field.name());
-        let renamed = branch.schema().columns().into_iter().zip(names).map(|(column, name)| Expr::Column(column).alias(name)).collect();
-        branches.push(Arc::new(LogicalPlan::Projection(Projection::try_new(renamed, Arc::new(branch))?)));
+        let renamed = branch
+            .schema()
+            .columns()
+            .into_iter()
+            .zip(names)
+            .map(|(column, name)| Expr::Column(column).alias(name))
+            .collect();
+        branches.push(Arc::new(LogicalPlan::Projection(Projection::try_new(
+            renamed,
+            Arc::new(branch),
+        )?)));
     }
     Ok(LogicalPlan::Union(Union::try_new_with_loose_types(branches)?))
 }
@@ -178,7 +236,9 @@ fn union_below(plan: &LogicalPlan, all: bool) -> Option<&Union> {
                     Expr::Alias(alias) => *alias.expr == Expr::Column(column.clone()),
                     other => *other == Expr::Column(column.clone()),
                 };
-                if projection.expr.len() != columns.len() || !projection.expr.iter().zip(&columns).all(is_same) {
+                if projection.expr.len() != columns.len()
+                    || !projection.expr.iter().zip(&columns).all(is_same)
+                {
                     return None;
                 }
                 &projection.input

@@ -30,42 +30,74 @@ use crate::schema::{CatalogView, ROW_KEY, RelationInfo, RelationKind};
 
 impl Binder<'_> {
     /// The FROM clause: its items joined in order. None: one row without columns.
-    pub(crate) fn sources(&self, items: &[TableWithJoins], outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Source> {
+    pub(crate) fn sources(
+        &self,
+        items: &[TableWithJoins],
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Source> {
         let mut whole: Option<Source> = None;
         for item in items {
             let left = whole.take();
-            whole = Some(self.item_with_joins(left, item, outer, ctes).map_err(|error| self.out_of_reach(items, error))?);
+            whole = Some(
+                self.item_with_joins(left, item, outer, ctes)
+                    .map_err(|error| self.out_of_reach(items, error))?,
+            );
         }
         Ok(whole.unwrap_or_else(|| Source { plan: one_row(), scope: Scope::default() }))
     }
 
     /// The plan with one more column, the others as they are.
-    pub(crate) fn extend(&self, plan: LogicalPlan, value: TypedExpr) -> Result<(LogicalPlan, TypedExpr)> {
+    pub(crate) fn extend(
+        &self,
+        plan: LogicalPlan,
+        value: TypedExpr,
+    ) -> Result<(LogicalPlan, TypedExpr)> {
         let alias = TableReference::bare(self.unique("x"));
         let name = crate::context::plan_name("", alias.table());
         let column = Column::new(Some(alias), name);
-        Ok((crate::context::relation::with_column(plan, column.clone(), value.expr)?, TypedExpr { expr: Expr::Column(column), ..value }))
+        Ok((
+            crate::context::relation::with_column(plan, column.clone(), value.expr)?,
+            TypedExpr { expr: Expr::Column(column), ..value },
+        ))
     }
 
-    pub(crate) fn factor(&self, factor: &TableFactor, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Source> {
+    pub(crate) fn factor(
+        &self,
+        factor: &TableFactor,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Source> {
         match factor {
-            TableFactor::Table { name, alias, args: None, sample, .. } if !super::set_returning::is_bare(name) => {
+            TableFactor::Table { name, alias, args: None, sample, .. }
+                if !super::set_returning::is_bare(name) =>
+            {
                 let source = self.named(name, alias.as_ref(), outer, ctes)?;
                 match sample {
                     Some(sample) => self.sampled(source, sample, (outer, ctes)),
                     None => Ok(source),
                 }
             }
-            TableFactor::Derived { subquery, alias, sample: None, .. } => self.derived(subquery, alias.as_ref(), outer, ctes),
+            TableFactor::Derived { subquery, alias, sample: None, .. } => {
+                self.derived(subquery, alias.as_ref(), outer, ctes)
+            }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 let source = self.item_with_joins(None, table_with_joins, outer, ctes)?;
                 match alias {
                     None => Ok(source),
                     Some(alias) => {
                         let columns: Vec<ScopeColumn> = source.scope.star().cloned().collect();
-                        // The aliases go by position, which would shift if one of these columns were dropped.
-                        columns.iter().take(alias.columns.len()).for_each(|column| self.note_dependency(column));
-                        let mut table = ScopeTable { name: ident_name(&alias.name), columns, ..ScopeTable::default() };
+                        // The aliases go by position, which would shift if one of these columns
+                        // were dropped.
+                        columns
+                            .iter()
+                            .take(alias.columns.len())
+                            .for_each(|column| self.note_dependency(column));
+                        let mut table = ScopeTable {
+                            name: ident_name(&alias.name),
+                            columns,
+                            ..ScopeTable::default()
+                        };
                         rename_scope(&mut table, alias)?;
                         Ok(Source { plan: source.plan, scope: Scope { tables: vec![table] } })
                     }
@@ -93,7 +125,8 @@ impl Binder<'_> {
                 SetExpr::Values(_) => ("VALUES", "VALUES ..."),
                 _ => ("subquery", "SELECT ..."),
             };
-            let report = Report::new(SqlState::SYNTAX_ERROR, format!("{what} in FROM must have an alias"));
+            let report =
+                Report::new(SqlState::SYNTAX_ERROR, format!("{what} in FROM must have an alias"));
             let error = report.with_hint(format!("For example, FROM ({example}) [AS] foo.")).into();
             return Err(self.at_bracket(query, error));
         };
@@ -103,36 +136,58 @@ impl Binder<'_> {
 
     fn aliased(&self, relation: Relation, alias: &TableAlias) -> Result<Source> {
         let relation = Self::with_effects(self.settled(relation)?)?;
-        let mut table = ScopeTable { name: ident_name(&alias.name), columns: scope_columns(&relation)?, ..ScopeTable::default() };
+        let mut table = ScopeTable {
+            name: ident_name(&alias.name),
+            columns: scope_columns(&relation)?,
+            ..ScopeTable::default()
+        };
         rename_scope(&mut table, alias)?;
         Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table] } })
     }
 
-    /// The volatile columns of a subquery are computed whether somebody reads them or not: a condition that always holds does.
+    /// The volatile columns of a subquery are computed whether somebody reads them or not: a
+    /// condition that always holds does.
     fn with_effects(relation: Relation) -> Result<Relation> {
         fn is_volatile(plan: &LogicalPlan, column: &Column) -> bool {
             match plan {
-                LogicalPlan::Projection(projection) => projection.schema.maybe_index_of_column(column).is_some_and(|at| {
-                    let value = &projection.expr[at];
-                    value.is_volatile() || value.column_refs().iter().any(|below| is_volatile(&projection.input, below))
-                }),
-                LogicalPlan::Limit(_) | LogicalPlan::Sort(_) => is_volatile(plan.inputs()[0], column),
+                LogicalPlan::Projection(projection) => {
+                    projection.schema.maybe_index_of_column(column).is_some_and(|at| {
+                        let value = &projection.expr[at];
+                        value.is_volatile()
+                            || value
+                                .column_refs()
+                                .iter()
+                                .any(|below| is_volatile(&projection.input, below))
+                    })
+                }
+                LogicalPlan::Limit(_) | LogicalPlan::Sort(_) => {
+                    is_volatile(plan.inputs()[0], column)
+                }
                 _ => false,
             }
         }
         let columns = relation.columns.iter().filter_map(|column| column.value.expr.try_as_col());
         let read = |column: &Column| Expr::Column(column.clone()).is_null().is_not_null();
-        let all = datafusion::logical_expr::utils::conjunction(columns.filter(|column| is_volatile(&relation.plan, column)).map(read));
-        Ok(Relation { plan: all.into_iter().try_fold(relation.plan, crate::context::relation::filter)?, columns: relation.columns })
+        let all = datafusion::logical_expr::utils::conjunction(
+            columns.filter(|column| is_volatile(&relation.plan, column)).map(read),
+        );
+        Ok(Relation {
+            plan: all.into_iter().try_fold(relation.plan, crate::context::relation::filter)?,
+            columns: relation.columns,
+        })
     }
 
-    /// Unknown literals among the output columns become text, as PostgreSQL makes them in subqueries.
+    /// Unknown literals among the output columns become text, as PostgreSQL makes them in
+    /// subqueries.
     pub(crate) fn settled(&self, relation: Relation) -> Result<Relation> {
         if relation.columns.iter().all(|c| c.value.ty.scalar != Scalar::Unknown) {
             return Ok(relation);
         }
         let cx = self.cx();
-        let columns = relation.columns.into_iter().map(|c| Ok(Output { value: resolve::settle_unknown(&cx, c.value.clone())?, ..c }));
+        let columns = relation
+            .columns
+            .into_iter()
+            .map(|c| Ok(Output { value: resolve::settle_unknown(&cx, c.value.clone())?, ..c }));
         let columns = columns.collect::<Result<Vec<_>>>()?;
         self.project(relation.plan, columns)
     }
@@ -150,7 +205,11 @@ impl Binder<'_> {
             && let Some((cte, seen)) = ctes.find(&ident_name(ident))
         {
             let relation = Self::with_effects(self.settled(self.cte_relation(&cte, &seen)?)?)?;
-            let mut table = ScopeTable { name: ident_name(ident), columns: scope_columns(&relation)?, ..ScopeTable::default() };
+            let mut table = ScopeTable {
+                name: ident_name(ident),
+                columns: scope_columns(&relation)?,
+                ..ScopeTable::default()
+            };
             if let Some(alias) = alias {
                 table.name = ident_name(&alias.name);
                 rename_scope(&mut table, alias)?;
@@ -163,7 +222,8 @@ impl Binder<'_> {
         let info = self.relation(name)?;
         self.note_use(info.oid, AccessKind::Select, []);
         let (plan, mut table) = self.scan(&info)?;
-        let commands: &[char] = if outer.is_none() && self.locks(name, alias) { &['r', 'w'] } else { &['r'] };
+        let commands: &[char] =
+            if outer.is_none() && self.locks(name, alias) { &['r', 'w'] } else { &['r'] };
         let plan = self.secured(plan, &table, &info, commands)?;
         self.named_as_in_view(name, &info, &mut table)?;
         if let Some(alias) = alias {
@@ -175,22 +235,39 @@ impl Binder<'_> {
     }
 
     /// Rows that the program around the statement has under a name.
-    fn program_rows(&self, name: &ObjectName, alias: Option<&TableAlias>) -> Result<Option<Source>> {
+    fn program_rows(
+        &self,
+        name: &ObjectName,
+        alias: Option<&TableAlias>,
+    ) -> Result<Option<Source>> {
         let ([part], Some(names)) = (name.0.as_slice(), self.names) else { return Ok(None) };
-        let Some((name, row)) = part.as_ident().map(ident_name).and_then(|name| names.rows(&name).map(|row| (name, row))) else {
+        let Some((name, row)) = part
+            .as_ident()
+            .map(ident_name)
+            .and_then(|name| names.rows(&name).map(|row| (name, row)))
+        else {
             return Ok(None);
         };
-        let attributes: Vec<(String, SqlType)> = row.definition().visible().map(|(_, a)| (a.name.clone(), a.ty)).collect();
+        let attributes: Vec<(String, SqlType)> =
+            row.definition().visible().map(|(_, a)| (a.name.clone(), a.ty)).collect();
         let types: Vec<SqlType> = attributes.iter().map(|(_, ty)| *ty).collect();
         let plan = self.given_rows(&syntax::variables::rows_of(&name), &types)?;
-        let columns = plan.schema().columns().into_iter().zip(attributes).map(|(column, (name, ty))| ScopeColumn {
+        let columns =
+            plan.schema().columns().into_iter().zip(attributes).map(|(column, (name, ty))| {
+                ScopeColumn {
+                    name,
+                    value: TypedExpr::new(Expr::Column(column), ty),
+                    arrow: ty.arrow(),
+                    origin: None,
+                    merged: false,
+                }
+            });
+        let mut table = ScopeTable {
             name,
-            value: TypedExpr::new(Expr::Column(column), ty),
-            arrow: ty.arrow(),
-            origin: None,
-            merged: false,
-        });
-        let mut table = ScopeTable { name, columns: columns.collect(), row_type: Some(row), ..ScopeTable::default() };
+            columns: columns.collect(),
+            row_type: Some(row),
+            ..ScopeTable::default()
+        };
         if let Some(alias) = alias {
             table.name = ident_name(&alias.name);
             rename_scope(&mut table, alias)?;
@@ -204,16 +281,28 @@ impl Binder<'_> {
         // What a client writes names nothing by its oid.
         let is_reference = self.is_own || !self.views.borrow().is_empty();
         if let Some(oid) = crate::view::defined(name)?.filter(|_| is_reference) {
-            let named = self.view.relation_by_oid(oid).and_then(|(schema, relation)| self.view.relation(&schema, &relation));
-            let info = named.ok_or_else(|| BindError::new(SqlState::UNDEFINED_TABLE, "the materialized view has gone"))?;
-            return Ok(Arc::new(RelationInfo { kind: RelationKind::View, ..RelationInfo::clone(&info) }));
+            let named = self
+                .view
+                .relation_by_oid(oid)
+                .and_then(|(schema, relation)| self.view.relation(&schema, &relation));
+            let info = named.ok_or_else(|| {
+                BindError::new(SqlState::UNDEFINED_TABLE, "the materialized view has gone")
+            })?;
+            return Ok(Arc::new(RelationInfo {
+                kind: RelationKind::View,
+                ..RelationInfo::clone(&info)
+            }));
         }
         let found = match parts.as_slice() {
             [_] if is_reference && crate::view::referenced(name)?.is_some() => {
-                let named = crate::view::referenced(name)?.and_then(|oid| self.view.relation_by_oid(oid));
+                let named =
+                    crate::view::referenced(name)?.and_then(|oid| self.view.relation_by_oid(oid));
                 named.and_then(|(schema, relation)| self.view.relation(&schema, &relation))
             }
-            [relation] => self.settings.relation_schemas().find_map(|schema| self.view.relation(schema, relation)),
+            [relation] => self
+                .settings
+                .relation_schemas()
+                .find_map(|schema| self.view.relation(schema, relation)),
             [schema, relation] => self.view.relation(self.settings.schema_meant(schema), relation),
             [database, schema, relation] if **database == *self.settings.database => {
                 self.view.relation(self.settings.schema_meant(schema), relation)
@@ -224,16 +313,27 @@ impl Binder<'_> {
         if let [.., schema, _] = parts.as_slice() {
             let refused = self.refuse_barred(self.settings.schema_meant(schema));
             refused.map_err(|error| {
-                name.0.first().and_then(|part| part.as_ident()).into_iter().fold(error, |e, ident| self.error_at(ident, e))
+                name.0
+                    .first()
+                    .and_then(|part| part.as_ident())
+                    .into_iter()
+                    .fold(error, |e, ident| self.error_at(ident, e))
             })?;
         }
         let found = found.map(|info| match is_only(name) && info.tree.is_some() {
-            true => Arc::new(RelationInfo { tree: None, is_divided: false, ..RelationInfo::clone(&info) }),
+            true => Arc::new(RelationInfo {
+                tree: None,
+                is_divided: false,
+                ..RelationInfo::clone(&info)
+            }),
             false => info,
         });
         found.ok_or_else(|| {
             let shown = parts.join(".");
-            let error = BindError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{shown}\" does not exist"));
+            let error = BindError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation \"{shown}\" does not exist"),
+            );
             match name.0.first().and_then(|p| p.as_ident()) {
                 Some(ident) => self.error_at(ident, error),
                 None => error,
@@ -248,7 +348,10 @@ impl Binder<'_> {
             let message = format!("cross-database references are not implemented: \"{shown}\"");
             BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
         } else {
-            BindError::new(SqlState::SYNTAX_ERROR, format!("improper qualified name (too many dotted names): {shown}"))
+            BindError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("improper qualified name (too many dotted names): {shown}"),
+            )
         };
         match name.0.first().and_then(|part| part.as_ident()) {
             Some(ident) => self.error_at(ident, error),
@@ -272,11 +375,15 @@ impl Binder<'_> {
 
     /// 0A000 for a relation in the schema of another session's temporary objects.
     fn refuse_temporary_of_others(&self, parts: &[String]) -> Result<()> {
-        let is_foreign = |schema: &str| schema.starts_with("pg_temp_") && self.settings.temporary_schema.as_deref() != Some(schema);
+        let is_foreign = |schema: &str| {
+            schema.starts_with("pg_temp_")
+                && self.settings.temporary_schema.as_deref() != Some(schema)
+        };
         match parts {
-            [.., schema, _] if is_foreign(schema) => {
-                Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot access temporary tables of other sessions"))
-            }
+            [.., schema, _] if is_foreign(schema) => Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot access temporary tables of other sessions",
+            )),
             _ => Ok(()),
         }
     }
@@ -296,18 +403,26 @@ impl Binder<'_> {
         }
         let alias = TableReference::bare(self.unique("r"));
         let source = info.tree.as_ref().unwrap_or(&info.source);
-        let plan = LogicalPlan::TableScan(TableScanBuilder::new(alias.clone(), Arc::clone(source)).build()?);
+        let plan = LogicalPlan::TableScan(
+            TableScanBuilder::new(alias.clone(), Arc::clone(source)).build()?,
+        );
         let columns = info.columns.iter().map(|column| {
             let expr = Expr::Column(Column::new(Some(alias.clone()), column.name.clone()));
             ScopeColumn {
                 name: column.name.clone(),
-                value: TypedExpr::new(expr, column.ty).collated(column.collation.map_or_else(Default::default, Derivation::Implicit)),
+                value: TypedExpr::new(expr, column.ty)
+                    .collated(column.collation.map_or_else(Default::default, Derivation::Implicit)),
                 arrow: column.ty.arrow(),
                 origin: Some((info.oid, column.attnum)),
                 merged: false,
             }
         });
-        let primary = info.unique_keys.iter().find(|k| k.is_primary).map(|k| k.attnums.as_slice()).unwrap_or_default();
+        let primary = info
+            .unique_keys
+            .iter()
+            .find(|k| k.is_primary)
+            .map(|k| k.attnums.as_slice())
+            .unwrap_or_default();
         let place = |attnum: &i16| info.columns.iter().position(|c| c.attnum == *attnum);
         let table = ScopeTable {
             schema: Some(info.schema.clone()),
@@ -333,7 +448,11 @@ impl Binder<'_> {
 
     /// The type of a relation's rows.
     pub(crate) fn row_type(&self, info: &RelationInfo) -> RowType {
-        self.settings.types.of_relation(info.oid).and_then(|ty| ty.rows()).unwrap_or_else(|| system_row_type(info))
+        self.settings
+            .types
+            .of_relation(info.oid)
+            .and_then(|ty| ty.rows())
+            .unwrap_or_else(|| system_row_type(info))
     }
 }
 
@@ -342,14 +461,36 @@ fn system_row_type(info: &RelationInfo) -> RowType {
     let (oid, array_oid) = row_type_oids(info.oid);
     let last = info.columns.iter().map(|column| column.attnum).max().unwrap_or(0);
     let attribute = |attnum: i16| match info.columns.iter().find(|column| column.attnum == attnum) {
-        Some(column) => Attribute { name: column.name.clone(), ty: column.ty, domain: None, dropped: false, collation: column.collation },
-        None => Attribute { name: String::new(), ty: Scalar::Int4.into(), domain: None, dropped: true, collation: None },
+        Some(column) => Attribute {
+            name: column.name.clone(),
+            ty: column.ty,
+            domain: None,
+            dropped: false,
+            collation: column.collation,
+        },
+        None => Attribute {
+            name: String::new(),
+            ty: Scalar::Int4.into(),
+            domain: None,
+            dropped: true,
+            collation: None,
+        },
     };
     let display_name = types::text::quoting::quote_ident(&info.name);
     let in_path = matches!(info.schema.as_str(), "public" | "pg_catalog");
-    let display_name = if in_path { display_name } else { format!("{}.{display_name}", types::text::quoting::quote_ident(&info.schema)) };
+    let display_name = if in_path {
+        display_name
+    } else {
+        format!("{}.{display_name}", types::text::quoting::quote_ident(&info.schema))
+    };
     let attributes = (1..=last).map(attribute).collect();
-    RowType::intern(RowDefinition { oid, array_oid, name: info.name.clone(), display_name, attributes })
+    RowType::intern(RowDefinition {
+        oid,
+        array_oid,
+        name: info.name.clone(),
+        display_name,
+        attributes,
+    })
 }
 
 /// The columns of a bound query as a FROM item's.
@@ -370,7 +511,10 @@ pub(crate) fn scope_columns(relation: &Relation) -> Result<Vec<ScopeColumn>> {
 pub(crate) fn rename_columns(columns: &mut [Output], alias: &TableAlias) -> Result<()> {
     if alias.columns.len() > columns.len() {
         let (name, available) = (ident_name(&alias.name), columns.len());
-        let message = format!("WITH query \"{name}\" has {available} columns available but {} columns specified", alias.columns.len());
+        let message = format!(
+            "WITH query \"{name}\" has {available} columns available but {} columns specified",
+            alias.columns.len()
+        );
         return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
     }
     for (column, new) in columns.iter_mut().zip(&alias.columns) {
@@ -380,7 +524,11 @@ pub(crate) fn rename_columns(columns: &mut [Output], alias: &TableAlias) -> Resu
 }
 
 /// The relation that a name stands for: COPY names one without a query around it.
-pub fn find_relation(name: &ObjectName, view: &dyn CatalogView, settings: &SessionSettings) -> Result<Arc<RelationInfo>> {
+pub fn find_relation(
+    name: &ObjectName,
+    view: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<Arc<RelationInfo>> {
     let parameters = ParameterTypes::default();
     let binder = Binder::new(view, settings, &parameters, "");
     binder.relation(name)

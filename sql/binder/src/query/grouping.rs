@@ -1,7 +1,8 @@
 //! The step from rows to groups.
 //!
-//! Expressions are bound over the rows first; [`Binder::over_groups`] then replaces what equals a grouping expression by the group's column, and refuses
-//! any other column of the rows, unless its table is grouped by its primary key: then the column joins the grouping, which changes no group.
+//! Expressions are bound over the rows first; [`Binder::over_groups`] then replaces what equals a
+//! grouping expression by the group's column, and refuses any other column of the rows, unless its
+//! table is grouped by its primary key: then the column joins the grouping, which changes no group.
 
 use std::sync::Arc;
 
@@ -13,7 +14,9 @@ use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projec
 use functions::effects::{has_subquery, subquery_of};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select, Value};
+use sqlparser::ast::{
+    Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select, Value,
+};
 use syntax::ident::ident_name;
 use syntax::rewrite::DISTINCT_GROUPS;
 
@@ -31,7 +34,8 @@ const SETS_MAX: usize = 4096;
 #[derive(Clone)]
 struct Key {
     value: Expr,
-    /// The form by which values are compared; when it is another one, `shown` gives a value of the group.
+    /// The form by which values are compared; when it is another one, `shown` gives a value of the
+    /// group.
     compared: Expr,
     shown: Option<Expr>,
     /// What is computed before the aggregation, where `compared` is a column that is made for it.
@@ -62,7 +66,15 @@ impl Grouping {
     /// The keys over the results of set-returning functions.
     pub(crate) fn with_sets(&mut self, results: &[Expr]) -> Result<()> {
         for key in &mut self.keys {
-            for expr in [Some(&mut key.value), Some(&mut key.compared), key.shown.as_mut(), key.computed.as_mut()].into_iter().flatten() {
+            for expr in [
+                Some(&mut key.value),
+                Some(&mut key.compared),
+                key.shown.as_mut(),
+                key.computed.as_mut(),
+            ]
+            .into_iter()
+            .flatten()
+            {
                 *expr = replace_placeholders(std::mem::take(expr), SET, results)?;
             }
         }
@@ -72,19 +84,31 @@ impl Grouping {
     /// The arguments of GROUPING, as the aggregation knows its keys.
     fn grouping_arguments(&self, args: &[Expr]) -> Result<Vec<Expr>> {
         let compared = |arg: &Expr| {
-            self.keys.iter().find(|k| k.value == *arg).map(|k| k.compared.clone()).ok_or_else(|| {
-                let message = "arguments to GROUPING must be grouping expressions of the associated query level";
-                BindError::new(SqlState::GROUPING_ERROR, message)
-            })
+            self.keys.iter().find(|k| k.value == *arg).map(|k| k.compared.clone()).ok_or_else(
+                || {
+                    let message = "arguments to GROUPING must be grouping expressions of the \
+                                   associated query level";
+                    BindError::new(SqlState::GROUPING_ERROR, message)
+                },
+            )
         };
         args.iter().map(compared).collect()
     }
 
     /// The aggregation on a plan.
-    pub(crate) fn plan(&self, binder: &Binder<'_>, mut input: LogicalPlan, mut aggregates: Vec<Expr>) -> Result<LogicalPlan> {
+    pub(crate) fn plan(
+        &self,
+        binder: &Binder<'_>,
+        mut input: LogicalPlan,
+        mut aggregates: Vec<Expr>,
+    ) -> Result<LogicalPlan> {
         for key in &self.keys {
             if let Some(computed) = &key.computed {
-                input = crate::context::relation::with_column(input, result_column(&key.compared), computed.clone())?;
+                input = crate::context::relation::with_column(
+                    input,
+                    result_column(&key.compared),
+                    computed.clone(),
+                )?;
             }
         }
         let compared = |at: &usize| self.keys[*at].compared.clone();
@@ -111,8 +135,13 @@ impl Grouping {
             {
                 // In a projection a subquery can become a join.
                 for arg in call.params.args.iter_mut().filter(|arg| has_subquery(arg)) {
-                    let column = Column::from_name(crate::context::plan_name("", &binder.unique("a")));
-                    input = crate::context::relation::with_column(input, column.clone(), std::mem::replace(arg, Expr::Column(column)))?;
+                    let column =
+                        Column::from_name(crate::context::plan_name("", &binder.unique("a")));
+                    input = crate::context::relation::with_column(
+                        input,
+                        column.clone(),
+                        std::mem::replace(arg, Expr::Column(column)),
+                    )?;
                 }
                 *aggregate = bare.alias(name);
             }
@@ -122,14 +151,17 @@ impl Grouping {
                 aggregates.push(shown);
             }
         }
-        let groups = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), group, aggregates)?);
+        let groups =
+            LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), group, aggregates)?);
         if self.sets.is_none() { Ok(groups) } else { self.outputs_of_sets(groups) }
     }
 
-    /// What the aggregation over grouping sets gives to the outside: not the number of the set, and NULL for a key that the set leaves out.
+    /// What the aggregation over grouping sets gives to the outside: not the number of the set, and
+    /// NULL for a key that the set leaves out.
     fn outputs_of_sets(&self, groups: LogicalPlan) -> Result<LogicalPlan> {
         let output = |column: Column| {
-            let shows = |key: &&Key| key.shown.as_ref().is_some_and(|shown| result_column(shown) == column);
+            let shows =
+                |key: &&Key| key.shown.as_ref().is_some_and(|shown| result_column(shown) == column);
             let value = Expr::Column(column.clone());
             match self.keys.iter().find(shows) {
                 Some(key) => {
@@ -139,7 +171,11 @@ impl Grouping {
                 None => Ok(value),
             }
         };
-        let columns = groups.schema().columns().into_iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID);
+        let columns = groups
+            .schema()
+            .columns()
+            .into_iter()
+            .filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID);
         let outputs = columns.map(output).collect::<Result<_>>()?;
         Ok(LogicalPlan::Projection(Projection::try_new(outputs, Arc::new(groups))?))
     }
@@ -153,7 +189,12 @@ impl Key {
 
 impl Binder<'_> {
     /// Binds GROUP BY; `None` when there is none.
-    pub(crate) fn grouping(&self, select: &Select, outputs: &mut [Output], env: &Environment<'_>) -> Result<Option<Grouping>> {
+    pub(crate) fn grouping(
+        &self,
+        select: &Select,
+        outputs: &mut [Output],
+        env: &Environment<'_>,
+    ) -> Result<Option<Grouping>> {
         let items = match &select.group_by {
             GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
             GroupByExpr::Expressions(..) => return Err(BindError::unsupported("GROUP BY … WITH")),
@@ -175,7 +216,10 @@ impl Binder<'_> {
                     format!("too many grouping sets present (maximum {SETS_MAX})"),
                 ));
             }
-            sets = sets.iter().flat_map(|set| choices.iter().map(move |choice| merged(set, choice))).collect();
+            sets = sets
+                .iter()
+                .flat_map(|set| choices.iter().map(move |choice| merged(set, choice)))
+                .collect();
         }
         if has_sets {
             if is_distinct {
@@ -205,8 +249,15 @@ impl Binder<'_> {
                 let mut all = Vec::with_capacity(sets.len());
                 for set in sets {
                     match nested_sets(set) {
-                        Some(nested) => all.extend(self.group_item(&nested, outputs, env, grouping, has_sets)?),
-                        None => all.extend(self.group_lists(std::slice::from_ref(set), outputs, env, grouping)?),
+                        Some(nested) => {
+                            all.extend(self.group_item(&nested, outputs, env, grouping, has_sets)?)
+                        }
+                        None => all.extend(self.group_lists(
+                            std::slice::from_ref(set),
+                            outputs,
+                            env,
+                            grouping,
+                        )?),
                     }
                 }
                 all
@@ -221,10 +272,18 @@ impl Binder<'_> {
                 let parts = self.group_lists(parts, outputs, env, grouping)?;
                 let width = u32::try_from(parts.len()).unwrap_or(u32::MAX);
                 if width > 12 {
-                    return Err(BindError::new(SqlState::TOO_MANY_COLUMNS, "CUBE is limited to 12 elements"));
+                    return Err(BindError::new(
+                        SqlState::TOO_MANY_COLUMNS,
+                        "CUBE is limited to 12 elements",
+                    ));
                 }
                 let chosen = |bits: usize| {
-                    parts.iter().enumerate().filter(move |(at, _)| bits & (1 << at) != 0).flat_map(|(_, p)| p.clone()).collect()
+                    parts
+                        .iter()
+                        .enumerate()
+                        .filter(move |(at, _)| bits & (1 << at) != 0)
+                        .flat_map(|(_, p)| p.clone())
+                        .collect()
                 };
                 (0..1usize << width).rev().map(chosen).collect()
             }
@@ -254,7 +313,13 @@ impl Binder<'_> {
     }
 
     /// The places of a key, added where it is new; a parenthesised list is several keys.
-    fn group_key(&self, tree: &Tree, outputs: &mut [Output], env: &Environment<'_>, grouping: &mut Grouping) -> Result<Vec<usize>> {
+    fn group_key(
+        &self,
+        tree: &Tree,
+        outputs: &mut [Output],
+        env: &Environment<'_>,
+        grouping: &mut Grouping,
+    ) -> Result<Vec<usize>> {
         let value = match tree {
             Tree::Tuple(parts) => {
                 let mut places = Vec::new();
@@ -265,25 +330,39 @@ impl Binder<'_> {
             }
             Tree::Nested(inner) => return self.group_key(inner, outputs, env, grouping),
             // A column of FROM comes before an output of its name.
-            Tree::Identifier(ident) if env.scope.column(&ident_name(ident))?.is_some() => self.expression(tree, env)?,
+            Tree::Identifier(ident) if env.scope.column(&ident_name(ident))?.is_some() => {
+                self.expression(tree, env)?
+            }
             tree => match self.output_meant(tree, "GROUP BY", outputs)? {
                 Some(at) => {
                     // Two columns of one value are two keys: a set may have one without the other.
-                    while grouping.named.iter().any(|other| *other != at && outputs[*other].value.expr == outputs[at].value.expr) {
+                    while grouping.named.iter().any(|other| {
+                        *other != at && outputs[*other].value.expr == outputs[at].value.expr
+                    }) {
                         outputs[at].value = resolve::possibly_null(outputs[at].value.clone());
                     }
                     grouping.named.push(at);
                     outputs[at].value.clone()
                 }
-                None => self.listed_or_new(tree, &Environment { sets_allowed: true, ..env.inside("GROUP BY", false, false) })?,
+                None => self.listed_or_new(
+                    tree,
+                    &Environment { sets_allowed: true, ..env.inside("GROUP BY", false, false) },
+                )?,
             },
         };
-        let holds_aggregate = value.expr.exists(|e| Ok(matches!(e, Expr::Column(c) if c.relation.is_none())))?;
+        let holds_aggregate =
+            value.expr.exists(|e| Ok(matches!(e, Expr::Column(c) if c.relation.is_none())))?;
         if holds_aggregate {
-            return Err(BindError::new(SqlState::GROUPING_ERROR, "aggregate functions are not allowed in GROUP BY"));
+            return Err(BindError::new(
+                SqlState::GROUPING_ERROR,
+                "aggregate functions are not allowed in GROUP BY",
+            ));
         }
         if !placeholders(&value.expr, crate::context::placeholders::WINDOW).is_empty() {
-            return Err(BindError::new(SqlState::WINDOWING_ERROR, "window functions are not allowed in GROUP BY"));
+            return Err(BindError::new(
+                SqlState::WINDOWING_ERROR,
+                "window functions are not allowed in GROUP BY",
+            ));
         }
         Ok(vec![self.add_key(value, grouping).map_err(|error| self.at_beginning(tree, error))?])
     }
@@ -297,7 +376,8 @@ impl Binder<'_> {
         let value = resolve::settle_unknown(&cx, value)?;
         let compared = resolve::group_key_expr(&cx, value.clone())?;
         let name = crate::context::plan_name("", &self.unique("k"));
-        let shown = (compared.expr != value.expr).then(|| first_value(value.expr, Vec::new()).alias(format!("first{name}")));
+        let shown = (compared.expr != value.expr)
+            .then(|| first_value(value.expr, Vec::new()).alias(format!("first{name}")));
         // The name that DataFusion makes of an expression may be another's too.
         let (compared, computed) = match compared.expr {
             column @ Expr::Column(_) => (column, None),
@@ -308,7 +388,12 @@ impl Binder<'_> {
     }
 
     /// An expression over the rows as one over the groups.
-    pub(crate) fn over_groups(&self, expr: Expr, grouping: &mut Grouping, scope: &Scope) -> Result<Expr> {
+    pub(crate) fn over_groups(
+        &self,
+        expr: Expr,
+        grouping: &mut Grouping,
+        scope: &Scope,
+    ) -> Result<Expr> {
         let mut failure = None;
         let rewritten = expr.transform_down(|e| {
             if let Some(key) = grouping.keys.iter().find(|k| k.value == e) {
@@ -355,25 +440,51 @@ impl Binder<'_> {
     }
 
     /// Refuses what ordered-set aggregates take once for a group, unless the group decides it.
-    pub(crate) fn check_direct_arguments(&self, collected: &Collected, grouping: &mut Grouping, scope: &Scope) -> Result<()> {
+    pub(crate) fn check_direct_arguments(
+        &self,
+        collected: &Collected,
+        grouping: &mut Grouping,
+        scope: &Scope,
+    ) -> Result<()> {
         for argument in collected.direct_arguments.take() {
             let decided = self.over_groups(argument, grouping, scope);
-            decided.map_err(|e| e.with_detail("Direct arguments of an ordered-set aggregate must use only grouped columns."))?;
+            decided.map_err(|e| {
+                e.with_detail(
+                    "Direct arguments of an ordered-set aggregate must use only grouped columns.",
+                )
+            })?;
         }
         Ok(())
     }
 
     /// A column that is no grouping expression: fine when the primary key of its table is.
-    fn ungrouped(&self, column: &Expr, grouping: &mut Grouping, scope: &Scope, in_subquery: bool) -> Result<Expr> {
+    fn ungrouped(
+        &self,
+        column: &Expr,
+        grouping: &mut Grouping,
+        scope: &Scope,
+        in_subquery: bool,
+    ) -> Result<Expr> {
         for table in &scope.tables {
-            let Some(found) = table.columns.iter().chain(&table.system).find(|c| c.value.expr == *column) else { continue };
+            let Some(found) =
+                table.columns.iter().chain(&table.system).find(|c| c.value.expr == *column)
+            else {
+                continue;
+            };
             let is_key = |at: &usize| {
-                let place = grouping.keys.iter().position(|k| k.value == table.columns[*at].value.expr);
-                place.is_some_and(|place| grouping.sets.iter().flatten().all(|set| set.contains(&place)))
+                let place =
+                    grouping.keys.iter().position(|k| k.value == table.columns[*at].value.expr);
+                place.is_some_and(|place| {
+                    grouping.sets.iter().flatten().all(|set| set.contains(&place))
+                })
             };
             if !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {
                 // Its type need not have an equality: all rows of a group have the very same bytes.
-                let ty = if resolve::check_equality(found.value.ty).is_ok() { found.value.ty } else { common::types::Scalar::Bytea.into() };
+                let ty = if resolve::check_equality(found.value.ty).is_ok() {
+                    found.value.ty
+                } else {
+                    common::types::Scalar::Bytea.into()
+                };
                 let at = self.add_key(TypedExpr { ty, ..found.value.clone() }, grouping)?;
                 grouping.sets.iter_mut().flatten().for_each(|set| set.push(at));
                 return Ok(grouping.keys[at].result());
@@ -381,20 +492,33 @@ impl Binder<'_> {
             let name = if table.name.is_empty() {
                 found.name.clone()
             } else {
-                format!("{}.{}", table.name, if found.name == crate::expr::rows::PRESENT { "*" } else { &found.name })
+                format!(
+                    "{}.{}",
+                    table.name,
+                    if found.name == crate::expr::rows::PRESENT { "*" } else { &found.name }
+                )
             };
             let message = if in_subquery {
                 format!("subquery uses ungrouped column \"{name}\" from outer query")
             } else {
-                format!("column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function")
+                format!(
+                    "column \"{name}\" must appear in the GROUP BY clause or be used in an \
+                     aggregate function"
+                )
             };
             return Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)));
         }
         if let Some(value) = self.merged_values.borrow().get(column).filter(|_| !in_subquery) {
             return self.over_groups(value.clone(), grouping, scope);
         }
-        let merged = scope.columns().find(|c| c.value.expr == *column).map_or("?column?", |c| c.name.as_str());
-        let message = format!("column \"{merged}\" must appear in the GROUP BY clause or be used in an aggregate function");
+        let merged = scope
+            .columns()
+            .find(|c| c.value.expr == *column)
+            .map_or("?column?", |c| c.name.as_str());
+        let message = format!(
+            "column \"{merged}\" must appear in the GROUP BY clause or be used in an aggregate \
+             function"
+        );
         Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)))
     }
 }
@@ -409,14 +533,19 @@ pub(crate) fn without_distinct(items: &[Tree]) -> (bool, &[Tree]) {
     }
 }
 
-/// ROLLUP, CUBE or GROUPING SETS as a member of GROUPING SETS; the parser takes the first two for functions there.
+/// ROLLUP, CUBE or GROUPING SETS as a member of GROUPING SETS; the parser takes the first two for
+/// functions there.
 pub(crate) fn nested_sets(set: &[Tree]) -> Option<Tree> {
     match set {
-        [nested @ (Tree::Rollup(_) | Tree::Cube(_) | Tree::GroupingSets(_))] => Some(nested.clone()),
+        [nested @ (Tree::Rollup(_) | Tree::Cube(_) | Tree::GroupingSets(_))] => {
+            Some(nested.clone())
+        }
         [Tree::Function(call)] => {
             let FunctionArguments::List(list) = &call.args else { return None };
             let part = |arg: &FunctionArg| match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Tuple(parts))) => Some(parts.clone()),
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Tuple(parts))) => {
+                    Some(parts.clone())
+                }
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => Some(vec![tree.clone()]),
                 _ => None,
             };

@@ -31,24 +31,50 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
-        let alone = |outer: Option<&Environment<'_>>| self.joins(self.factor(&item.relation, outer, ctes)?, &item.joins, outer, ctes);
+        let alone = |outer: Option<&Environment<'_>>| {
+            self.joins(self.factor(&item.relation, outer, ctes)?, &item.joins, outer, ctes)
+        };
         let Some(left) = left else { return alone(outer) };
-        // Such joins mean the same when what stands before the comma is a part of their left side, and need not run once for each of its rows.
+        // Such joins mean the same when what stands before the comma is a part of their left side,
+        // and need not run once for each of its rows.
         let is_plain = |join: &Join| {
-            matches!(join_kind(&join.join_operator), Ok((JoinType::Inner | JoinType::Left, JoinConstraint::None | JoinConstraint::On(_))))
+            matches!(
+                join_kind(&join.join_operator),
+                Ok((
+                    JoinType::Inner | JoinType::Left,
+                    JoinConstraint::None | JoinConstraint::On(_)
+                ))
+            )
         };
         if is_lateral(&item.relation) && item.joins.iter().all(is_plain) {
-            let joined = self.lateral(left, &item.relation, JoinType::Inner, &JoinConstraint::None, outer, ctes)?;
+            let joined = self.lateral(
+                left,
+                &item.relation,
+                JoinType::Inner,
+                &JoinConstraint::None,
+                outer,
+                ctes,
+            )?;
             return self.joins(joined, &item.joins, outer, ctes);
         }
-        let mut right = if has_lateral(item) { alone(Some(&Environment::new(&left.scope, outer, ctes, OWN_FROM)))? } else { alone(outer)? };
+        let mut right = if has_lateral(item) {
+            alone(Some(&Environment::new(&left.scope, outer, ctes, OWN_FROM)))?
+        } else {
+            alone(outer)?
+        };
         if item_named_by(&right.plan, &left.scope).is_some() {
             right.plan = LogicalPlan::Subquery(as_subquery(right.plan));
         }
         self.join(left, right, JoinType::Inner, &JoinConstraint::None, outer, ctes)
     }
 
-    fn joins(&self, mut source: Source, joins: &[Join], outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Source> {
+    fn joins(
+        &self,
+        mut source: Source,
+        joins: &[Join],
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Source> {
         for join in joins {
             let (kind, constraint) = join_kind(&join.join_operator)?;
             source = if is_lateral(&join.relation) {
@@ -70,8 +96,16 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
-        let left = if matches!(kind, JoinType::Right | JoinType::Full) { self.optional(left)? } else { left };
-        let right = if matches!(kind, JoinType::Left | JoinType::Full) { self.optional(right)? } else { right };
+        let left = if matches!(kind, JoinType::Right | JoinType::Full) {
+            self.optional(left)?
+        } else {
+            left
+        };
+        let right = if matches!(kind, JoinType::Left | JoinType::Full) {
+            self.optional(right)?
+        } else {
+            right
+        };
         match constraint {
             JoinConstraint::None => {
                 let mut scope = left.scope;
@@ -98,7 +132,8 @@ impl Binder<'_> {
             JoinConstraint::Natural => {
                 let mut names = Vec::new();
                 for column in left.scope.star() {
-                    if right.scope.column(&column.name)?.is_some() && !names.contains(&column.name) {
+                    if right.scope.column(&column.name)?.is_some() && !names.contains(&column.name)
+                    {
                         names.push(column.name.clone());
                     }
                 }
@@ -107,12 +142,29 @@ impl Binder<'_> {
         }
     }
 
-    fn join_using(&self, left: Source, right: Source, kind: JoinType, names: &[String]) -> Result<Source> {
-        if let Some((alias, names)) = names.split_last().and_then(|(last, names)| Some((last.strip_prefix(USING_ALIAS)?, names))) {
+    fn join_using(
+        &self,
+        left: Source,
+        right: Source,
+        kind: JoinType,
+        names: &[String],
+    ) -> Result<Source> {
+        if let Some((alias, names)) = names
+            .split_last()
+            .and_then(|(last, names)| Some((last.strip_prefix(USING_ALIAS)?, names)))
+        {
             let mut source = self.join_using(left, right, kind, names)?;
             // Under this name alone: without it they are the join's merged columns.
-            let columns = source.scope.star().take(names.len()).map(|column| ScopeColumn { merged: true, ..column.clone() });
-            let table = ScopeTable { name: alias.to_owned(), columns: columns.collect(), ..ScopeTable::default() };
+            let columns = source
+                .scope
+                .star()
+                .take(names.len())
+                .map(|column| ScopeColumn { merged: true, ..column.clone() });
+            let table = ScopeTable {
+                name: alias.to_owned(),
+                columns: columns.collect(),
+                ..ScopeTable::default()
+            };
             source.scope.append(Scope { tables: vec![table] })?;
             return Ok(source);
         }
@@ -121,16 +173,22 @@ impl Binder<'_> {
         let mut merged: Vec<(String, TypedExpr)> = Vec::with_capacity(names.len());
         for name in names {
             if merged.iter().any(|(other, ..)| other == name) {
-                let message = format!("column name \"{name}\" appears more than once in USING clause");
+                let message =
+                    format!("column name \"{name}\" appears more than once in USING clause");
                 return Err(BindError::new(SqlState::DUPLICATE_COLUMN, message));
             }
             let side = |scope: &Scope, side: &str| -> Result<ScopeColumn> {
                 let column = scope.column(name).map_err(|_| {
-                    let message = format!("common column name \"{name}\" appears more than once in {side} table");
+                    let message = format!(
+                        "common column name \"{name}\" appears more than once in {side} table"
+                    );
                     BindError::new(SqlState::AMBIGUOUS_COLUMN, message)
                 })?;
                 column.cloned().ok_or_else(|| {
-                    let message = format!("column \"{name}\" specified in USING clause does not exist in {side} table");
+                    let message = format!(
+                        "column \"{name}\" specified in USING clause does not exist in {side} \
+                         table"
+                    );
                     BindError::new(SqlState::UNDEFINED_COLUMN, message)
                 })
             };
@@ -142,7 +200,9 @@ impl Binder<'_> {
             on = if on == lit(true) { equal } else { on.and(equal) };
             let value = match kind {
                 JoinType::Right => r.value.clone(),
-                JoinType::Full => resolve::call(&cx, "coalesce", vec![l.value.clone(), r.value.clone()], false)?,
+                JoinType::Full => {
+                    resolve::call(&cx, "coalesce", vec![l.value.clone(), r.value.clone()], false)?
+                }
                 // Equal values may look different: the side that has the type already shows.
                 JoinType::Inner if l.value.ty != ty && r.value.ty == ty => r.value.clone(),
                 _ => l.value.clone(),
@@ -159,7 +219,12 @@ impl Binder<'_> {
     }
 
     /// Makes plain columns of merged values that are computed.
-    fn merge_columns(&self, plan: LogicalPlan, mut scope: Scope, merged: Vec<(String, TypedExpr)>) -> Result<Source> {
+    fn merge_columns(
+        &self,
+        plan: LogicalPlan,
+        mut scope: Scope,
+        merged: Vec<(String, TypedExpr)>,
+    ) -> Result<Source> {
         let mut plan = plan;
         let mut columns = Vec::with_capacity(merged.len());
         for (name, mut value) in merged {
@@ -188,19 +253,31 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
-        let right = self.factor(factor, Some(&Environment::new(&left.scope, outer, ctes, OWN_FROM)), ctes)?;
-        let Some(named) = item_named_by(&right.plan, &left.scope) else { return self.join(left, right, kind, constraint, outer, ctes) };
+        let right =
+            self.factor(factor, Some(&Environment::new(&left.scope, outer, ctes, OWN_FROM)), ctes)?;
+        let Some(named) = item_named_by(&right.plan, &left.scope) else {
+            return self.join(left, right, kind, constraint, outer, ctes);
+        };
         if !matches!(kind, JoinType::Inner | JoinType::Left) {
-            let message = format!("invalid reference to FROM-clause entry for table \"{}\"", named.name);
-            let error = BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
-                .with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference.");
-            let first = if let TableFactor::Derived { subquery, .. } = factor { column_tree(&subquery.body, 0) } else { None };
-            return Err(first.into_iter().fold(error, |error, tree| self.at_beginning(tree, error)));
+            let message =
+                format!("invalid reference to FROM-clause entry for table \"{}\"", named.name);
+            let error = BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message).with_detail(
+                "The combining JOIN type must be INNER or LEFT for a LATERAL reference.",
+            );
+            let first = if let TableFactor::Derived { subquery, .. } = factor {
+                column_tree(&subquery.body, 0)
+            } else {
+                None
+            };
+            return Err(first
+                .into_iter()
+                .fold(error, |error, tree| self.at_beginning(tree, error)));
         }
         let is_true = |c: &JoinConstraint| matches!(c, JoinConstraint::On(e) if e.to_string().eq_ignore_ascii_case("true"));
         if let Some(call) = FunctionItem::of(factor)
             && (matches!(constraint, JoinConstraint::None) || is_true(constraint))
-            && (kind == JoinType::Inner || self.missing_rows.get() != crate::context::scope::MissingRows::Marked)
+            && (kind == JoinType::Inner
+                || self.missing_rows.get() != crate::context::scope::MissingRows::Marked)
         {
             return self.function_item(left, &call, kind == JoinType::Left, (outer, ctes));
         }
@@ -212,10 +289,18 @@ impl Binder<'_> {
 /// The first FROM item whose columns a plan names.
 fn item_named_by<'s>(plan: &LogicalPlan, scope: &'s Scope) -> Option<&'s ScopeTable> {
     let references = references_of(plan);
-    scope.tables.iter().find(|item| references.iter().filter_map(referenced).any(|column| item.has_column(column)))
+    scope
+        .tables
+        .iter()
+        .find(|item| references.iter().filter_map(referenced).any(|column| item.has_column(column)))
 }
 
-pub(crate) fn join_plan(left: LogicalPlan, right: LogicalPlan, kind: JoinType, on: Expr) -> Result<LogicalPlan> {
+pub(crate) fn join_plan(
+    left: LogicalPlan,
+    right: LogicalPlan,
+    kind: JoinType,
+    on: Expr,
+) -> Result<LogicalPlan> {
     let builder = LogicalPlanBuilder::from(left);
     if kind == JoinType::Inner && on == lit(true) && !matches!(right, LogicalPlan::Subquery(_)) {
         return Ok(builder.cross_join(right)?.build()?);
@@ -231,14 +316,18 @@ fn is_lateral(factor: &TableFactor) -> bool {
     match factor {
         TableFactor::NestedJoin { table_with_joins, .. } => has_lateral(table_with_joins),
         TableFactor::Derived { lateral, .. } => *lateral,
-        TableFactor::Function { .. } | TableFactor::UNNEST { .. } | TableFactor::Table { args: Some(_), .. } => true,
+        TableFactor::Function { .. }
+        | TableFactor::UNNEST { .. }
+        | TableFactor::Table { args: Some(_), .. } => true,
         _ => false,
     }
 }
 
 fn join_kind(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
     Ok(match operator {
-        JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => (JoinType::Inner, c),
+        JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => {
+            (JoinType::Inner, c)
+        }
         JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinType::Left, c),
         JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinType::Right, c),
         JoinOperator::FullOuter(c) => (JoinType::Full, c),
@@ -252,12 +341,18 @@ fn hide(scope: &mut Scope, names: &[String]) {
             column.merged = true;
         }
     }
-    scope.tables.iter_mut().for_each(|item| item.joined.retain(|column| !names.contains(&column.name)));
+    scope
+        .tables
+        .iter_mut()
+        .for_each(|item| item.joined.retain(|column| !names.contains(&column.name)));
 }
 
 fn single_name(name: &ObjectName) -> Result<String> {
     match name_parts(name)?.as_slice() {
         [single] => Ok(single.clone()),
-        _ => Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{name}\""))),
+        _ => Err(BindError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("syntax error at or near \"{name}\""),
+        )),
     }
 }

@@ -24,22 +24,37 @@ use crate::query::sorted;
 
 impl Binder<'_> {
     /// LIMIT, OFFSET, FETCH FIRST.
-    pub(crate) fn limit(&self, relation: Relation, query: &Query, env: &Environment<'_>) -> Result<Relation> {
+    pub(crate) fn limit(
+        &self,
+        relation: Relation,
+        query: &Query,
+        env: &Environment<'_>,
+    ) -> Result<Relation> {
         let [skip, fetch] = self.row_counts(query, env)?;
         if fetch.is_none() && skip.is_none() {
             return Ok(relation);
         }
         let with_ties = has_ties(query);
-        let is_computed = |count: &Option<Expr>| count.as_ref().is_some_and(|e| crate::context::needs_plan(e) || e.contains_outer());
+        let is_computed = |count: &Option<Expr>| {
+            count.as_ref().is_some_and(|e| crate::context::needs_plan(e) || e.contains_outer())
+        };
         if with_ties || is_computed(&fetch) || is_computed(&skip) {
             return self.limit_by_number(relation, fetch, skip, with_ties);
         }
-        let plan = LogicalPlan::Limit(Limit { skip: skip.map(Box::new), fetch: fetch.map(Box::new), input: Arc::new(relation.plan) });
+        let plan = LogicalPlan::Limit(Limit {
+            skip: skip.map(Box::new),
+            fetch: fetch.map(Box::new),
+            input: Arc::new(relation.plan),
+        });
         Ok(Relation { plan, columns: relation.columns })
     }
 
     /// OFFSET and LIMIT of a query, as bigints.
-    pub(crate) fn row_counts(&self, query: &Query, env: &Environment<'_>) -> Result<[Option<Expr>; 2]> {
+    pub(crate) fn row_counts(
+        &self,
+        query: &Query,
+        env: &Environment<'_>,
+    ) -> Result<[Option<Expr>; 2]> {
         if matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. })) {
             let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
             return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
@@ -49,29 +64,45 @@ impl Binder<'_> {
             let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
             return Err(BindError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         }
-        let bound = |count: Option<Cow<'_, Tree>>, clause| count.map(|tree| self.row_count(&tree, env, clause)).transpose();
+        let bound = |count: Option<Cow<'_, Tree>>, clause| {
+            count.map(|tree| self.row_count(&tree, env, clause)).transpose()
+        };
         Ok([bound(offset, "OFFSET")?, bound(limit, "LIMIT")?])
     }
 
-    /// OFFSET and LIMIT see the columns of their own SELECT, which is `env`'s, and may not name them.
+    /// OFFSET and LIMIT see the columns of their own SELECT, which is `env`'s, and may not name
+    /// them.
     pub(crate) fn refuse_own_columns(&self, query: &Query, env: &Environment<'_>) -> Result<()> {
         // Or counts within counts would be bound twice as often at each level.
         if self.is_on_trial.get() {
             return Ok(());
         }
         for (tree, clause) in counts(query)?.into_iter().zip(["OFFSET", "LIMIT"]) {
-            let Some(tree) = tree.filter(|tree| !matches!(tree.as_ref(), Tree::Value(_))) else { continue };
-            let count = self.on_trial(|| self.expression(&tree, &env.inside(clause, false, false)))?.expr;
+            let Some(tree) = tree.filter(|tree| !matches!(tree.as_ref(), Tree::Value(_))) else {
+                continue;
+            };
+            let count =
+                self.on_trial(|| self.expression(&tree, &env.inside(clause, false, false)))?.expr;
             if count.any_column_refs() || refers_to(&count, |column| env.has_column(column)) {
                 let message = format!("argument of {clause} must not contain variables");
-                return Err(self.at_beginning(&tree, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)));
+                return Err(self.at_beginning(
+                    &tree,
+                    BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
+                ));
             }
         }
         Ok(())
     }
 
-    /// A limit that is no plain number of rows: each row's number, or its rank among its equals, decides.
-    pub(crate) fn limit_by_number(&self, relation: Relation, fetch: Option<Expr>, skip: Option<Expr>, with_ties: bool) -> Result<Relation> {
+    /// A limit that is no plain number of rows: each row's number, or its rank among its equals,
+    /// decides.
+    pub(crate) fn limit_by_number(
+        &self,
+        relation: Relation,
+        fetch: Option<Expr>,
+        skip: Option<Expr>,
+        with_ties: bool,
+    ) -> Result<Relation> {
         let mut plan = relation.plan.clone();
         let mut order = Vec::new();
         let mut columns = relation.columns.clone();
@@ -82,15 +113,20 @@ impl Binder<'_> {
             }
         }
         if with_ties && order.is_empty() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "WITH TIES cannot be specified without ORDER BY clause"));
+            return Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "WITH TIES cannot be specified without ORDER BY clause",
+            ));
         }
         let keys: Vec<SortKey> = order.iter().map(super::row_order::key).collect();
         let number = self.ranking("row_number", Vec::new(), keys.clone())?.expr;
-        let rank = if with_ties { self.ranking("rank", Vec::new(), keys)?.expr } else { number.clone() };
+        let rank =
+            if with_ties { self.ranking("rank", Vec::new(), keys)?.expr } else { number.clone() };
         let column = |window: &Expr| Expr::Column(crate::context::relation::result_column(window));
         let (number_column, rank_column) = (column(&number), column(&rank));
         plan = super::select::window_plan(plan, vec![number, rank])?;
-        // A count may be a subquery with counts of its own: each stands in the plan once, or the plan would double at each level.
+        // A count may be a subquery with counts of its own: each stands in the plan once, or the
+        // plan would double at each level.
         let mut first = lit(0_i64);
         if let Some(mut skip) = skip {
             if crate::context::needs_plan(&skip) {
@@ -98,29 +134,47 @@ impl Binder<'_> {
                 (plan, computed) = self.extend(plan, TypedExpr::new(skip, Scalar::Int8))?;
                 skip = computed.expr;
             }
-            first = datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64)).otherwise(skip)?;
+            first = datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64))
+                .otherwise(skip)?;
         }
-        let in_type = |column: Expr| datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64);
+        let in_type = |column: Expr| {
+            datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64)
+        };
         plan = crate::context::relation::filter(plan, in_type(number_column).gt(first.clone()))?;
         if let Some(fetch) = fetch {
-            plan = crate::context::relation::filter(plan, in_type(rank_column).lt_eq(first + fetch).is_not_false())?;
+            plan = crate::context::relation::filter(
+                plan,
+                in_type(rank_column).lt_eq(first + fetch).is_not_false(),
+            )?;
         }
         self.project(sorted(plan, order), columns)
     }
 
     fn row_count(&self, tree: &Tree, env: &Environment<'_>, clause: &str) -> Result<Expr> {
-        let count = resolve::row_count(self.clause_argument(tree, env, Scalar::Int8, clause)?, clause)?;
+        let count =
+            resolve::row_count(self.clause_argument(tree, env, Scalar::Int8, clause)?, clause)?;
         Ok(self.once(count)?.expr)
     }
 
     /// What a clause such as LIMIT is given, cast as in an assignment.
-    pub(crate) fn clause_argument(&self, tree: &Tree, env: &Environment<'_>, ty: Scalar, clause: &str) -> Result<TypedExpr> {
+    pub(crate) fn clause_argument(
+        &self,
+        tree: &Tree,
+        env: &Environment<'_>,
+        ty: Scalar,
+        clause: &str,
+    ) -> Result<TypedExpr> {
         let ty = SqlType::from(ty);
-        let cast = resolve::cast(&self.cx(), self.expression(tree, env)?, ty, CastContext::Assignment);
+        let cast =
+            resolve::cast(&self.cx(), self.expression(tree, env)?, ty, CastContext::Assignment);
         let cast = cast.map_err(|error| match error {
             FunctionError::CannotCast { from, .. } => BindError::new(
                 SqlState::DATATYPE_MISMATCH,
-                format!("argument of {clause} must be type {}, not type {}", ty.plain_name(), from.plain_name()),
+                format!(
+                    "argument of {clause} must be type {}, not type {}",
+                    ty.plain_name(),
+                    from.plain_name()
+                ),
             ),
             other => other.into(),
         });
@@ -134,7 +188,10 @@ impl Binder<'_> {
         }
         let ty = value.ty;
         let query = self.only_column(crate::context::relation::one_row(), value)?;
-        Ok(TypedExpr::new(Expr::ScalarSubquery(crate::context::outer_references::as_subquery(query.plan)), ty))
+        Ok(TypedExpr::new(
+            Expr::ScalarSubquery(crate::context::outer_references::as_subquery(query.plan)),
+            ty,
+        ))
     }
 }
 
@@ -146,10 +203,17 @@ pub(crate) fn has_ties(query: &Query) -> bool {
 /// How many rows a query skips, and how many it gives; NULL says nothing.
 fn counts(query: &Query) -> Result<[Option<Cow<'_, Tree>>; 2]> {
     let (limit, offset) = match &query.limit_clause {
-        Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|offset| &offset.value)),
+        Some(LimitClause::LimitOffset { limit, offset, .. }) => {
+            (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
+        }
         Some(LimitClause::OffsetCommaLimit { .. }) | None => (None, None),
     };
-    let limit = query.fetch.as_ref().map(syntax::embedded::quantity).transpose()?.or(limit.map(Cow::Borrowed));
+    let limit = query
+        .fetch
+        .as_ref()
+        .map(syntax::embedded::quantity)
+        .transpose()?
+        .or(limit.map(Cow::Borrowed));
     let is_null = |tree: &Tree| matches!(unnested(tree), Tree::Value(written) if written.value == Value::Null);
     Ok([offset.map(Cow::Borrowed), limit].map(|count| count.filter(|tree| !is_null(tree))))
 }

@@ -1,11 +1,14 @@
 //! WITH queries that run once, however often they are read.
 //!
-//! A WITH query is bound anew wherever it is named, and becomes a part of the plan there. Two kinds cannot be. A change of rows is carried out by itself,
-//! once and to the end, and its rows are given to the plans that name it. The rows of a query that answers something else each time are kept in an array,
-//! beside which the rest runs; where a statement has several plans, that query is carried out by itself too.
+//! A WITH query is bound anew wherever it is named, and becomes a part of the plan there. Two kinds
+//! cannot be. A change of rows is carried out by itself, once and to the end, and its rows are
+//! given to the plans that name it. The rows of a query that answers something else each time are
+//! kept in an array, beside which the rest runs; where a statement has several plans, that query is
+//! carried out by itself too.
 //!
-//! A WITH query that is read more than once and is built of many references to others is kept in the same way. Otherwise a chain of queries that each read
-//! the one before twice would double the plan at each link.
+//! A WITH query that is read more than once and is built of many references to others is kept in
+//! the same way. Otherwise a chain of queries that each read the one before twice would double the
+//! plan at each link.
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -17,7 +20,10 @@ use datafusion::logical_expr::{JoinType, LogicalPlan, TableScanBuilder, lit};
 use functions::effects::is_volatile_plan;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Cte as CteTree, Expr as Tree, Query, SetExpr, Statement, Visit, With, visit_expressions, visit_relations};
+use sqlparser::ast::{
+    Cte as CteTree, Expr as Tree, Query, SetExpr, Statement, Visit, With, visit_expressions,
+    visit_relations,
+};
 use syntax::ident::ident_name;
 
 use crate::bound::{BoundPart, BoundParts, BoundQuery, BoundStatement};
@@ -32,7 +38,8 @@ use crate::given_rows::GivenRows;
 use crate::query::from_clause::scope_columns;
 use crate::query::joins::join_plan;
 
-/// Expansions of other WITH queries and views from which a WITH query is computed once rather than at each reference.
+/// Expansions of other WITH queries and views from which a WITH query is computed once rather than
+/// at each reference.
 const LARGE_EXPANSIONS: usize = 60;
 
 impl Binder<'_> {
@@ -46,7 +53,10 @@ impl Binder<'_> {
         let own;
         let ctes = match &query.with {
             Some(with) if with.recursive && matches!(query.body.as_ref(), SetExpr::Merge(_)) => {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, "WITH RECURSIVE is not supported for MERGE statement"));
+                return Err(BindError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "WITH RECURSIVE is not supported for MERGE statement",
+                ));
             }
             Some(with) => {
                 own = self.statement_ctes(with, query)?;
@@ -55,16 +65,27 @@ impl Binder<'_> {
             None => None,
         };
         let main = match query.body.as_ref() {
-            SetExpr::Insert(tree) | SetExpr::Update(tree) | SetExpr::Delete(tree) | SetExpr::Merge(tree) => self.change(tree, ctes)?,
+            SetExpr::Insert(tree)
+            | SetExpr::Update(tree)
+            | SetExpr::Delete(tree)
+            | SetExpr::Merge(tree) => self.change(tree, ctes)?,
             _ => {
                 let simple = self.on_trial(|| self.simple_select(query))?.map(Box::new);
-                let relation = if has_several_plans(query) { self.query_body(query, None, ctes)? } else { self.query(query, None, None)? };
+                let relation = if has_several_plans(query) {
+                    self.query_body(query, None, ctes)?
+                } else {
+                    self.query(query, None, None)?
+                };
                 let columns = relation.output_columns();
                 BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns }, simple }
             }
         };
         let parts = self.parts.take();
-        Ok(if parts.is_empty() { main } else { BoundStatement::Parts(Box::new(BoundParts { parts, main: Box::new(main) })) })
+        Ok(if parts.is_empty() {
+            main
+        } else {
+            BoundStatement::Parts(Box::new(BoundParts { parts, main: Box::new(main) }))
+        })
     }
 
     /// A query with a WITH clause, as one plan.
@@ -83,19 +104,37 @@ impl Binder<'_> {
             if reads(query, &cte.name) == 0 {
                 self.cte_relation(&cte, &ctes)?;
             }
-            let shared = reads_again(query, &cte.name).then(|| self.measured_cte(&cte, &ctes)).transpose()?;
-            let Some((relation, _)) = shared.filter(|(shared, is_large)| *is_large || is_volatile_plan(&shared.plan)) else {
+            let shared = reads_again(query, &cte.name)
+                .then(|| self.measured_cte(&cte, &ctes))
+                .transpose()?;
+            let Some((relation, _)) =
+                shared.filter(|(shared, is_large)| *is_large || is_volatile_plan(&shared.plan))
+            else {
                 ctes.queries.push(cte);
                 continue;
             };
-            let array = self.only_column(one_row(), self.array_of_rows(self.as_rows(self.settled(relation)?)?)?)?;
+            let array = self.only_column(
+                one_row(),
+                self.array_of_rows(self.as_rows(self.settled(relation)?)?)?,
+            )?;
             let column = scope_columns(&array)?.swap_remove(0);
-            let body = CteBody::Kept(Box::new(TypedExpr { expr: outer_reference(&column, &Scope::default()), ..column.value }));
+            let body = CteBody::Kept(Box::new(TypedExpr {
+                expr: outer_reference(&column, &Scope::default()),
+                ..column.value
+            }));
             ctes = ctes.with(Cte { name: cte.name.clone(), alias: cte.alias, body });
             arrays.push(array.plan);
         }
         arrays.into_iter().try_rfold(self.query_body(query, outer, Some(&ctes))?, |body, array| {
-            self.project(join_plan(array, LogicalPlan::Subquery(as_subquery(body.plan)), JoinType::Inner, lit(true))?, body.columns)
+            self.project(
+                join_plan(
+                    array,
+                    LogicalPlan::Subquery(as_subquery(body.plan)),
+                    JoinType::Inner,
+                    lit(true),
+                )?,
+                body.columns,
+            )
         })
     }
 
@@ -113,11 +152,21 @@ impl Binder<'_> {
     }
 
     /// INSERT, UPDATE, DELETE or MERGE.
-    pub(crate) fn change(&self, tree: &Statement, ctes: Option<&Ctes<'_>>) -> Result<BoundStatement> {
+    pub(crate) fn change(
+        &self,
+        tree: &Statement,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<BoundStatement> {
         Ok(match tree {
-            Statement::Insert(insert) => BoundStatement::Insert(Box::new(self.insert(insert, ctes)?)),
-            Statement::Update(update) => BoundStatement::Update(Box::new(self.update(update, ctes)?)),
-            Statement::Delete(delete) => BoundStatement::Delete(Box::new(self.delete(delete, ctes)?)),
+            Statement::Insert(insert) => {
+                BoundStatement::Insert(Box::new(self.insert(insert, ctes)?))
+            }
+            Statement::Update(update) => {
+                BoundStatement::Update(Box::new(self.update(update, ctes)?))
+            }
+            Statement::Delete(delete) => {
+                BoundStatement::Delete(Box::new(self.delete(delete, ctes)?))
+            }
             Statement::Merge(merge) => BoundStatement::Merge(Box::new(self.merge(merge, ctes)?)),
             other => return Err(BindError::unsupported(format!("WITH before {other}"))),
         })
@@ -127,7 +176,8 @@ impl Binder<'_> {
     fn statement_ctes<'t>(&self, with: &'t With, whole: &Query) -> Result<Ctes<'t>> {
         self.check_names(with)?;
         let all = Ctes::of_clause(with, None, None);
-        let mut ctes = Ctes { outer: None, around: None, queries: Vec::with_capacity(with.cte_tables.len()) };
+        let mut ctes =
+            Ctes { outer: None, around: None, queries: Vec::with_capacity(with.cte_tables.len()) };
         for (at, tree) in in_order_of_need(with).into_iter().enumerate() {
             let body = if is_change(tree) {
                 self.change_part(tree, &ctes, reads(whole, &ident_name(&tree.alias.name)) == 0)?
@@ -138,7 +188,9 @@ impl Binder<'_> {
                     return Ok(all);
                 }
                 let is_costly = || is_large || is_volatile_plan(&relation.plan);
-                let is_once = has_several_plans(whole) && is_costly() && reads_again(whole, &ident_name(&tree.alias.name));
+                let is_once = has_several_plans(whole)
+                    && is_costly()
+                    && reads_again(whole, &ident_name(&tree.alias.name));
                 if !is_once {
                     ctes.queries.push(Rc::clone(&all.queries[at]));
                     continue;
@@ -146,14 +198,22 @@ impl Binder<'_> {
                 self.query_part(relation)?
             };
             let before = ctes.clone();
-            ctes = before.with(Cte { name: ident_name(&tree.alias.name), alias: &tree.alias, body });
+            ctes =
+                before.with(Cte { name: ident_name(&tree.alias.name), alias: &tree.alias, body });
         }
         Ok(ctes)
     }
 
-    fn change_part<'t>(&self, tree: &'t CteTree, seen: &Ctes<'t>, is_unread: bool) -> Result<CteBody<'t>> {
-        let (SetExpr::Insert(statement) | SetExpr::Update(statement) | SetExpr::Delete(statement) | SetExpr::Merge(statement)) =
-            tree.query.body.as_ref()
+    fn change_part<'t>(
+        &self,
+        tree: &'t CteTree,
+        seen: &Ctes<'t>,
+        is_unread: bool,
+    ) -> Result<CteBody<'t>> {
+        let (SetExpr::Insert(statement)
+        | SetExpr::Update(statement)
+        | SetExpr::Delete(statement)
+        | SetExpr::Merge(statement)) = tree.query.body.as_ref()
         else {
             return Err(BindError::unsupported("this statement in WITH"));
         };
@@ -171,13 +231,24 @@ impl Binder<'_> {
             BoundStatement::Insert(insert) => insert.returning.as_ref(),
             BoundStatement::Update(update) => update.returning.as_ref(),
             BoundStatement::Delete(delete) => delete.returning.as_ref(),
-            _ => return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "MERGE not supported in WITH query")),
+            _ => {
+                return Err(BindError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "MERGE not supported in WITH query",
+                ));
+            }
         };
         let rows = self.unique("part");
         let columns = returned.map(|r| r.columns.clone());
         let types: Vec<SqlType> = columns.iter().flatten().map(|c| c.ty).collect();
         let null = |ty: SqlType| resolve::literal(&common::datum::Datum::Null, ty);
-        let outputs = columns.map(|columns| columns.into_iter().map(|c| Output { name: c.name, value: null(c.ty), origin: c.origin }));
+        let outputs = columns.map(|columns| {
+            columns.into_iter().map(|c| Output {
+                name: c.name,
+                value: null(c.ty),
+                origin: c.origin,
+            })
+        });
         let outputs: Option<Vec<Output>> = outputs.map(Iterator::collect);
         self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement, is_unread });
         Ok(match outputs {
@@ -190,9 +261,17 @@ impl Binder<'_> {
         let relation = self.in_own_form(self.settled(relation)?)?;
         let columns = relation.output_columns();
         let types = columns.iter().map(|c| c.ty).collect();
-        let statement = BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns }, simple: None };
+        let statement = BoundStatement::Query {
+            query: BoundQuery { plan: relation.plan, columns },
+            simple: None,
+        };
         let rows = self.unique("part");
-        self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement, is_unread: false });
+        self.parts.borrow_mut().push(BoundPart {
+            rows: rows.clone(),
+            types,
+            statement,
+            is_unread: false,
+        });
         Ok(CteBody::Part { rows, columns: relation.columns })
     }
 
@@ -225,7 +304,9 @@ impl Binder<'_> {
 
 /// Whether a statement changes or locks rows.
 fn has_several_plans(query: &Query) -> bool {
-    changes(&query.body) || !query.locks.is_empty() || query.with.iter().flat_map(|with| &with.cte_tables).any(is_change)
+    changes(&query.body)
+        || !query.locks.is_empty()
+        || query.with.iter().flat_map(|with| &with.cte_tables).any(is_change)
 }
 
 /// A WITH query that changes rows.
@@ -237,10 +318,13 @@ fn changes(body: &SetExpr) -> bool {
     matches!(body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
 }
 
-/// Whether a query may read a relation more than once: it names it twice, or in a subquery that may run for each row.
+/// Whether a query may read a relation more than once: it names it twice, or in a subquery that may
+/// run for each row.
 fn reads_again(whole: &Query, name: &str) -> bool {
     let in_subquery = |tree: &Tree| match tree {
-        Tree::Subquery(subquery) | Tree::Exists { subquery, .. } if reads(subquery, name) > 0 => ControlFlow::Break(()),
+        Tree::Subquery(subquery) | Tree::Exists { subquery, .. } if reads(subquery, name) > 0 => {
+            ControlFlow::Break(())
+        }
         _ => ControlFlow::Continue(()),
     };
     reads(whole, name) > 1 || visit_expressions(whole, in_subquery).is_break()
@@ -250,7 +334,10 @@ fn reads_again(whole: &Query, name: &str) -> bool {
 fn reads(part: &impl Visit, name: &str) -> usize {
     let mut count = 0;
     let _: ControlFlow<()> = visit_relations(part, |relation| {
-        count += usize::from(relation.0.len() == 1 && relation.0[0].as_ident().is_some_and(|ident| ident_name(ident) == name));
+        count += usize::from(
+            relation.0.len() == 1
+                && relation.0[0].as_ident().is_some_and(|ident| ident_name(ident) == name),
+        );
         ControlFlow::Continue(())
     });
     count

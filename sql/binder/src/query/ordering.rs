@@ -15,7 +15,8 @@ use crate::expr::unnested;
 use crate::query::select::{Expressions, OrderItem};
 use crate::query::{constant, sorted};
 
-/// The place of an output that rows are sorted by, whether descending, and whether NULLs come first.
+/// The place of an output that rows are sorted by, whether descending, and whether NULLs come
+/// first.
 type OrderPlace = (usize, bool, bool);
 
 impl Binder<'_> {
@@ -30,15 +31,21 @@ impl Binder<'_> {
         let cx = self.cx();
         let mut outputs = parts.outputs;
         let keeps_parameters = keeps_open && distinct.is_none();
-        let is_parameter = |output: &Output| keeps_parameters && resolve::is_open_parameter(&output.value);
+        let is_parameter =
+            |output: &Output| keeps_parameters && resolve::is_open_parameter(&output.value);
         // What is sorted or compared is a text by then.
         let is_compared = |at: usize| {
             matches!(distinct, Some(DistinctTree::Distinct))
-                || parts.order.iter().any(|(key, ..)| matches!(key, OrderItem::Output(key) if *key == at))
+                || parts
+                    .order
+                    .iter()
+                    .any(|(key, ..)| matches!(key, OrderItem::Output(key) if *key == at))
         };
-        let is_literal = |value: &TypedExpr| value.is_unknown() && matches!(value.expr, Expr::Literal(..));
+        let is_literal =
+            |value: &TypedExpr| value.is_unknown() && matches!(value.expr, Expr::Literal(..));
         let open = |(at, output): (usize, &Output)| {
-            (is_parameter(output) || is_literal(&output.value) && !is_compared(at)).then(|| output.value.clone())
+            (is_parameter(output) || is_literal(&output.value) && !is_compared(at))
+                .then(|| output.value.clone())
         };
         let open: Vec<Option<TypedExpr>> = outputs.iter().enumerate().map(open).collect();
         for output in &mut outputs {
@@ -54,22 +61,33 @@ impl Binder<'_> {
             let at = match item {
                 OrderItem::Output(at) => at,
                 OrderItem::Value(value) => {
-                    outputs.push(Output { name: String::new(), value: resolve::settle_unknown(&cx, value)?, origin: None });
+                    outputs.push(Output {
+                        name: String::new(),
+                        value: resolve::settle_unknown(&cx, value)?,
+                        origin: None,
+                    });
                     outputs.len() - 1
                 }
             };
             order.push((at, descending, nulls_first));
         }
-        let on: Vec<usize> = parts.distinct_on.into_iter().map(|value| place_among(value, &mut outputs)).collect();
+        let on: Vec<usize> =
+            parts.distinct_on.into_iter().map(|value| place_among(value, &mut outputs)).collect();
         refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
-        // Volatile functions are called for the rows in their order, and not for those beyond a limit.
-        let is_late = |at: usize| outputs[at].value.expr.is_volatile() && order.iter().all(|(key, ..)| *key != at);
+        // Volatile functions are called for the rows in their order, and not for those beyond a
+        // limit.
+        let is_late = |at: usize| {
+            outputs[at].value.expr.is_volatile() && order.iter().all(|(key, ..)| *key != at)
+        };
         let relation = match distinct.is_none() && !order.is_empty() && (0..visible).any(is_late) {
             true => self.sorted_first(plan, outputs, &order)?,
             false => self.sorted_last(self.project(plan, outputs)?, &order, distinct, &on)?,
         };
-        let relation =
-            if relation.columns.len() > visible { self.project(relation.plan, relation.columns[..visible].to_vec())? } else { relation };
+        let relation = if relation.columns.len() > visible {
+            self.project(relation.plan, relation.columns[..visible].to_vec())?
+        } else {
+            relation
+        };
         for (column, literal) in relation.columns.iter().zip(open) {
             if let Some(literal) = literal {
                 self.open_literals.borrow_mut().insert(column.value.expr.clone(), literal);
@@ -78,39 +96,74 @@ impl Binder<'_> {
         Ok(relation)
     }
 
-    /// The output column that an item of a clause means by its number or its name; `None` for any other expression.
-    pub(crate) fn output_meant(&self, tree: &Tree, clause: &str, outputs: &[Output]) -> Result<Option<usize>> {
-        let refused = |code, message: String| Err(self.at_beginning(unnested(tree), BindError::new(code, message)));
+    /// The output column that an item of a clause means by its number or its name; `None` for any
+    /// other expression.
+    pub(crate) fn output_meant(
+        &self,
+        tree: &Tree,
+        clause: &str,
+        outputs: &[Output],
+    ) -> Result<Option<usize>> {
+        let refused = |code, message: String| {
+            Err(self.at_beginning(unnested(tree), BindError::new(code, message)))
+        };
         if let Some(written) = constant(unnested(tree)) {
             return match written.parse::<i32>().map(|number| (number, usize::try_from(number))) {
                 Ok((_, Ok(place))) if (1..=outputs.len()).contains(&place) => Ok(Some(place - 1)),
-                Ok((number, _)) => refused(SqlState::INVALID_COLUMN_REFERENCE, format!("{clause} position {number} is not in select list")),
-                Err(_) => refused(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}")),
+                Ok((number, _)) => refused(
+                    SqlState::INVALID_COLUMN_REFERENCE,
+                    format!("{clause} position {number} is not in select list"),
+                ),
+                Err(_) => {
+                    refused(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}"))
+                }
             };
         }
         let Tree::Identifier(ident) = unnested(tree) else { return Ok(None) };
         let name = ident_name(ident);
         let first = outputs.iter().position(|output| output.name == name);
-        if first.is_some_and(|at| outputs.iter().any(|other| other.name == name && other.value != outputs[at].value)) {
-            return refused(SqlState::AMBIGUOUS_COLUMN, format!("{clause} \"{name}\" is ambiguous"));
+        if first.is_some_and(|at| {
+            outputs.iter().any(|other| other.name == name && other.value != outputs[at].value)
+        }) {
+            return refused(
+                SqlState::AMBIGUOUS_COLUMN,
+                format!("{clause} \"{name}\" is ambiguous"),
+            );
         }
         Ok(first)
     }
 
     fn order_keys(&self, outputs: &[Output], order: &[OrderPlace]) -> Result<Vec<SortKey>> {
         let key = |&(at, descending, nulls_first): &OrderPlace| {
-            Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), outputs[at].value.clone())?, descending, nulls_first })
+            Ok(SortKey {
+                expr: resolve::sort_key_expr(&self.cx(), outputs[at].value.clone())?,
+                descending,
+                nulls_first,
+            })
         };
         order.iter().map(key).collect()
     }
 
-    fn in_order(&self, plan: LogicalPlan, outputs: &[Output], order: &[OrderPlace]) -> Result<LogicalPlan> {
-        let keys = self.order_keys(outputs, order)?.into_iter().map(|key| SortExpr::new(key.expr.expr, !key.descending, key.nulls_first));
+    fn in_order(
+        &self,
+        plan: LogicalPlan,
+        outputs: &[Output],
+        order: &[OrderPlace],
+    ) -> Result<LogicalPlan> {
+        let keys = self
+            .order_keys(outputs, order)?
+            .into_iter()
+            .map(|key| SortExpr::new(key.expr.expr, !key.descending, key.nulls_first));
         Ok(sorted(plan, keys.collect()))
     }
 
     /// The sort, and then the outputs that are none of its keys.
-    fn sorted_first(&self, mut plan: LogicalPlan, mut outputs: Vec<Output>, order: &[OrderPlace]) -> Result<Relation> {
+    fn sorted_first(
+        &self,
+        mut plan: LogicalPlan,
+        mut outputs: Vec<Output>,
+        order: &[OrderPlace],
+    ) -> Result<Relation> {
         for (at, ..) in order {
             (plan, outputs[*at].value) = self.extend(plan, outputs[*at].value.clone())?;
         }
@@ -118,12 +171,21 @@ impl Binder<'_> {
     }
 
     /// DISTINCT, and then the sort.
-    fn sorted_last(&self, relation: Relation, order: &[OrderPlace], distinct: Option<&DistinctTree>, on: &[usize]) -> Result<Relation> {
+    fn sorted_last(
+        &self,
+        relation: Relation,
+        order: &[OrderPlace],
+        distinct: Option<&DistinctTree>,
+        on: &[usize],
+    ) -> Result<Relation> {
         let relation = match distinct {
             Some(DistinctTree::Distinct) => self.distinct(relation)?,
             Some(DistinctTree::On(trees)) if !trees.is_empty() => {
                 let firsts = self.distinct_on(relation.plan, &relation.columns, on, order);
-                self.project(firsts.map_err(|error| self.at_beginning(&trees[0], error))?, relation.columns)?
+                self.project(
+                    firsts.map_err(|error| self.at_beginning(&trees[0], error))?,
+                    relation.columns,
+                )?
             }
             _ => relation,
         };
@@ -131,9 +193,17 @@ impl Binder<'_> {
     }
 
     /// The first row, in the order of ORDER BY, of each set of rows with equal ON values.
-    fn distinct_on(&self, plan: LogicalPlan, columns: &[Output], on: &[usize], order: &[OrderPlace]) -> Result<LogicalPlan> {
+    fn distinct_on(
+        &self,
+        plan: LogicalPlan,
+        columns: &[Output],
+        on: &[usize],
+        order: &[OrderPlace],
+    ) -> Result<LogicalPlan> {
         let leading = order.iter().take_while(|(at, ..)| on.contains(at)).count();
-        if leading < order.len() && !on.iter().all(|key| order[..leading].iter().any(|(at, ..)| at == key)) {
+        if leading < order.len()
+            && !on.iter().all(|key| order[..leading].iter().any(|(at, ..)| at == key))
+        {
             let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
             return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
@@ -141,17 +211,27 @@ impl Binder<'_> {
         for &at in on {
             partition_by.push(resolve::group_key_expr(&self.cx(), columns[at].value.clone())?.expr);
         }
-        let (plan, number) = self.with_number(plan, self.row_number(partition_by, self.order_keys(columns, order)?)?)?;
+        let (plan, number) = self
+            .with_number(plan, self.row_number(partition_by, self.order_keys(columns, order)?)?)?;
         filter(plan, number.expr.eq(lit(1_i64)))
     }
 
     /// Carries out DISTINCT ON before the select list is computed.
-    pub(crate) fn first_of_each(&self, plan: LogicalPlan, parts: &mut Expressions) -> Result<LogicalPlan> {
+    pub(crate) fn first_of_each(
+        &self,
+        plan: LogicalPlan,
+        parts: &mut Expressions,
+    ) -> Result<LogicalPlan> {
         let mut keys = Vec::new();
-        let mut place = |value: &TypedExpr| Ok(place_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys));
-        let order = parts.order.iter().map(|(item, descending, nulls)| Ok((place(item.value(&parts.outputs))?, *descending, *nulls)));
+        let mut place = |value: &TypedExpr| {
+            Ok(place_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys))
+        };
+        let order = parts.order.iter().map(|(item, descending, nulls)| {
+            Ok((place(item.value(&parts.outputs))?, *descending, *nulls))
+        });
         let order = order.collect::<Result<Vec<_>>>()?;
-        let on = std::mem::take(&mut parts.distinct_on).iter().map(place).collect::<Result<Vec<_>>>()?;
+        let on =
+            std::mem::take(&mut parts.distinct_on).iter().map(place).collect::<Result<Vec<_>>>()?;
         self.distinct_on(plan, &keys, &on, &order)
     }
 }

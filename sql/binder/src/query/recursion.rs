@@ -3,7 +3,8 @@
 use common::sqlstate::SqlState;
 use functions::resolve;
 use sqlparser::ast::{
-    Cte as CteTree, Ident, JoinOperator, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins, Visit, With,
+    Cte as CteTree, Ident, JoinOperator, Query, Select, SetExpr, SetOperator, SetQuantifier,
+    TableFactor, TableWithJoins, Visit, With,
 };
 use syntax::ident::ident_name;
 
@@ -50,15 +51,22 @@ struct Search<'b, 'a> {
 }
 
 impl Binder<'_> {
-    /// Refuses circles of several queries, and queries that name themselves where PostgreSQL allows it not.
+    /// Refuses circles of several queries, and queries that name themselves where PostgreSQL allows
+    /// it not.
     pub(crate) fn check_recursion(&self, with: &With) -> Result<()> {
         if !with.recursive {
             return Ok(());
         }
         let ordered = in_order_of_need(with);
         for (at, cte) in ordered.iter().enumerate() {
-            if ordered[at + 1..].iter().any(|later| names(&cte.query, &ident_name(&later.alias.name))) {
-                let error = BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "mutual recursion between WITH items is not implemented");
+            if ordered[at + 1..]
+                .iter()
+                .any(|later| names(&cte.query, &ident_name(&later.alias.name)))
+            {
+                let error = BindError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "mutual recursion between WITH items is not implemented",
+                );
                 return Err(self.error_at(&cte.alias.name, error));
             }
         }
@@ -70,9 +78,15 @@ impl Binder<'_> {
         if !names(&cte.query, &name) {
             return Ok(());
         }
-        let SetExpr::SetOperation { left, op: SetOperator::Union, right, .. } = cte.query.body.as_ref() else {
-            let message = format!("recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term");
-            return Err(self.error_at(&cte.alias.name, BindError::new(SqlState::INVALID_RECURSION, message)));
+        let SetExpr::SetOperation { left, op: SetOperator::Union, right, .. } =
+            cte.query.body.as_ref()
+        else {
+            let message = format!(
+                "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] \
+                 recursive-term"
+            );
+            return Err(self
+                .error_at(&cte.alias.name, BindError::new(SqlState::INVALID_RECURSION, message)));
         };
         let mut search = Search { binder: self, name: &name, found: 0 };
         search.body(left, Place::NonRecursiveTerm)?;
@@ -80,14 +94,21 @@ impl Binder<'_> {
         let query = &cte.query;
         let decoration = [
             (query.order_by.is_some(), "ORDER BY"),
-            (matches!(&query.limit_clause, Some(sqlparser::ast::LimitClause::LimitOffset { offset: Some(_), .. })), "OFFSET"),
+            (
+                matches!(
+                    &query.limit_clause,
+                    Some(sqlparser::ast::LimitClause::LimitOffset { offset: Some(_), .. })
+                ),
+                "OFFSET",
+            ),
             (query.limit_clause.is_some() || query.fetch.is_some(), "LIMIT"),
             (!query.locks.is_empty(), "FOR UPDATE/SHARE"),
         ];
         match decoration.iter().find(|(is_there, _)| *is_there) {
-            Some((_, what)) => {
-                Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} in a recursive query is not implemented")))
-            }
+            Some((_, what)) => Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("{what} in a recursive query is not implemented"),
+            )),
             None => Ok(()),
         }
     }
@@ -100,7 +121,11 @@ impl Search<'_, '_> {
         if place == Place::Fine && self.found == 1 {
             return Ok(());
         }
-        let message = format!("recursive reference to query \"{}\" must not appear {}", self.name, place.words());
+        let message = format!(
+            "recursive reference to query \"{}\" must not appear {}",
+            self.name,
+            place.words()
+        );
         Err(self.binder.error_at(ident, BindError::new(SqlState::INVALID_RECURSION, message)))
     }
 
@@ -131,7 +156,9 @@ impl Search<'_, '_> {
                 let all = *set_quantifier == SetQuantifier::All;
                 let (on_left, on_right) = match op {
                     SetOperator::Union => (place, place),
-                    SetOperator::Intersect if all => (place.or(Place::Intersect), place.or(Place::Intersect)),
+                    SetOperator::Intersect if all => {
+                        (place.or(Place::Intersect), place.or(Place::Intersect))
+                    }
                     SetOperator::Intersect => (place, place),
                     SetOperator::Except | SetOperator::Minus => {
                         (if all { place.or(Place::Except) } else { place }, place.or(Place::Except))
@@ -157,26 +184,41 @@ impl Search<'_, '_> {
         });
         match called(select, resolve::is_aggregate).filter(|_| is_direct && self.found > before) {
             Some(ident) => {
-                let message = "aggregate functions are not allowed in a recursive query's recursive term";
-                Err(self.binder.error_at(&ident, BindError::new(SqlState::INVALID_RECURSION, message)))
+                let message =
+                    "aggregate functions are not allowed in a recursive query's recursive term";
+                Err(self
+                    .binder
+                    .error_at(&ident, BindError::new(SqlState::INVALID_RECURSION, message)))
             }
             None => Ok(()),
         }
     }
 
     fn item(&mut self, item: &TableWithJoins, place: Place) -> Result<()> {
-        let misses_left =
-            |operator: &JoinOperator| matches!(operator, JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_));
-        let misses_right =
-            |operator: &JoinOperator| matches!(operator, JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_));
+        let misses_left = |operator: &JoinOperator| {
+            matches!(
+                operator,
+                JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_)
+            )
+        };
+        let misses_right = |operator: &JoinOperator| {
+            matches!(
+                operator,
+                JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_)
+            )
+        };
         let of_left = |behind: usize| {
-            let is_missed = item.joins[behind..].iter().any(|join| misses_left(&join.join_operator));
+            let is_missed =
+                item.joins[behind..].iter().any(|join| misses_left(&join.join_operator));
             if is_missed { place.or(Place::OuterJoin) } else { place }
         };
         self.factor(&item.relation, of_left(0))?;
         for (at, join) in item.joins.iter().enumerate() {
             let there = of_left(at + 1);
-            self.factor(&join.relation, if misses_right(&join.join_operator) { there.or(Place::OuterJoin) } else { there })?;
+            self.factor(
+                &join.relation,
+                if misses_right(&join.join_operator) { there.or(Place::OuterJoin) } else { there },
+            )?;
             self.expressions(&join.join_operator, place)?;
         }
         Ok(())
@@ -184,7 +226,9 @@ impl Search<'_, '_> {
 
     fn factor(&mut self, factor: &TableFactor, place: Place) -> Result<()> {
         match factor {
-            TableFactor::Table { name, .. } => named(name, self.name).map_or(Ok(()), |ident| self.reference(ident, place)),
+            TableFactor::Table { name, .. } => {
+                named(name, self.name).map_or(Ok(()), |ident| self.reference(ident, place))
+            }
             TableFactor::Derived { subquery, .. } => self.query(subquery, place),
             TableFactor::NestedJoin { table_with_joins, .. } => self.item(table_with_joins, place),
             other => self.expressions(other, place),

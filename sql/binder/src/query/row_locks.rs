@@ -1,8 +1,10 @@
 //! Queries that lock the rows that they give: SELECT … FOR UPDATE.
 //!
-//! Such a query is carried out before the statement that it stands in ([`BoundLocking`]), wherever it stands: its plan gives the rows in order,
-//! with what tells which row of a table it is; whoever executes it locks them one after the other, until there are as many as LIMIT wants. In
-//! the statement's own plan a scan of [`LockedRows`] stands for the result. One that needs rows of the statement is called by its plan instead.
+//! Such a query is carried out before the statement that it stands in ([`BoundLocking`]), wherever
+//! it stands: its plan gives the rows in order, with what tells which row of a table it is; whoever
+//! executes it locks them one after the other, until there are as many as LIMIT wants. In the
+//! statement's own plan a scan of [`LockedRows`] stands for the result. One that needs rows of the
+//! statement is called by its plan instead.
 
 use common::composites::{RowDefinition, RowType};
 use common::ids::{FIRST_USER_OID, Oid};
@@ -18,8 +20,8 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder, TableSource};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    Distinct, GroupByExpr, Ident, JoinOperator, LockClause, NonBlock, ObjectName, Query, Select, SetExpr, TableAlias, TableFactor,
-    TableWithJoins,
+    Distinct, GroupByExpr, Ident, JoinOperator, LockClause, NonBlock, ObjectName, Query, Select,
+    SetExpr, TableAlias, TableFactor, TableWithJoins,
 };
 use syntax::ident::ident_name;
 use syntax::rewrite::row_lock::{self, RowLockClause, RowLockStrength};
@@ -51,14 +53,24 @@ impl TableSource for LockedRows {
 
 impl Binder<'_> {
     /// Binds a query with locking clauses, and puts its result in the place of a plan.
-    pub(crate) fn locking_query(&self, query: &Query, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Relation> {
+    pub(crate) fn locking_query(
+        &self,
+        query: &Query,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
         let clauses: Vec<RowLockClause> = query.locks.iter().map(row_lock::read).collect();
         let first = clauses[0].strength.clause();
         let select = match query.body.as_ref() {
             SetExpr::Select(select) => select,
-            SetExpr::SetOperation { .. } => return Err(not_allowed(first, "UNION/INTERSECT/EXCEPT")),
+            SetExpr::SetOperation { .. } => {
+                return Err(not_allowed(first, "UNION/INTERSECT/EXCEPT"));
+            }
             SetExpr::Values(_) => {
-                return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("FOR {first} cannot be applied to VALUES")));
+                return Err(BindError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!("FOR {first} cannot be applied to VALUES"),
+                ));
             }
             SetExpr::Query(inner) => {
                 let whole = super::with_clauses_behind(inner, query)?;
@@ -92,7 +104,11 @@ impl Binder<'_> {
             let rows = self.lock_targets(scope, select, &clauses, &mut locks)?;
             // What a cursor keeps of each, and then all that tells which row it is.
             let of_cursor = |row: &[Output]| [row[0].clone(), row[2].clone()];
-            let keys: Vec<Output> = if with_keys { rows.chunks(ROW_IDENTITY).flat_map(of_cursor).collect() } else { Vec::new() };
+            let keys: Vec<Output> = if with_keys {
+                rows.chunks(ROW_IDENTITY).flat_map(of_cursor).collect()
+            } else {
+                Vec::new()
+            };
             Ok(keys.into_iter().chain(rows).collect())
         });
         self.locks_rows.set(before);
@@ -118,8 +134,10 @@ impl Binder<'_> {
     /// Whether the rows of a FROM item are being locked.
     pub(crate) fn locks(&self, name: &ObjectName, alias: Option<&TableAlias>) -> bool {
         let names = self.locked_names.borrow();
-        let shown = alias.map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident()).map(ident_name);
-        self.locks_rows.get() && (names.is_empty() || shown.is_some_and(|shown| names.contains(&shown)))
+        let shown =
+            alias.map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident()).map(ident_name);
+        self.locks_rows.get()
+            && (names.is_empty() || shown.is_some_and(|shown| names.contains(&shown)))
     }
 
     fn place_locked_rows(
@@ -131,22 +149,38 @@ impl Binder<'_> {
     ) -> Result<Relation> {
         let computed = |count: Expr| -> Result<RowCount> {
             Ok(match crate::context::needs_plan(&count) || refers_to(&count, |_| true) {
-                true => RowCount::Query(self.only_column(one_row(), TypedExpr::new(count, Scalar::Int8))?.plan),
+                true => RowCount::Query(
+                    self.only_column(one_row(), TypedExpr::new(count, Scalar::Int8))?.plan,
+                ),
                 false => RowCount::Value(count),
             })
         };
         let (limit, offset) = (limit.map(computed).transpose()?, offset.map(computed).transpose()?);
         let count = relation.columns.len();
-        let fields: Vec<Field> =
-            relation.plan.schema().fields().iter().take(count).map(|f| Field::new(f.name(), f.data_type().clone(), true)).collect();
+        let fields: Vec<Field> = relation
+            .plan
+            .schema()
+            .fields()
+            .iter()
+            .take(count)
+            .map(|f| Field::new(f.name(), f.data_type().clone(), true))
+            .collect();
         let schema = Arc::new(Schema::new(fields));
         let number = self.locking.borrow().len();
         let types: Vec<SqlType> = relation.columns.iter().map(|c| c.value.ty).collect();
-        let mut query = BoundLocking { plan: relation.plan, types, locks, limit, offset, called_with: None };
+        let mut query =
+            BoundLocking { plan: relation.plan, types, locks, limit, offset, called_with: None };
         let references: Vec<Expr> = query.plans().flat_map(|plan| references_of(plan)).collect();
-        let reads_part = query.plans().any(|plan| self.parts.borrow().iter().any(|part| given_rows::reads(plan, &part.rows)));
-        let is_call = |part: &Expr| as_call(part).is_some_and(|call| call.invocation.oid.0 < FIRST_USER_OID.0);
-        if reads_part || !references.is_empty() || query.plans().any(|plan| plan_has_part(plan, is_call)) {
+        let reads_part = query
+            .plans()
+            .any(|plan| self.parts.borrow().iter().any(|part| given_rows::reads(plan, &part.rows)));
+        let is_call = |part: &Expr| {
+            as_call(part).is_some_and(|call| call.invocation.oid.0 < FIRST_USER_OID.0)
+        };
+        if reads_part
+            || !references.is_empty()
+            || query.plans().any(|plan| plan_has_part(plan, is_call))
+        {
             let rows = self.called_locking(number, &references, relation.columns, outer);
             self.locking.borrow_mut().push(BoundLocking { called_with: Some(references), ..query });
             return rows;
@@ -171,26 +205,47 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
     ) -> Result<Relation> {
         let typed = |reference: &Expr| {
-            let mut around = std::iter::successors(outer, |env| env.outer).flat_map(|env| env.scope.columns());
-            let column = around.find(|column| column.value.expr.try_as_col() == referenced(reference));
+            let mut around =
+                std::iter::successors(outer, |env| env.outer).flat_map(|env| env.scope.columns());
             let column =
-                column.ok_or_else(|| BindError::unsupported("a locking clause in a subquery that reads a computed outer value"))?;
+                around.find(|column| column.value.expr.try_as_col() == referenced(reference));
+            let column = column.ok_or_else(|| {
+                BindError::unsupported(
+                    "a locking clause in a subquery that reads a computed outer value",
+                )
+            })?;
             Ok(TypedExpr { expr: reference.clone(), ..column.value.clone() })
         };
         let args = references.iter().map(typed).collect::<Result<Vec<_>>>()?;
-        let named: Vec<_> = columns.iter().enumerate().map(|(at, column)| (format!("c{at}"), column.value.ty)).collect();
+        let named: Vec<_> = columns
+            .iter()
+            .enumerate()
+            .map(|(at, column)| (format!("c{at}"), column.value.ty))
+            .collect();
         let row: SqlType = Scalar::Row(RowType::intern(RowDefinition::anonymous(named))).into();
-        let call = resolve::routines::call_locking(Oid(u32::try_from(number).unwrap_or(u32::MAX)), args, row);
+        let call = resolve::routines::call_locking(
+            Oid(u32::try_from(number).unwrap_or(u32::MAX)),
+            args,
+            row,
+        );
         self.calls_routines.set(true);
-        let set = SetReturning { columns: vec![(String::new(), row)], expr: call, of_records: false, as_row: None };
+        let set = SetReturning {
+            columns: vec![(String::new(), row)],
+            expr: call,
+            of_records: false,
+            as_row: None,
+        };
         let (plan, rows) = self.unnest(one_row(), vec![set], false)?;
         let fields = super::select::row_outputs(&rows[0].value)?;
-        let outputs =
-            fields.into_iter().zip(columns).map(|(field, own)| Output { value: field.value.collated(own.value.collation), ..own });
+        let outputs = fields
+            .into_iter()
+            .zip(columns)
+            .map(|(field, own)| Output { value: field.value.collated(own.value.collation), ..own });
         self.project(plan, outputs.collect())
     }
 
-    /// What is locked; answers the columns that tell which rows these are: a [`RowIdentity`] for each lock.
+    /// What is locked; answers the columns that tell which rows these are: a [`RowIdentity`] for
+    /// each lock.
     fn lock_targets(
         &self,
         scope: &Scope,
@@ -202,7 +257,11 @@ impl Binder<'_> {
         select.from.iter().for_each(|item| nullable_names(item, false, &mut nullable));
         let mut chosen: Vec<(&ScopeRow, RowLockStrength, LockPolicy)> = Vec::new();
         for clause in clauses {
-            let tables = if clause.tables.is_empty() { scope.tables.iter().collect() } else { self.named_tables(scope, clause)? };
+            let tables = if clause.tables.is_empty() {
+                scope.tables.iter().collect()
+            } else {
+                self.named_tables(scope, clause)?
+            };
             for table in tables {
                 let Some(row) = &table.row else {
                     if !clause.tables.is_empty() && !is_derived(select, &table.name) {
@@ -211,7 +270,10 @@ impl Binder<'_> {
                     continue;
                 };
                 if nullable.contains(&table.name) {
-                    let what = format!("FOR {} cannot be applied to the nullable side of an outer join", clause.strength.clause());
+                    let what = format!(
+                        "FOR {} cannot be applied to the nullable side of an outer join",
+                        clause.strength.clause()
+                    );
                     return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, what));
                 }
                 let policy = policy_of(clause);
@@ -227,20 +289,38 @@ impl Binder<'_> {
         let mut outputs = Vec::with_capacity(2 * chosen.len());
         for (row, strength, policy) in chosen {
             // Rows of a view are its table's, and want the privilege to change the view.
-            let named = scope.tables.iter().find(|table| table.row.as_ref().is_some_and(|of| of.reference == row.reference));
+            let named = scope
+                .tables
+                .iter()
+                .find(|table| table.row.as_ref().is_some_and(|of| of.reference == row.reference));
             let origin = named.and_then(|table| table.columns.first()?.origin);
-            self.note_use(origin.map_or(row.relation, |(relation, _)| relation), AccessKind::Update, []);
+            self.note_use(
+                origin.map_or(row.relation, |(relation, _)| relation),
+                AccessKind::Update,
+                [],
+            );
             locks.push(BoundRowLock { relation: row.relation, strength, policy });
-            outputs.extend(row.identity().map(|value| Output { name: String::new(), value, origin: None }));
+            outputs.extend(row.identity().map(|value| Output {
+                name: String::new(),
+                value,
+                origin: None,
+            }));
         }
         Ok(outputs)
     }
 
-    fn named_tables<'s>(&self, scope: &'s Scope, clause: &RowLockClause) -> Result<Vec<&'s ScopeTable>> {
+    fn named_tables<'s>(
+        &self,
+        scope: &'s Scope,
+        clause: &RowLockClause,
+    ) -> Result<Vec<&'s ScopeTable>> {
         let find = |ident: &Ident| {
             let name = ident_name(ident);
             scope.tables.iter().find(|table| table.name == name).ok_or_else(|| {
-                let message = format!("relation \"{name}\" in FOR {} clause not found in FROM clause", clause.strength.clause());
+                let message = format!(
+                    "relation \"{name}\" in FOR {} clause not found in FROM clause",
+                    clause.strength.clause()
+                );
                 self.error_at(ident, BindError::new(SqlState::UNDEFINED_TABLE, message))
             })
         };
@@ -249,7 +329,10 @@ impl Binder<'_> {
 }
 
 fn no_table(clause: &RowLockClause, name: &str) -> BindError {
-    BindError::unsupported(format!("FOR {} OF \"{name}\", which is no table,", clause.strength.clause()))
+    BindError::unsupported(format!(
+        "FOR {} OF \"{name}\", which is no table,",
+        clause.strength.clause()
+    ))
 }
 
 fn policy_of(clause: &RowLockClause) -> LockPolicy {
@@ -261,7 +344,10 @@ fn policy_of(clause: &RowLockClause) -> LockPolicy {
 }
 
 fn not_allowed(clause: &str, with: &str) -> BindError {
-    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("FOR {clause} is not allowed with {with}"))
+    BindError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("FOR {clause} is not allowed with {with}"),
+    )
 }
 
 /// What tells the clauses of a SELECT; aggregates and the like are found when it is bound.
@@ -269,7 +355,8 @@ fn check_select(select: &Select, clause: &str) -> Result<()> {
     if matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))) {
         return Err(not_allowed(clause, "DISTINCT clause"));
     }
-    if !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers) if items.is_empty() && modifiers.is_empty()) {
+    if !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers) if items.is_empty() && modifiers.is_empty())
+    {
         return Err(not_allowed(clause, "GROUP BY clause"));
     }
     if select.having.is_some() {
@@ -279,7 +366,12 @@ fn check_select(select: &Select, clause: &str) -> Result<()> {
 }
 
 /// What is found in the expressions of a SELECT.
-pub(crate) fn check_calls(clause: &str, has_aggregates: bool, has_windows: bool, has_sets: bool) -> Result<()> {
+pub(crate) fn check_calls(
+    clause: &str,
+    has_aggregates: bool,
+    has_windows: bool,
+    has_sets: bool,
+) -> Result<()> {
     let refused = [
         (has_aggregates, "aggregate functions"),
         (has_windows, "window functions"),
@@ -295,13 +387,19 @@ pub(crate) fn check_calls(clause: &str, has_aggregates: bool, has_windows: bool,
 fn nullable_names(item: &TableWithJoins, is_nullable: bool, names: &mut Vec<String>) {
     // A join makes nullable what stands left of it, too.
     let left_is = |at: usize| {
-        item.joins[at..]
-            .iter()
-            .any(|j| matches!(j.join_operator, JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_)))
+        item.joins[at..].iter().any(|j| {
+            matches!(
+                j.join_operator,
+                JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_)
+            )
+        })
     };
     factor_names(&item.relation, is_nullable || left_is(0), names);
     for (at, join) in item.joins.iter().enumerate() {
-        let right_is = matches!(join.join_operator, JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_));
+        let right_is = matches!(
+            join.join_operator,
+            JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_)
+        );
         factor_names(&join.relation, is_nullable || right_is || left_is(at + 1), names);
     }
 }
@@ -314,22 +412,31 @@ fn factor_names(factor: &TableFactor, is_nullable: bool, names: &mut Vec<String>
         }
     };
     match factor {
-        TableFactor::Table { name, alias, .. } => alias_or(alias, name.0.last().and_then(|part| part.as_ident())),
+        TableFactor::Table { name, alias, .. } => {
+            alias_or(alias, name.0.last().and_then(|part| part.as_ident()))
+        }
         TableFactor::Derived { alias, .. } => alias_or(alias, None),
-        TableFactor::NestedJoin { table_with_joins, .. } => nullable_names(table_with_joins, is_nullable, names),
+        TableFactor::NestedJoin { table_with_joins, .. } => {
+            nullable_names(table_with_joins, is_nullable, names)
+        }
         _ => {}
     }
 }
 
-/// The SELECT, with the clauses of its query in those subqueries of FROM that they are about: these lock their own rows.
+/// The SELECT, with the clauses of its query in those subqueries of FROM that they are about: these
+/// lock their own rows.
 fn with_inherited(select: &Select, query: &Query, clauses: &[RowLockClause]) -> Select {
     let mut select = select.clone();
     for item in &mut select.from {
-        let factors = std::iter::once(&mut item.relation).chain(item.joins.iter_mut().map(|join| &mut join.relation));
+        let factors = std::iter::once(&mut item.relation)
+            .chain(item.joins.iter_mut().map(|join| &mut join.relation));
         for factor in factors {
             let TableFactor::Derived { subquery, alias, .. } = factor else { continue };
             let name = alias.as_ref().map(|alias| ident_name(&alias.name));
-            let is_about = |clause: &RowLockClause| clause.tables.is_empty() || clause.tables.iter().any(|t| Some(ident_name(t)) == name);
+            let is_about = |clause: &RowLockClause| {
+                clause.tables.is_empty()
+                    || clause.tables.iter().any(|t| Some(ident_name(t)) == name)
+            };
             let about = query.locks.iter().zip(clauses).filter(|(_, clause)| is_about(clause));
             subquery.locks.extend(about.map(|(lock, _)| LockClause {
                 // The strength alone.
@@ -342,6 +449,8 @@ fn with_inherited(select: &Select, query: &Query, clauses: &[RowLockClause]) -> 
 }
 
 fn is_derived(select: &Select, name: &str) -> bool {
-    let factors = select.from.iter().flat_map(|item| std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation)));
+    let factors = select.from.iter().flat_map(|item| {
+        std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation))
+    });
     factors.into_iter().any(|factor| matches!(factor, TableFactor::Derived { alias: Some(alias), .. } if ident_name(&alias.name) == name))
 }

@@ -1,6 +1,8 @@
-//! The order of a FROM item that ends with ORDER BY, for the aggregates that follow it: `SELECT array_agg(x) FROM (SELECT x FROM t ORDER BY x) s`.
+//! The order of a FROM item that ends with ORDER BY, for the aggregates that follow it: `SELECT
+//! array_agg(x) FROM (SELECT x FROM t ORDER BY x) s`.
 //!
-//! A plan's operators keep no order that nobody asks for, so the rows get numbers at the sort, and the aggregates are ordered by these.
+//! A plan's operators keep no order that nobody asks for, so the rows get numbers at the sort, and
+//! the aggregates are ordered by these.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -19,9 +21,19 @@ use crate::error::Result;
 
 impl Binder<'_> {
     /// The plan, and what gives the order of the sort that it ends with.
-    pub(crate) fn numbered_by_sort(&self, plan: &LogicalPlan) -> Result<Option<(LogicalPlan, SortKey)>> {
+    pub(crate) fn numbered_by_sort(
+        &self,
+        plan: &LogicalPlan,
+    ) -> Result<Option<(LogicalPlan, SortKey)>> {
         Ok(self.numbered(plan)?.map(|(plan, number)| {
-            (plan, SortKey { expr: TypedExpr::new(Expr::Column(number), Scalar::Int8), descending: false, nulls_first: false })
+            (
+                plan,
+                SortKey {
+                    expr: TypedExpr::new(Expr::Column(number), Scalar::Int8),
+                    descending: false,
+                    nulls_first: false,
+                },
+            )
         }))
     }
 
@@ -31,22 +43,38 @@ impl Binder<'_> {
             LogicalPlan::Sort(sort) => {
                 let number = self.row_number(Vec::new(), sort.expr.iter().map(key).collect())?;
                 let (input, number) = self.with_number(LogicalPlan::clone(&sort.input), number)?;
-                Some((LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() }), result_column(&number.expr)))
+                Some((
+                    LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() }),
+                    result_column(&number.expr),
+                ))
             }
             LogicalPlan::Projection(projection) => match below(&projection.input)? {
                 Some((input, number)) => {
-                    let column = Column::new(Some(TableReference::bare(self.unique("order"))), "number");
+                    let column =
+                        Column::new(Some(TableReference::bare(self.unique("order"))), "number");
                     let mut exprs = projection.expr.clone();
-                    exprs.push(Expr::Column(number).alias_qualified(column.relation.clone(), column.name.clone()));
-                    Some((LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(input))?), column))
+                    exprs.push(
+                        Expr::Column(number)
+                            .alias_qualified(column.relation.clone(), column.name.clone()),
+                    );
+                    Some((
+                        LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(input))?),
+                        column,
+                    ))
                 }
                 None => None,
             },
-            LogicalPlan::Limit(limit) => {
-                below(&limit.input)?.map(|(input, number)| (LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }), number))
-            }
+            LogicalPlan::Limit(limit) => below(&limit.input)?.map(|(input, number)| {
+                (LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }), number)
+            }),
             LogicalPlan::Filter(filter) => match below(&filter.input)? {
-                Some((input, number)) => Some((LogicalPlan::Filter(Filter::try_new(filter.predicate.clone(), Arc::new(input))?), number)),
+                Some((input, number)) => Some((
+                    LogicalPlan::Filter(Filter::try_new(
+                        filter.predicate.clone(),
+                        Arc::new(input),
+                    )?),
+                    number,
+                )),
                 None => None,
             },
             _ => None,
@@ -56,10 +84,15 @@ impl Binder<'_> {
 
 /// A key of a sort in a plan as one of a window: it is in the form that is compared already.
 pub(crate) fn key(key: &SortExpr) -> SortKey {
-    SortKey { expr: TypedExpr::new(key.expr.clone(), Scalar::Bytea), descending: !key.asc, nulls_first: key.nulls_first }
+    SortKey {
+        expr: TypedExpr::new(key.expr.clone(), Scalar::Bytea),
+        descending: !key.asc,
+        nulls_first: key.nulls_first,
+    }
 }
 
-/// The name of the first function of a kind that a SELECT calls in its list or in HAVING, not in subqueries and not over a window.
+/// The name of the first function of a kind that a SELECT calls in its list or in HAVING, not in
+/// subqueries and not over a window.
 pub(crate) fn called(select: &Select, is_one: fn(&str) -> bool) -> Option<Ident> {
     struct Calls {
         depth: usize,
@@ -81,7 +114,11 @@ pub(crate) fn called(select: &Select, is_one: fn(&str) -> bool) -> Option<Ident>
         fn pre_visit_expr(&mut self, part: &Tree) -> ControlFlow<Ident> {
             let Tree::Function(call) = part else { return ControlFlow::Continue(()) };
             match call.name.0.last().and_then(|part| part.as_ident()) {
-                Some(name) if self.depth == 0 && call.over.is_none() && (self.is_one)(&ident_name(name)) => {
+                Some(name)
+                    if self.depth == 0
+                        && call.over.is_none()
+                        && (self.is_one)(&ident_name(name)) =>
+                {
                     ControlFlow::Break(name.clone())
                 }
                 _ => ControlFlow::Continue(()),

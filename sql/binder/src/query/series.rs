@@ -1,6 +1,7 @@
 //! `generate_series` of many numbers in FROM: its rows are made as they are read.
 //!
-//! A series is a list that is unnested; one of constants that has many numbers would be a large list already while the statement is planned.
+//! A series is a list that is unnested; one of constants that has many numbers would be a large
+//! list already while the statement is planned.
 
 use std::any::Any;
 use std::fmt;
@@ -54,7 +55,8 @@ impl Series {
         if step == 0 || (stop < start) == (step > 0) {
             return None;
         }
-        let count = u64::try_from((i128::from(stop) - i128::from(start)) / i128::from(step) + 1).ok()?;
+        let count =
+            u64::try_from((i128::from(stop) - i128::from(start)) / i128::from(step) + 1).ok()?;
         (count >= NUMBERS_MIN).then_some(Self { start, step, count, is_int8 })
     }
 
@@ -62,8 +64,13 @@ impl Series {
     pub(crate) fn of_set(set: &SetReturning) -> Option<Self> {
         let Expr::ScalarFunction(call) = &set.expr.expr else { return None };
         let [(_, ty)] = set.columns.as_slice() else { return None };
-        let args: Vec<TypedExpr> = call.args.iter().map(|arg| TypedExpr::new(arg.clone(), *ty)).collect();
-        if call.func.name().starts_with("set_of_generate_series(int") { Self::of(&args, *ty) } else { None }
+        let args: Vec<TypedExpr> =
+            call.args.iter().map(|arg| TypedExpr::new(arg.clone(), *ty)).collect();
+        if call.func.name().starts_with("set_of_generate_series(int") {
+            Self::of(&args, *ty)
+        } else {
+            None
+        }
     }
 
     /// Number and the count of those that are left.
@@ -74,10 +81,13 @@ impl Series {
         }
         // None is beyond the last number, which is one of the type.
         let first = self.start.wrapping_add(self.step.wrapping_mul(from.cast_signed()));
-        let numbers = (0..count.cast_signed()).map(|n| first.wrapping_add(self.step.wrapping_mul(n)));
+        let numbers =
+            (0..count.cast_signed()).map(|n| first.wrapping_add(self.step.wrapping_mul(n)));
         let array: ArrayRef = match self.is_int8 {
             true => Arc::new(Int64Array::from_iter_values(numbers)),
-            false => Arc::new(Int32Array::from_iter_values(numbers.map(|n| i32::try_from(n).unwrap_or_default()))),
+            false => Arc::new(Int32Array::from_iter_values(
+                numbers.map(|n| i32::try_from(n).unwrap_or_default()),
+            )),
         };
         Some((array, count))
     }
@@ -107,9 +117,19 @@ impl TableProvider for SeriesTable {
         TableType::View
     }
 
-    async fn scan(&self, _: &dyn Session, projection: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Arc<dyn ExecutionPlan>> {
-        let generator = SeriesBatches { series: self.series, next: 0, schema: Arc::clone(&self.schema) };
-        let operator = LazyMemoryExec::try_new(Arc::clone(&self.schema), vec![Arc::new(RwLock::new(generator))])?;
+    async fn scan(
+        &self,
+        _: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        _: &[Expr],
+        _: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let generator =
+            SeriesBatches { series: self.series, next: 0, schema: Arc::clone(&self.schema) };
+        let operator = LazyMemoryExec::try_new(
+            Arc::clone(&self.schema),
+            vec![Arc::new(RwLock::new(generator))],
+        )?;
         Ok(Arc::new(operator.with_projection(projection.cloned())))
     }
 }
@@ -123,7 +143,11 @@ struct SeriesBatches {
 
 impl fmt::Display for SeriesBatches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "generate_series: start={}, step={}, rows={}", self.series.start, self.series.step, self.series.count)
+        write!(
+            f,
+            "generate_series: start={}, step={}, rows={}",
+            self.series.start, self.series.step, self.series.count
+        )
     }
 }
 
@@ -139,7 +163,11 @@ impl LazyBatchGenerator for SeriesBatches {
     }
 
     fn reset_state(&self) -> Arc<RwLock<dyn LazyBatchGenerator>> {
-        Arc::new(RwLock::new(Self { series: self.series, next: 0, schema: Arc::clone(&self.schema) }))
+        Arc::new(RwLock::new(Self {
+            series: self.series,
+            next: 0,
+            schema: Arc::clone(&self.schema),
+        }))
     }
 }
 
@@ -151,7 +179,8 @@ mod tests {
     use super::*;
 
     fn series(args: &[i64], ty: Scalar) -> Option<Series> {
-        let args: Vec<TypedExpr> = args.iter().map(|n| resolve::literal(&Datum::Int8(*n), Scalar::Int8.into())).collect();
+        let args: Vec<TypedExpr> =
+            args.iter().map(|n| resolve::literal(&Datum::Int8(*n), Scalar::Int8.into())).collect();
         Series::of(&args, ty.into())
     }
 
@@ -164,7 +193,10 @@ mod tests {
         assert_eq!(series(&[100_001, 1, -2], Scalar::Int8).unwrap().count, 50_001);
         let all = series(&[i64::MIN, i64::MAX, 1_000_000_000_000], Scalar::Int8).unwrap();
         let (last, count) = all.batch(all.count - 1).unwrap();
-        assert_eq!((count, last.as_primitive::<Int64Type>().value(0)), (1, 9_223_371_963_145_224_192));
+        assert_eq!(
+            (count, last.as_primitive::<Int64Type>().value(0)),
+            (1, 9_223_371_963_145_224_192)
+        );
         let (end, count) = series(&[1, 20_000], Scalar::Int4).unwrap().batch(16_384).unwrap();
         assert_eq!((count, end.as_primitive::<Int32Type>().value(3_615)), (3_616, 20_000));
     }

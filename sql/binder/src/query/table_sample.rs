@@ -1,4 +1,5 @@
-//! TABLESAMPLE: each row is taken, or not, by itself; SYSTEM too, because a table has no pages here.
+//! TABLESAMPLE: each row is taken, or not, by itself; SYSTEM too, because a table has no pages
+//! here.
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
@@ -41,22 +42,34 @@ impl Binder<'_> {
         };
         let Sample { method, arguments, seed } = written(sample)?;
         if !matches!(method.as_str(), "bernoulli" | "system") {
-            return Err(BindError::new(SqlState::UNDEFINED_OBJECT, format!("tablesample method {method} does not exist")));
+            return Err(BindError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("tablesample method {method} does not exist"),
+            ));
         }
         let [percent] = arguments[..] else {
-            let message = format!("tablesample method {method} requires 1 argument, not {}", arguments.len());
+            let message =
+                format!("tablesample method {method} requires 1 argument, not {}", arguments.len());
             return Err(BindError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
         };
         let cx = self.cx();
         let scope = Scope::default();
         let env = Environment::new(&scope, outer, ctes, "functions in FROM");
         let argument = |tree: &Tree, ty, clause| self.clause_argument(tree, &env, ty, clause);
-        let percent = self.once(resolve::sample_percentage(argument(percent, Scalar::Float4, "TABLESAMPLE")?))?;
+        let percent = self.once(resolve::sample_percentage(argument(
+            percent,
+            Scalar::Float4,
+            "TABLESAMPLE",
+        )?))?;
         let chance = match seed {
             None => resolve::call(&cx, "random", Vec::new(), false)?,
             Some(seed) => {
-                let key = TypedExpr::new(Expr::Column(Column::new(Some(scanned), ROW_KEY)), Scalar::Bytea);
-                let seed = self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?))?;
+                let key = TypedExpr::new(
+                    Expr::Column(Column::new(Some(scanned), ROW_KEY)),
+                    Scalar::Bytea,
+                );
+                let seed =
+                    self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?))?;
                 self.chance_of(key, self.cast_to(seed, Scalar::Text.into())?)?
             }
         };
@@ -69,10 +82,16 @@ impl Binder<'_> {
     /// A number from 0 to 1 that a row always has for a seed.
     fn chance_of(&self, key: TypedExpr, seed: TypedExpr) -> Result<TypedExpr> {
         let cx = self.cx();
-        let text = |value: &str| resolve::literal(&Datum::Text(value.to_owned()), Scalar::Text.into());
+        let text =
+            |value: &str| resolve::literal(&Datum::Text(value.to_owned()), Scalar::Text.into());
         let number = |value: i32| resolve::literal(&Datum::Int4(value), Scalar::Int4.into());
         let key = resolve::call(&cx, "encode", vec![key, text("hex")], false)?;
-        let hash = resolve::call(&cx, "md5", vec![resolve::binary_operator(&cx, "||", key, seed)?], false)?;
+        let hash = resolve::call(
+            &cx,
+            "md5",
+            vec![resolve::binary_operator(&cx, "||", key, seed)?],
+            false,
+        )?;
         // 28 bits, as a number by way of bytea.
         let digits = resolve::call(&cx, "substr", vec![hash, number(1), number(DIGITS)], false)?;
         let padded = resolve::binary_operator(&cx, "||", text("0"), digits)?;
@@ -81,7 +100,12 @@ impl Binder<'_> {
         let mut sum = float(0.0);
         for at in 0..4 {
             let byte = resolve::call(&cx, "get_byte", vec![bytes.clone(), number(at)], false)?;
-            sum = resolve::binary_operator(&cx, "+", resolve::binary_operator(&cx, "*", sum, float(256.0))?, byte)?;
+            sum = resolve::binary_operator(
+                &cx,
+                "+",
+                resolve::binary_operator(&cx, "*", sum, float(256.0))?,
+                byte,
+            )?;
         }
         let whole = float(16f64.powi(DIGITS));
         Ok(resolve::binary_operator(&cx, "/", sum, whole)?)
@@ -90,5 +114,7 @@ impl Binder<'_> {
 
 /// The clause in its parts.
 pub(crate) fn written(sample: &TableSampleKind) -> Result<Sample<'_>> {
-    table_sample::read(sample).ok_or_else(|| BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"TABLESAMPLE\""))
+    table_sample::read(sample).ok_or_else(|| {
+        BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"TABLESAMPLE\"")
+    })
 }

@@ -1,8 +1,10 @@
 //! Fences around rows that somebody may not see.
 //!
-//! What users have made may tell of the rows that it sees, and so may functions that do more than compute. So nothing that stands above a table's policies, or
-//! above a view with `security_barrier`, is computed for rows that these leave out: a fence keeps it from being moved beneath. Binding puts one around each of
-//! them. Only once the statement is bound is it known what stands above: then a fence goes that keeps off nothing, for it would keep conditions from the
+//! What users have made may tell of the rows that it sees, and so may functions that do more than
+//! compute. So nothing that stands above a table's policies, or above a view with
+//! `security_barrier`, is computed for rows that these leave out: a fence keeps it from being moved
+//! beneath. Binding puts one around each of them. Only once the statement is bound is it known what
+//! stands above: then a fence goes that keeps off nothing, for it would keep conditions from the
 //! table's key and indexes too.
 
 use std::sync::Arc;
@@ -24,7 +26,11 @@ impl Binder<'_> {
     }
 
     /// Takes away the fences that keep off nothing.
-    pub(crate) fn settle_fences(&self, statement: &mut BoundStatement, locking: &mut [BoundLocking]) -> Result<()> {
+    pub(crate) fn settle_fences(
+        &self,
+        statement: &mut BoundStatement,
+        locking: &mut [BoundLocking],
+    ) -> Result<()> {
         if !self.has_fences.get() {
             return Ok(());
         }
@@ -41,7 +47,11 @@ fn fenced(plan: LogicalPlan) -> PlanResult<LogicalPlan> {
 /// What is within a fence.
 fn within(plan: &LogicalPlan) -> Option<&Arc<LogicalPlan>> {
     match plan {
-        LogicalPlan::Limit(Limit { skip: None, fetch: Some(fetch), input }) if **fetch == lit(i64::MAX) => Some(input),
+        LogicalPlan::Limit(Limit { skip: None, fetch: Some(fetch), input })
+            if **fetch == lit(i64::MAX) =>
+        {
+            Some(input)
+        }
         _ => None,
     }
 }
@@ -51,7 +61,8 @@ fn settle(plan: &mut LogicalPlan) -> Result<()> {
     Ok(())
 }
 
-/// The plan with those fences alone that keep something off; `tells`: something above it may tell of rows.
+/// The plan with those fences alone that keep something off; `tells`: something above it may tell
+/// of rows.
 fn settled(plan: LogicalPlan, tells: bool) -> PlanResult<LogicalPlan> {
     if let Some(inner) = within(&plan) {
         let inner = settled(LogicalPlan::clone(inner), false)?;
@@ -63,12 +74,16 @@ fn settled(plan: LogicalPlan, tells: bool) -> PlanResult<LogicalPlan> {
     Ok(plan.map_children(|child| settled(child, tells).map(Transformed::yes))?.data)
 }
 
-/// Conditions right above a fence that tell nothing go beneath it, where they choose the way to the rows.
+/// Conditions right above a fence that tell nothing go beneath it, where they choose the way to the
+/// rows.
 fn with_harmless_within(plan: LogicalPlan) -> PlanResult<LogicalPlan> {
     let LogicalPlan::Filter(filter) = &plan else { return Ok(plan) };
     let Some(inner) = within(&filter.input) else { return Ok(plan) };
-    let is_harmless = |expr: &Expr| !tells(expr) && !functions::effects::has_subquery(expr) && !expr.contains_outer();
-    let (harmless, others): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate.clone()).into_iter().partition(is_harmless);
+    let is_harmless = |expr: &Expr| {
+        !tells(expr) && !functions::effects::has_subquery(expr) && !expr.contains_outer()
+    };
+    let (harmless, others): (Vec<Expr>, Vec<Expr>) =
+        split_conjunction_owned(filter.predicate.clone()).into_iter().partition(is_harmless);
     let Some(harmless) = conjunction(harmless) else { return Ok(plan) };
     let fence = fenced(LogicalPlan::Filter(Filter::try_new(harmless, Arc::clone(inner))?))?;
     match conjunction(others) {
@@ -83,7 +98,8 @@ fn node_tells(plan: &LogicalPlan) -> PlanResult<bool> {
     plan.apply_expressions(|expr| {
         found |= tells(expr);
         expr.apply(|part| {
-            found |= functions::effects::subquery_of(part).is_some_and(|subquery| plan_tells(&subquery.subquery));
+            found |= functions::effects::subquery_of(part)
+                .is_some_and(|subquery| plan_tells(&subquery.subquery));
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })
     })?;
@@ -94,8 +110,11 @@ fn plan_tells(plan: &LogicalPlan) -> bool {
     plan.exists(node_tells).unwrap_or(true)
 }
 
-/// Whether an expression calls what a user has made, be it for an operator, a cast or a domain, or does more than compute.
+/// Whether an expression calls what a user has made, be it for an operator, a cast or a domain, or
+/// does more than compute.
 fn tells(expr: &Expr) -> bool {
     let does_more = |part: &Expr| Ok(part.is_volatile_node() && !functions::is_required_row(part));
-    functions::routines::has_call(expr) || functions::domains::checks_by_routines(expr) || expr.exists(does_more).unwrap_or(true)
+    functions::routines::has_call(expr)
+        || functions::domains::checks_by_routines(expr)
+        || expr.exists(does_more).unwrap_or(true)
 }

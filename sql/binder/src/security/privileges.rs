@@ -18,10 +18,18 @@ impl Binder<'_> {
     }
 
     /// A relation is used; of some columns, by attnum, or of its rows as such.
-    pub(crate) fn note_use(&self, relation: Oid, kind: AccessKind, columns: impl IntoIterator<Item = i16>) {
+    pub(crate) fn note_use(
+        &self,
+        relation: Oid,
+        kind: AccessKind,
+        columns: impl IntoIterator<Item = i16>,
+    ) {
         let mut accesses = self.accesses.borrow_mut();
         // What is computed is no column.
-        accesses.of(relation, self.through(), kind).columns.extend(columns.into_iter().filter(|attnum| *attnum != 0));
+        accesses
+            .of(relation, self.through(), kind)
+            .columns
+            .extend(columns.into_iter().filter(|attnum| *attnum != 0));
     }
 
     /// A column is read.
@@ -34,14 +42,26 @@ impl Binder<'_> {
 
     /// The row of a FROM item is read as a whole.
     pub(crate) fn note_row_read(&self, item: &ScopeTable) {
-        for (name, (relation, attnum)) in item.row_columns().filter_map(|column| Some((&column.name, column.origin?))) {
+        for (name, (relation, attnum)) in
+            item.row_columns().filter_map(|column| Some((&column.name, column.origin?)))
+        {
             self.note_use(relation, AccessKind::Select, [attnum]);
             if self.is_in_own_definition() {
                 let views = self.views.borrow();
-                // A relation's type calls its fields as the relation calls its columns, whatever the aliases.
-                let used = views.iter().flat_map(|view| &view.uses).find(|used| used.relation == relation && item.row_type.is_some());
-                let field = used.and_then(|used| used.columns.iter().find(|(own, _)| *own == attnum)).map_or(name, |(_, field)| field);
-                let column = (item.row_type.map(|ty| ty.definition().oid), field.clone(), (relation, attnum));
+                // A relation's type calls its fields as the relation calls its columns, whatever
+                // the aliases.
+                let used = views
+                    .iter()
+                    .flat_map(|view| &view.uses)
+                    .find(|used| used.relation == relation && item.row_type.is_some());
+                let field = used
+                    .and_then(|used| used.columns.iter().find(|(own, _)| *own == attnum))
+                    .map_or(name, |(_, field)| field);
+                let column = (
+                    item.row_type.map(|ty| ty.definition().oid),
+                    field.clone(),
+                    (relation, attnum),
+                );
                 self.accesses.borrow_mut().dependencies.in_rows.insert(column);
             }
         }
@@ -62,13 +82,21 @@ impl Binder<'_> {
         }
     }
 
-    /// Whether a definition is bound by itself, and this is its own text and not that of a view or a policy beneath it.
+    /// Whether a definition is bound by itself, and this is its own text and not that of a view or
+    /// a policy beneath it.
     fn is_in_own_definition(&self) -> bool {
-        self.views.borrow().len() == 1 && self.owners.borrow().is_empty() && self.securing.borrow().is_empty()
+        self.views.borrow().len() == 1
+            && self.owners.borrow().is_empty()
+            && self.securing.borrow().is_empty()
     }
 
     /// A relation is written, be it through views: then their owners write what is beneath.
-    pub(crate) fn note_write(&self, info: &RelationInfo, view: Option<&ViewTarget>, change: ViewChange) {
+    pub(crate) fn note_write(
+        &self,
+        info: &RelationInfo,
+        view: Option<&ViewTarget>,
+        change: ViewChange,
+    ) {
         let kind = change.access();
         self.note_use(info.oid, kind, []);
         for (view, beneath) in view.iter().flat_map(|view| &view.chain) {
@@ -77,8 +105,16 @@ impl Binder<'_> {
     }
 
     /// The columns that are written, by their places in what the statement sees.
-    pub(crate) fn note_written(&self, written: &RelationInfo, view: Option<&ViewTarget>, kind: AccessKind, places: &[usize]) {
-        let attnums = |info: &RelationInfo| places.iter().filter_map(|at| Some(info.columns.get(*at)?.attnum)).collect::<Vec<_>>();
+    pub(crate) fn note_written(
+        &self,
+        written: &RelationInfo,
+        view: Option<&ViewTarget>,
+        kind: AccessKind,
+        places: &[usize],
+    ) {
+        let attnums = |info: &RelationInfo| {
+            places.iter().filter_map(|at| Some(info.columns.get(*at)?.attnum)).collect::<Vec<_>>()
+        };
         let Some(target) = view else { return self.note_use(written.oid, kind, attnums(written)) };
         // Columns of a view are numbered in order; its shape has the numbers of the table's.
         let own = places.iter().filter_map(|at| i16::try_from(at + 1).ok());
@@ -89,10 +125,14 @@ impl Binder<'_> {
         }
     }
 
-    /// 42501 for a schema that the current role may not look into, where a text of his names it; definitions may.
+    /// 42501 for a schema that the current role may not look into, where a text of his names it;
+    /// definitions may.
     pub(crate) fn refuse_barred(&self, schema: &str) -> Result<()> {
         if self.settings.barred_schemas.iter().any(|barred| barred == schema) {
-            return Err(BindError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for schema {schema}")));
+            return Err(BindError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied for schema {schema}"),
+            ));
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Row security: the policies of a table become conditions on the rows that are read, and on those that are written.
+//! Row security: the policies of a table become conditions on the rows that are read, and on those
+//! that are written.
 
 use std::sync::Arc;
 
@@ -47,7 +48,11 @@ impl Binder<'_> {
     }
 
     /// Does something with a table that is changed through a view: the view's owner does it.
-    pub(crate) fn beneath<T>(&self, view: Option<&ViewTarget>, run: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn beneath<T>(
+        &self,
+        view: Option<&ViewTarget>,
+        run: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
         let Some((view, _)) = view.and_then(|view| view.chain.first()) else { return run() };
         self.owners.borrow_mut().push(*view);
         let done = run();
@@ -56,25 +61,47 @@ impl Binder<'_> {
     }
 
     /// The rows of an INSERT, which must fulfil the policies; `None` where there are none.
-    pub(crate) fn checked_insert(&self, source: &LogicalPlan, info: &RelationInfo, reads: bool) -> Result<Option<LogicalPlan>> {
+    pub(crate) fn checked_insert(
+        &self,
+        source: &LogicalPlan,
+        info: &RelationInfo,
+        reads: bool,
+    ) -> Result<Option<LogicalPlan>> {
         let columns = source.schema().columns().into_iter().map(Expr::Column);
-        let mut values: Vec<TypedExpr> = columns.zip(&info.columns).map(|(value, column)| TypedExpr::new(value, column.ty)).collect();
+        let mut values: Vec<TypedExpr> = columns
+            .zip(&info.columns)
+            .map(|(value, column)| TypedExpr::new(value, column.ty))
+            .collect();
         if !self.demand_of_new(info, &mut values, 'a', reads)? {
             return Ok(None);
         }
         let outputs = values.into_iter().zip(&info.columns);
-        let outputs = outputs.map(|(value, column)| Output { name: column.name.clone(), value, origin: None }).collect();
+        let outputs = outputs
+            .map(|(value, column)| Output { name: column.name.clone(), value, origin: None })
+            .collect();
         Ok(Some(self.project(source.clone(), outputs)?.plan))
     }
 
-    /// ON CONFLICT DO UPDATE, with what the policies say of the row that is there and of what becomes of it.
-    pub(crate) fn checked_conflict(&self, conflict: OnConflict, info: &RelationInfo) -> Result<OnConflict> {
-        let ConflictAction::Update { assignments, filter: given, .. } = &conflict.action else { return Ok(conflict) };
+    /// ON CONFLICT DO UPDATE, with what the policies say of the row that is there and of what
+    /// becomes of it.
+    pub(crate) fn checked_conflict(
+        &self,
+        conflict: OnConflict,
+        info: &RelationInfo,
+    ) -> Result<OnConflict> {
+        let ConflictAction::Update { assignments, filter: given, .. } = &conflict.action else {
+            return Ok(conflict);
+        };
         if !self.is_secured(info)? {
             return Ok(conflict);
         }
         let scope = row_scope("t", &info.name, info);
-        let old: Vec<TypedExpr> = scope.tables.iter().flat_map(|table| &table.columns).map(|column| column.value.clone()).collect();
+        let old: Vec<TypedExpr> = scope
+            .tables
+            .iter()
+            .flat_map(|table| &table.columns)
+            .map(|column| column.value.clone())
+            .collect();
         let mut new = old.clone();
         for (at, value) in assignments {
             new[*at].expr = value.clone();
@@ -84,10 +111,14 @@ impl Binder<'_> {
         demands.extend(self.demands(info, &new, 'w', Purpose::Check("new", false))?);
         demands.extend(self.demands(info, &new, 'r', Purpose::Check("new", false))?);
         let filter = Some(demanded(given.clone().unwrap_or_else(|| lit(true)), demands));
-        Ok(OnConflict { action: self.conflict_update(info, assignments.clone(), filter)?, ..conflict })
+        Ok(OnConflict {
+            action: self.conflict_update(info, assignments.clone(), filter)?,
+            ..conflict
+        })
     }
 
-    /// The condition of a clause of MERGE, with what the policies say of the row that it changes (`old`) and of the row that it makes.
+    /// The condition of a clause of MERGE, with what the policies say of the row that it changes
+    /// (`old`) and of the row that it makes.
     pub(crate) fn checked_clause(
         &self,
         info: &RelationInfo,
@@ -103,27 +134,46 @@ impl Binder<'_> {
             demands.extend(self.demands(info, old, command, Purpose::Check("target", true))?);
         }
         if let Some((new, command)) = new {
-            let new: Vec<TypedExpr> = new.iter().zip(&info.columns).map(|(v, column)| TypedExpr::new(v.clone(), column.ty)).collect();
+            let new: Vec<TypedExpr> = new
+                .iter()
+                .zip(&info.columns)
+                .map(|(v, column)| TypedExpr::new(v.clone(), column.ty))
+                .collect();
             demands.extend(self.demands(info, &new, command, Purpose::Check("new", false))?);
         }
         Ok(demanded(condition, demands))
     }
 
     /// The rows of a scan that commands may see.
-    pub(crate) fn secured(&self, plan: LogicalPlan, table: &ScopeTable, info: &RelationInfo, commands: &[char]) -> Result<LogicalPlan> {
+    pub(crate) fn secured(
+        &self,
+        plan: LogicalPlan,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        commands: &[char],
+    ) -> Result<LogicalPlan> {
         let Some(security) = self.row_security(info)? else { return Ok(plan) };
         let mut plan = plan;
         for command in commands {
-            for (_, condition) in self.conditions(&security, table, info, *command, Purpose::Filter)? {
+            for (_, condition) in
+                self.conditions(&security, table, info, *command, Purpose::Filter)?
+            {
                 plan = filter(plan, condition)?;
             }
         }
         self.fence(plan)
     }
 
-    /// Makes the first of the values of new rows demand what the policies say of these, so that nothing but what is written is looked at;
-    /// `reads`: they must be seen too. Whether there are policies.
-    pub(crate) fn demand_of_new(&self, info: &RelationInfo, values: &mut [TypedExpr], command: char, reads: bool) -> Result<bool> {
+    /// Makes the first of the values of new rows demand what the policies say of these, so that
+    /// nothing but what is written is looked at; `reads`: they must be seen too. Whether there are
+    /// policies.
+    pub(crate) fn demand_of_new(
+        &self,
+        info: &RelationInfo,
+        values: &mut [TypedExpr],
+        command: char,
+        reads: bool,
+    ) -> Result<bool> {
         if !self.is_secured(info)? {
             return Ok(false);
         }
@@ -131,7 +181,9 @@ impl Binder<'_> {
         if reads {
             demands.extend(self.demands(info, values, 'r', Purpose::Check("new", false))?);
         }
-        let Some(first) = values.first_mut() else { return Err(BindError::unsupported("row-level security of a table without columns")) };
+        let Some(first) = values.first_mut() else {
+            return Err(BindError::unsupported("row-level security of a table without columns"));
+        };
         let null = resolve::literal(&Datum::Null, first.ty).expr;
         let holds = demanded(lit(true), demands);
         first.expr = case(std::iter::once((holds, first.expr.clone())), null);
@@ -139,7 +191,13 @@ impl Binder<'_> {
     }
 
     /// What the policies demand of a row, each of which fails unless it holds.
-    fn demands(&self, info: &RelationInfo, values: &[TypedExpr], command: char, purpose: Purpose) -> Result<Vec<Expr>> {
+    fn demands(
+        &self,
+        info: &RelationInfo,
+        values: &[TypedExpr],
+        command: char,
+        purpose: Purpose,
+    ) -> Result<Vec<Expr>> {
         let Some(security) = self.row_security(info)? else { return Ok(Vec::new()) };
         let mut table = table_of(info, values);
         if matches!(purpose, Purpose::Check(_, false)) {
@@ -154,8 +212,14 @@ impl Binder<'_> {
         };
         let demand = |(policy, condition): (Option<String>, Expr)| {
             let policy = policy.map(|name| format!(" \"{name}\"")).unwrap_or_default();
-            let message = format!("{row} row violates row-level security policy{policy}{by} for table \"{}\"", info.name);
-            functions::required_row(condition, resolve::literal(&Datum::Text(message), Scalar::Text.into()).expr)
+            let message = format!(
+                "{row} row violates row-level security policy{policy}{by} for table \"{}\"",
+                info.name
+            );
+            functions::required_row(
+                condition,
+                resolve::literal(&Datum::Text(message), Scalar::Text.into()).expr,
+            )
         };
         Ok(checks.into_iter().map(demand).collect())
     }
@@ -183,7 +247,8 @@ impl Binder<'_> {
         purpose: Purpose,
     ) -> Result<Vec<(Option<String>, Expr)>> {
         if self.securing.borrow().contains(&info.oid) {
-            let message = format!("infinite recursion detected in policy for relation \"{}\"", info.name);
+            let message =
+                format!("infinite recursion detected in policy for relation \"{}\"", info.name);
             return Err(BindError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
         self.securing.borrow_mut().push(info.oid);
@@ -202,10 +267,15 @@ impl Binder<'_> {
     ) -> Result<Vec<(Option<String>, Expr)>> {
         let said = |policy: &RowPolicy| match purpose {
             // Of rows that are to be seen USING alone speaks.
-            Purpose::Check(_, false) if command != 'r' => policy.check.clone().or_else(|| policy.using.clone()),
+            Purpose::Check(_, false) if command != 'r' => {
+                policy.check.clone().or_else(|| policy.using.clone())
+            }
             _ => policy.using.clone(),
         };
-        let of_command = security.policies.iter().filter(|policy| policy.command == command || policy.command == '*');
+        let of_command = security
+            .policies
+            .iter()
+            .filter(|policy| policy.command == command || policy.command == '*');
         let (mut any, mut all) = (None::<Expr>, Vec::new());
         for policy in of_command {
             let Some(text) = said(policy) else { continue };
@@ -224,13 +294,23 @@ impl Binder<'_> {
         Ok(all)
     }
 
-    fn policy_condition(&self, text: &Arc<ViewInfo>, table: &ScopeTable, info: &RelationInfo, purpose: Purpose) -> Result<Expr> {
+    fn policy_condition(
+        &self,
+        text: &Arc<ViewInfo>,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        purpose: Purpose,
+    ) -> Result<Expr> {
         let wrong = || BindError::unsupported("a policy of this form");
         let parsed = parse_generated(&text.query)?.into_iter().next();
-        let Some(Syntax::Statement(tree)) = parsed.as_ref().map(|parsed| &parsed.syntax) else { return Err(wrong()) };
+        let Some(Syntax::Statement(tree)) = parsed.as_ref().map(|parsed| &parsed.syntax) else {
+            return Err(wrong());
+        };
         let Statement::Query(query) = tree.as_ref() else { return Err(wrong()) };
         let SetExpr::Select(select) = query.body.as_ref() else { return Err(wrong()) };
-        let (Some(condition), [item]) = (&select.selection, select.from.as_slice()) else { return Err(wrong()) };
+        let (Some(condition), [item]) = (&select.selection, select.from.as_slice()) else {
+            return Err(wrong());
+        };
         let TableFactor::Table { name, .. } = &item.relation else { return Err(wrong()) };
         let through = self.owners.borrow().last().copied();
         let before = self.reads_of(info.oid, through);
@@ -253,7 +333,12 @@ impl Binder<'_> {
         accesses.relations.iter().find(|known| is_read(known, relation, through)).cloned()
     }
 
-    fn set_reads_of(&self, relation: Oid, through: Option<Oid>, reads: Option<crate::accesses::Access>) {
+    fn set_reads_of(
+        &self,
+        relation: Oid,
+        through: Option<Oid>,
+        reads: Option<crate::accesses::Access>,
+    ) {
         let mut accesses = self.accesses.borrow_mut();
         let at = accesses.relations.iter().position(|known| is_read(known, relation, through));
         match (at, reads) {
@@ -275,14 +360,22 @@ fn table_of(info: &RelationInfo, values: &[TypedExpr]) -> ScopeTable {
         origin: None,
         merged: false,
     });
-    ScopeTable { schema: Some(info.schema.clone()), name: info.name.clone(), columns: columns.collect(), ..ScopeTable::default() }
+    ScopeTable {
+        schema: Some(info.schema.clone()),
+        name: info.name.clone(),
+        columns: columns.collect(),
+        ..ScopeTable::default()
+    }
 }
 
 /// A condition that looks at the demands where it holds, one after the other.
 fn demanded(condition: Expr, demands: Vec<Expr>) -> Expr {
-    demands.into_iter().fold(condition, |holds, demand| case(std::iter::once((holds, demand)), lit(false)))
+    demands
+        .into_iter()
+        .fold(condition, |holds, demand| case(std::iter::once((holds, demand)), lit(false)))
 }
 
 fn is_read(access: &crate::accesses::Access, relation: Oid, through: Option<Oid>) -> bool {
-    (access.relation, access.through, access.kind) == (relation, through, crate::accesses::AccessKind::Select)
+    (access.relation, access.through, access.kind)
+        == (relation, through, crate::accesses::AccessKind::Select)
 }

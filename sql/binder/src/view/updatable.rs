@@ -1,7 +1,10 @@
-//! Views that are changed through: a change of a simple view's rows is one of the rows of the table beneath.
+//! Views that are changed through: a change of a simple view's rows is one of the rows of the table
+//! beneath.
 //!
-//! A view is simple when each of its rows is one row of one table, or of another simple view, and at least one of its columns is a column of it. What
-//! it shows is then put down as expressions over the table's row (`t.<i>`), and whatever a statement says of the view's columns is said of these.
+//! A view is simple when each of its rows is one row of one table, or of another simple view, and
+//! at least one of its columns is a column of it. What it shows is then put down as expressions
+//! over the table's row (`t.<i>`), and whatever a statement says of the view's columns is said of
+//! these.
 
 use std::sync::Arc;
 
@@ -25,7 +28,9 @@ use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, rename_scope, row_scope};
 use crate::error::{BindError, Result};
-use crate::schema::{CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, ViewInfo};
+use crate::schema::{
+    CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, ViewInfo,
+};
 
 /// What is done to a view's rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,12 +66,17 @@ impl ViewChange {
             Self::Update => ("update", "updating", "UPDATE"),
             Self::Delete => ("delete from", "deleting from", "DELETE"),
         };
-        let hint =
-            format!("To enable {command} the view, provide an INSTEAD OF {rule} trigger or an unconditional ON {rule} DO INSTEAD rule.");
-        Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("cannot {what} view \"{view}\""))
-            .with_detail(format!("{why} are not automatically updatable."))
-            .with_hint(hint)
-            .into()
+        let hint = format!(
+            "To enable {command} the view, provide an INSTEAD OF {rule} trigger or an \
+             unconditional ON {rule} DO INSTEAD rule."
+        );
+        Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("cannot {what} view \"{view}\""),
+        )
+        .with_detail(format!("{why} are not automatically updatable."))
+        .with_hint(hint)
+        .into()
     }
 }
 
@@ -101,7 +111,10 @@ impl ViewTarget {
     pub(crate) fn place(&self, at: usize, change: ViewChange) -> Result<usize> {
         self.columns[at].place.ok_or_else(|| {
             let what = if change == ViewChange::Insert { "insert into" } else { "update" };
-            let message = format!("cannot {what} column \"{}\" of view \"{}\"", self.shape.columns[at].name, self.shape.name);
+            let message = format!(
+                "cannot {what} column \"{}\" of view \"{}\"",
+                self.shape.columns[at].name, self.shape.name
+            );
             let why = "View columns that are not columns of their base relation are not updatable.";
             Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(why).into()
         })
@@ -115,11 +128,14 @@ impl ViewTarget {
     /// The first `width` of the named places of the view, as places of the table.
     pub(crate) fn places(&self, named: &[Place], width: usize) -> Result<Vec<Place>> {
         let place = |(number, place): (usize, &Place)| {
-            let at = if number < width { self.place(place.at, ViewChange::Insert)? } else { place.at };
+            let at =
+                if number < width { self.place(place.at, ViewChange::Insert)? } else { place.at };
             Ok(Place { at, ..place.clone() })
         };
         let places: Vec<Place> = named.iter().enumerate().map(place).collect::<Result<_>>()?;
-        self.refuse_twice(places.iter().filter(|place| place.steps.is_empty()).map(|place| place.at))?;
+        self.refuse_twice(
+            places.iter().filter(|place| place.steps.is_empty()).map(|place| place.at),
+        )?;
         Ok(places)
     }
 
@@ -140,23 +156,42 @@ impl ViewTarget {
             let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
             let qualifier = column.relation.as_ref().map(TableReference::table);
             let found = column.name.parse().ok().and_then(|at: usize| self.columns.get(at));
-            let (Some(qualifier @ ("t" | "excluded")), Some(found)) = (qualifier, found) else { return Ok(Transformed::no(part)) };
+            let (Some(qualifier @ ("t" | "excluded")), Some(found)) = (qualifier, found) else {
+                return Ok(Transformed::no(part));
+            };
             let value = requalified(found.value.expr.clone(), qualifier)?;
-            Ok(Transformed::new(value, true, datafusion::common::tree_node::TreeNodeRecursion::Jump))
+            Ok(Transformed::new(
+                value,
+                true,
+                datafusion::common::tree_node::TreeNodeRecursion::Jump,
+            ))
         })?;
         Ok(done.data)
     }
 
     /// ON CONFLICT of an insertion into the view.
     pub(crate) fn conflict(&self, binder: &Binder<'_>, conflict: OnConflict) -> Result<OnConflict> {
-        let ConflictAction::Update { assignments, filter, .. } = conflict.action else { return Ok(conflict) };
-        if assignments.iter().map(|(_, value)| value).chain(&filter).any(functions::effects::has_subquery) {
+        let ConflictAction::Update { assignments, filter, .. } = conflict.action else {
+            return Ok(conflict);
+        };
+        if assignments
+            .iter()
+            .map(|(_, value)| value)
+            .chain(&filter)
+            .any(functions::effects::has_subquery)
+        {
             return Err(BindError::unsupported("a subquery in ON CONFLICT DO UPDATE of a view"));
         }
-        let assigned = assignments.into_iter().map(|(at, value)| Ok((self.place(at, ViewChange::Update)?, self.over_base(value)?)));
+        let assigned = assignments
+            .into_iter()
+            .map(|(at, value)| Ok((self.place(at, ViewChange::Update)?, self.over_base(value)?)));
         let assignments: Vec<(usize, Expr)> = assigned.collect::<Result<_>>()?;
         self.refuse_twice(assignments.iter().map(|(at, _)| *at))?;
-        let action = binder.conflict_update(&self.base, assignments, filter.map(|filter| self.over_base(filter)).transpose()?)?;
+        let action = binder.conflict_update(
+            &self.base,
+            assignments,
+            filter.map(|filter| self.over_base(filter)).transpose()?,
+        )?;
         Ok(OnConflict { action, ..conflict })
     }
 
@@ -165,19 +200,37 @@ impl ViewTarget {
         if returning.plan.is_some() {
             return Err(BindError::unsupported("a subquery in RETURNING of a view"));
         }
-        let expressions = returning.expressions.into_iter().map(|value| self.over_base(value)).collect::<Result<_>>()?;
+        let expressions = returning
+            .expressions
+            .into_iter()
+            .map(|value| self.over_base(value))
+            .collect::<Result<_>>()?;
         Ok(BoundReturning { expressions, ..returning })
     }
 
     /// The columns as values over a scan of the table.
     pub(crate) fn over_scan(&self, scanned: &[TypedExpr]) -> Result<Vec<TypedExpr>> {
         let columns = self.columns.iter();
-        columns.map(|column| Ok(TypedExpr::new(of_scan(column.value.expr.clone(), scanned)?, column.value.ty))).collect()
+        columns
+            .map(|column| {
+                Ok(TypedExpr::new(of_scan(column.value.expr.clone(), scanned)?, column.value.ty))
+            })
+            .collect()
     }
 
-    /// The view's columns in the place of the table's that were scanned; under the same name when it is an alias.
-    pub(crate) fn scope_table(&self, mut table: ScopeTable, scanned: &[TypedExpr], has_alias: bool) -> Result<ScopeTable> {
-        table.beneath.extend(scanned.iter().filter_map(|value| Some((value.expr.try_as_col()?.clone(), value.arrow()))));
+    /// The view's columns in the place of the table's that were scanned; under the same name when
+    /// it is an alias.
+    pub(crate) fn scope_table(
+        &self,
+        mut table: ScopeTable,
+        scanned: &[TypedExpr],
+        has_alias: bool,
+    ) -> Result<ScopeTable> {
+        table.beneath.extend(
+            scanned
+                .iter()
+                .filter_map(|value| Some((value.expr.try_as_col()?.clone(), value.arrow()))),
+        );
         let values = self.over_scan(scanned)?;
         let named = self.shape.columns.iter().zip(values).zip(1..);
         let columns = named.map(|((shown, value), place)| ScopeColumn {
@@ -197,8 +250,17 @@ impl ViewTarget {
     }
 
     /// The rows of a scan of the table that the view shows.
-    pub(crate) fn shown(&self, binder: &Binder<'_>, plan: LogicalPlan, scanned: &[TypedExpr]) -> Result<LogicalPlan> {
-        let all = self.conditions.iter().map(|(_, condition)| of_scan(condition.clone(), scanned)).collect::<Result<Vec<Expr>>>()?;
+    pub(crate) fn shown(
+        &self,
+        binder: &Binder<'_>,
+        plan: LogicalPlan,
+        scanned: &[TypedExpr],
+    ) -> Result<LogicalPlan> {
+        let all = self
+            .conditions
+            .iter()
+            .map(|(_, condition)| of_scan(condition.clone(), scanned))
+            .collect::<Result<Vec<Expr>>>()?;
         let plan = match datafusion::logical_expr::utils::conjunction(all) {
             Some(condition) => crate::context::relation::filter(plan, condition)?,
             None => plan,
@@ -209,7 +271,10 @@ impl ViewTarget {
 
 fn requalified(expr: Expr, qualifier: &str) -> datafusion::error::Result<Expr> {
     let done = expr.transform_down(|part| match part {
-        Expr::Column(column) => Ok(Transformed::yes(Expr::Column(Column::new(Some(TableReference::bare(qualifier)), column.name)))),
+        Expr::Column(column) => Ok(Transformed::yes(Expr::Column(Column::new(
+            Some(TableReference::bare(qualifier)),
+            column.name,
+        )))),
         other => Ok(Transformed::no(other)),
     })?;
     Ok(done.data)
@@ -218,11 +283,17 @@ fn requalified(expr: Expr, qualifier: &str) -> datafusion::error::Result<Expr> {
 fn of_scan(expr: Expr, scanned: &[TypedExpr]) -> Result<Expr> {
     let done = expr.transform_down(|part| {
         let place = match &part {
-            Expr::Column(column) if column.relation.as_ref().is_some_and(|r| r.table() == "t") => column.name.parse().ok(),
+            Expr::Column(column) if column.relation.as_ref().is_some_and(|r| r.table() == "t") => {
+                column.name.parse().ok()
+            }
             _ => None,
         };
         match place.and_then(|at: usize| scanned.get(at)) {
-            Some(value) => Ok(Transformed::new(value.expr.clone(), true, datafusion::common::tree_node::TreeNodeRecursion::Jump)),
+            Some(value) => Ok(Transformed::new(
+                value.expr.clone(),
+                true,
+                datafusion::common::tree_node::TreeNodeRecursion::Jump,
+            )),
             None => Ok(Transformed::no(part)),
         }
     })?;
@@ -231,20 +302,30 @@ fn of_scan(expr: Expr, scanned: &[TypedExpr]) -> Result<Expr> {
 
 impl Binder<'_> {
     /// A simple view as its table's rows, which can be locked; `None` for any other view.
-    pub(crate) fn lockable_view(&self, info: &RelationInfo, view: &Arc<ViewInfo>) -> Result<Option<(LogicalPlan, ScopeTable)>> {
+    pub(crate) fn lockable_view(
+        &self,
+        info: &RelationInfo,
+        view: &Arc<ViewInfo>,
+    ) -> Result<Option<(LogicalPlan, ScopeTable)>> {
         let Ok(target) = self.view_target(info, view, ViewChange::Update) else { return Ok(None) };
         for (view, beneath) in &target.chain {
             self.accesses.borrow_mut().of(*beneath, Some(*view), AccessKind::Update);
         }
         let (plan, table) = self.scan(&target.base)?;
         let own: Vec<TypedExpr> = table.columns.iter().map(|column| column.value.clone()).collect();
-        let plan = self.beneath(Some(&target), || self.secured(plan, &table, &target.base, &['r', 'w']))?;
+        let plan =
+            self.beneath(Some(&target), || self.secured(plan, &table, &target.base, &['r', 'w']))?;
         let plan = target.shown(self, plan, &own)?;
         Ok(Some((plan, target.scope_table(table, &own, false)?)))
     }
 
     /// The table that a change of a view's rows changes.
-    pub(crate) fn view_target(&self, info: &RelationInfo, view: &Arc<ViewInfo>, change: ViewChange) -> Result<ViewTarget> {
+    pub(crate) fn view_target(
+        &self,
+        info: &RelationInfo,
+        view: &Arc<ViewInfo>,
+        change: ViewChange,
+    ) -> Result<ViewTarget> {
         let refused = |why: &str| change.refused(&info.name, why);
         let query = super::query_of(view)?;
         let select = simple_query(&query).map_err(refused)?;
@@ -256,11 +337,20 @@ impl Binder<'_> {
         target
     }
 
-    fn view_target_of(&self, info: &RelationInfo, view: &ViewInfo, select: &Select, change: ViewChange) -> Result<ViewTarget> {
+    fn view_target_of(
+        &self,
+        info: &RelationInfo,
+        view: &ViewInfo,
+        select: &Select,
+        change: ViewChange,
+    ) -> Result<ViewTarget> {
         const SINGLE: &str = "Views that do not select from a single table or view";
         let refused = |why: &str| change.refused(&info.name, why);
         let [item] = select.from.as_slice() else { return Err(refused(SINGLE)) };
-        let TableFactor::Table { name, args: None, sample: None, alias, .. } = &item.relation else { return Err(refused(SINGLE)) };
+        let TableFactor::Table { name, args: None, sample: None, alias, .. } = &item.relation
+        else {
+            return Err(refused(SINGLE));
+        };
         if !item.joins.is_empty() {
             return Err(refused(SINGLE));
         }
@@ -286,7 +376,9 @@ impl Binder<'_> {
                 rename_scope(table, alias)?;
             }
         }
-        let base = beneath.as_ref().map_or_else(|| Arc::clone(&inner), |beneath| Arc::clone(&beneath.base));
+        let base = beneath
+            .as_ref()
+            .map_or_else(|| Arc::clone(&inner), |beneath| Arc::clone(&beneath.base));
         let columns = self.view_columns(info, select, &scope, change)?;
         if change != ViewChange::Delete && columns.iter().all(|column| column.place.is_none()) {
             return Err(refused("Views that have no updatable columns"));
@@ -295,11 +387,17 @@ impl Binder<'_> {
         if let Some(condition) = self.view_condition(select, &scope)? {
             conditions.push((info.name.clone(), condition));
         }
-        let inner_conditions = beneath.as_ref().map(|b| b.conditions.as_slice()).unwrap_or_default();
-        let check = |(view, condition): &(String, Expr)| ViewCheck { view: view.clone(), condition: condition.clone() };
+        let inner_conditions =
+            beneath.as_ref().map(|b| b.conditions.as_slice()).unwrap_or_default();
+        let check = |(view, condition): &(String, Expr)| ViewCheck {
+            view: view.clone(),
+            condition: condition.clone(),
+        };
         let checks = match view.check_option {
             // Those beneath are checked first.
-            Some(CheckOption::Cascaded) => inner_conditions.iter().rev().chain(&conditions).map(check).collect(),
+            Some(CheckOption::Cascaded) => {
+                inner_conditions.iter().rev().chain(&conditions).map(check).collect()
+            }
             Some(CheckOption::Local) => {
                 let inner = beneath.as_ref().map(|b| b.checks.clone()).unwrap_or_default();
                 inner.into_iter().chain(conditions.iter().map(check)).collect()
@@ -308,19 +406,39 @@ impl Binder<'_> {
         };
         conditions.extend(inner_conditions.iter().cloned());
         let shape = Arc::new(shape(info, &base, &columns));
-        let is_barrier = view.is_barrier || beneath.as_ref().is_some_and(|beneath| beneath.is_barrier);
+        let is_barrier =
+            view.is_barrier || beneath.as_ref().is_some_and(|beneath| beneath.is_barrier);
         let mut chain = beneath.map(|beneath| beneath.chain).unwrap_or_default();
         chain.push((info.oid, inner.oid));
-        Ok(ViewTarget { base, shape, columns, row_type: self.row_type(info), conditions, checks, chain, is_barrier })
+        Ok(ViewTarget {
+            base,
+            shape,
+            columns,
+            row_type: self.row_type(info),
+            conditions,
+            checks,
+            chain,
+            is_barrier,
+        })
     }
 
-    fn view_columns(&self, info: &RelationInfo, select: &Select, scope: &Scope, change: ViewChange) -> Result<Vec<ViewColumn>> {
+    fn view_columns(
+        &self,
+        info: &RelationInfo,
+        select: &Select,
+        scope: &Scope,
+        change: ViewChange,
+    ) -> Result<Vec<ViewColumn>> {
         let env = Environment::new(scope, None, None, "SELECT");
         let outputs = self.select_list(&select.projection, &env).map_err(|error| {
             let report = common::error::SqlError::report(&error);
             match report.sqlstate {
-                SqlState::GROUPING_ERROR => change.refused(&info.name, "Views that return aggregate functions"),
-                SqlState::WINDOWING_ERROR => change.refused(&info.name, "Views that return window functions"),
+                SqlState::GROUPING_ERROR => {
+                    change.refused(&info.name, "Views that return aggregate functions")
+                }
+                SqlState::WINDOWING_ERROR => {
+                    change.refused(&info.name, "Views that return window functions")
+                }
                 SqlState::FEATURE_NOT_SUPPORTED if report.message.contains("set-returning") => {
                     change.refused(&info.name, "Views that return set-returning functions")
                 }
@@ -341,9 +459,15 @@ impl Binder<'_> {
 
     fn view_condition(&self, select: &Select, scope: &Scope) -> Result<Option<Expr>> {
         let Some(tree) = &select.selection else { return Ok(None) };
-        let condition = self.condition(tree, &Environment::new(scope, None, None, "WHERE").filtering(), "WHERE")?;
+        let condition = self.condition(
+            tree,
+            &Environment::new(scope, None, None, "WHERE").filtering(),
+            "WHERE",
+        )?;
         if functions::effects::has_subquery(&condition) {
-            return Err(BindError::unsupported("changing rows through a view with a subquery in its condition"));
+            return Err(BindError::unsupported(
+                "changing rows through a view with a subquery in its condition",
+            ));
         }
         Ok(Some(condition))
     }
@@ -351,7 +475,8 @@ impl Binder<'_> {
 
 /// The view as a relation with columns of its own and keys of the table.
 fn shape(info: &RelationInfo, base: &RelationInfo, columns: &[ViewColumn]) -> RelationInfo {
-    let mut shape = RelationInfo { unique_keys: base.unique_keys.clone(), view: None, ..info.clone() };
+    let mut shape =
+        RelationInfo { unique_keys: base.unique_keys.clone(), view: None, ..info.clone() };
     shape.unique_keys.retain(|key| key.expressions.is_empty() && key.predicate.is_none());
     for (shown, column) in shape.columns.iter_mut().zip(columns) {
         // Keys name columns by their numbers; what is computed is in no key.
@@ -367,9 +492,13 @@ fn simple_query(query: &Query) -> std::result::Result<&Select, &'static str> {
         SetExpr::SetOperation { .. } => return Err("Views containing UNION, INTERSECT, or EXCEPT"),
         _ => return Err("Views that do not select from a single table or view"),
     };
-    let grouped = !matches!(&select.group_by, GroupByExpr::Expressions(items, _) if items.is_empty());
+    let grouped =
+        !matches!(&select.group_by, GroupByExpr::Expressions(items, _) if items.is_empty());
     let forms = [
-        (matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))), "Views containing DISTINCT"),
+        (
+            matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))),
+            "Views containing DISTINCT",
+        ),
         (grouped, "Views containing GROUP BY"),
         (select.having.is_some(), "Views containing HAVING"),
         (query.with.is_some(), "Views containing WITH"),
@@ -392,11 +521,19 @@ pub(crate) struct Place {
 }
 
 pub(crate) fn assigned_twice(column: &ColumnInfo) -> BindError {
-    BindError::new(SqlState::SYNTAX_ERROR, format!("multiple assignments to same column \"{}\"", column.name))
+    BindError::new(
+        SqlState::SYNTAX_ERROR,
+        format!("multiple assignments to same column \"{}\"", column.name),
+    )
 }
 
-/// Which of a view's columns can be updated; when rows cannot be changed through it, an error whose detail says why.
-pub fn updatable_columns(info: &RelationInfo, view: &dyn CatalogView, settings: &SessionSettings) -> Result<Vec<bool>> {
+/// Which of a view's columns can be updated; when rows cannot be changed through it, an error whose
+/// detail says why.
+pub fn updatable_columns(
+    info: &RelationInfo,
+    view: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<Vec<bool>> {
     let parameters = ParameterTypes::default();
     let binder = Binder::new(view, settings, &parameters, "");
     let Some(query) = &info.view else { return Ok(Vec::new()) };

@@ -1,5 +1,6 @@
-//! Expressions in SQL's own syntax against PostgreSQL 15: each pair of lines in `expressions/*.txt` is an expression and its value as
-//! text, or its error. What functions answer is tested in `functions`; here it is that syntax reaches them.
+//! Expressions in SQL's own syntax against PostgreSQL 15: each pair of lines in `expressions/*.txt`
+//! is an expression and its value as text, or its error. What functions answer is tested in
+//! `functions`; here it is that syntax reaches them.
 
 use std::sync::Arc;
 
@@ -22,15 +23,19 @@ const NOW: i64 = 1_709_642_096_789_000;
 
 fn message(error: &DataFusionError) -> String {
     match error.find_root() {
-        DataFusionError::External(inner) if inner.is::<Report>() => {
-            inner.downcast_ref::<Report>().map_or_else(String::new, |report| format!("ERROR {} {report}", report.sqlstate()))
-        }
+        DataFusionError::External(inner) if inner.is::<Report>() => inner
+            .downcast_ref::<Report>()
+            .map_or_else(String::new, |report| format!("ERROR {} {report}", report.sqlstate())),
         other => format!("ERROR XX000 {other}"),
     }
 }
 
 fn evaluate(text: &str) -> String {
-    let mut settings = SessionSettings { transaction_micros: NOW, statement_micros: NOW, ..SessionSettings::default() };
+    let mut settings = SessionSettings {
+        transaction_micros: NOW,
+        statement_micros: NOW,
+        ..SessionSettings::default()
+    };
     settings.format.transaction_micros = NOW;
     let bound = match binder::bind_expression(text, &[], Scalar::Text.into(), &settings) {
         Ok(bound) => bound,
@@ -41,9 +46,15 @@ fn evaluate(text: &str) -> String {
     let mut props = ExecutionProps::new();
     props.config_options = Some(Arc::new(config));
     let run = || {
-        let physical = create_physical_expr(&bound.expr, &DFSchema::empty(), &props, &PhysicalPlanningContext::default())?;
+        let physical = create_physical_expr(
+            &bound.expr,
+            &DFSchema::empty(),
+            &props,
+            &PhysicalPlanningContext::default(),
+        )?;
         let options = RecordBatchOptions::new().with_row_count(Some(1));
-        let batch = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
+        let batch =
+            RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
         physical.evaluate(&batch)?.into_array(1)
     };
     match run() {
@@ -62,9 +73,12 @@ fn syntax_means_what_postgresql_means() {
     let mut count = 0;
     for file in std::fs::read_dir(folder).unwrap() {
         let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
-        let lines: Vec<&str> = text.lines().filter(|l| !l.is_empty() && !l.starts_with("-- ")).collect();
+        let lines: Vec<&str> =
+            text.lines().filter(|l| !l.is_empty() && !l.starts_with("-- ")).collect();
         for pair in lines.chunks(2) {
-            let [expression, expected] = pair else { panic!("an expression without its value: {pair:?}") };
+            let [expression, expected] = pair else {
+                panic!("an expression without its value: {pair:?}")
+            };
             count += 1;
             let (found, expected) = (evaluate(expression), expected.strip_prefix("=> ").unwrap());
             if found != expected {

@@ -1,4 +1,5 @@
-//! Binds and evaluates SQL without tables, and compares the results with those recorded from PostgreSQL 15.
+//! Binds and evaluates SQL without tables, and compares the results with those recorded from
+//! PostgreSQL 15.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,6 +1,6 @@
-//! Queries without tables against what PostgreSQL 15 answers. In `queries/*.txt` a query stands on one line; the lines after it that begin
-//! with `=> ` are its rows, with ` | ` between columns, or its error; a value of several lines
-//! takes as many.
+//! Queries without tables against what PostgreSQL 15 answers. In `queries/*.txt` a query stands on
+//! one line; the lines after it that begin with `=> ` are its rows, with ` | ` between columns, or
+//! its error; a value of several lines takes as many.
 
 use std::sync::Arc;
 
@@ -40,7 +40,9 @@ fn shown(report: &Report) -> Vec<String> {
 
 fn failed(error: &DataFusionError) -> Vec<String> {
     match error.find_root() {
-        DataFusionError::External(inner) if inner.is::<Report>() => shown(inner.downcast_ref().unwrap()),
+        DataFusionError::External(inner) if inner.is::<Report>() => {
+            shown(inner.downcast_ref().unwrap())
+        }
         other => vec![format!("ERROR XX000 {other}")],
     }
 }
@@ -74,7 +76,11 @@ async fn run(text: &str) -> Vec<String> {
         for row in 0..batch.num_rows() {
             let cells = query.columns.iter().zip(batch.columns()).map(|(column, array)| {
                 let value = cell(array, row, column.ty).unwrap();
-                if value.is_null() { "NULL".to_owned() } else { types::value::text_output::to_text(&value, column.ty, &settings.format) }
+                if value.is_null() {
+                    "NULL".to_owned()
+                } else {
+                    types::value::text_output::to_text(&value, column.ty, &settings.format)
+                }
             });
             rows.extend(cells.collect::<Vec<_>>().join(" | ").split('\n').map(str::to_owned));
         }

@@ -44,8 +44,18 @@ impl Parser<'_> {
             while self.accepts(".") {
                 parts.push(self.name()?);
             }
-            let missing = || self.error(token, SqlState::UNDEFINED_OBJECT, format!("variable \"{}\" does not exist", parts.join(".")));
-            let (id, _) = self.scope.find(&parts).filter(|(_, used)| *used == parts.len()).ok_or_else(missing)?;
+            let missing = || {
+                self.error(
+                    token,
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("variable \"{}\" does not exist", parts.join(".")),
+                )
+            };
+            let (id, _) = self
+                .scope
+                .find(&parts)
+                .filter(|(_, used)| *used == parts.len())
+                .ok_or_else(missing)?;
             self.scope = self.scope.variable(&name, id);
             self.expect(";")?;
             return Ok(None);
@@ -75,13 +85,16 @@ impl Parser<'_> {
             self.expect(";")?;
         }
         if is_not_null && default.is_none() {
-            let message = format!("variable \"{name}\" must have a default value, since it's declared NOT NULL");
+            let message = format!(
+                "variable \"{name}\" must have a default value, since it's declared NOT NULL"
+            );
             return Err(self.error(before_default, SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         let id = self.declare(&name, ty);
         let variable = &mut self.variables[id.0];
         variable.collation = collation;
-        (variable.is_constant, variable.is_not_null, variable.default, variable.line) = (is_constant, is_not_null, default, line);
+        (variable.is_constant, variable.is_not_null, variable.default, variable.line) =
+            (is_constant, is_not_null, default, line);
         Ok(Some(id))
     }
 
@@ -89,7 +102,9 @@ impl Parser<'_> {
     pub(super) fn declared_type(&mut self) -> Parsed<DeclaredType> {
         let start = self.at;
         let mut depth = 0_usize;
-        while self.peek().kind != Kind::End && (depth > 0 || !TYPE_ENDS.iter().any(|end| self.next_is(end))) {
+        while self.peek().kind != Kind::End
+            && (depth > 0 || !TYPE_ENDS.iter().any(|end| self.next_is(end)))
+        {
             let token = self.next();
             match self.text_of(token) {
                 "(" | "[" => depth += 1,
@@ -105,7 +120,8 @@ impl Parser<'_> {
         if let [names @ .., percent, word] = tokens
             && self.is(*percent, "%")
         {
-            let parts: Vec<String> = names.iter().filter_map(|token| self.name_of(*token)).collect();
+            let parts: Vec<String> =
+                names.iter().filter_map(|token| self.name_of(*token)).collect();
             if self.is(*word, "rowtype") {
                 return Ok(DeclaredType::RowOf(parts));
             }

@@ -26,12 +26,16 @@ impl Parser<'_> {
     }
 
     pub(super) fn text_between(&self, tokens: Range<usize>) -> String {
-        self.tokens[tokens]
-            .split_first()
-            .map_or_else(String::new, |(first, rest)| self.text[first.start..rest.last().unwrap_or(first).end].to_owned())
+        self.tokens[tokens].split_first().map_or_else(String::new, |(first, rest)| {
+            self.text[first.start..rest.last().unwrap_or(first).end].to_owned()
+        })
     }
 
-    fn tokens_until(&mut self, ends: &[&str], is_expression: bool) -> Parsed<(Range<usize>, usize)> {
+    fn tokens_until(
+        &mut self,
+        ends: &[&str],
+        is_expression: bool,
+    ) -> Parsed<(Range<usize>, usize)> {
         let start = self.at;
         let mut depth = 0_usize;
         loop {
@@ -40,7 +44,11 @@ impl Parser<'_> {
                 && let Some(end) = ends.iter().position(|end| self.is(token, end))
             {
                 if self.at == start {
-                    return Err(self.wrong(if is_expression { "missing expression" } else { "missing SQL statement" }));
+                    return Err(self.wrong(if is_expression {
+                        "missing expression"
+                    } else {
+                        "missing SQL statement"
+                    }));
                 }
                 self.at += 1;
                 return Ok((start..self.at - 1, end));
@@ -48,7 +56,8 @@ impl Parser<'_> {
             match self.text_of(token) {
                 "(" | "[" if token.kind == Kind::Symbol => depth += 1,
                 ")" | "]" if token.kind == Kind::Symbol => {
-                    depth = depth.checked_sub(1).ok_or_else(|| self.wrong("mismatched parentheses"))?;
+                    depth =
+                        depth.checked_sub(1).ok_or_else(|| self.wrong("mismatched parentheses"))?;
                 }
                 _ if token.kind == Kind::End || self.is(token, ";") => {
                     if depth > 0 {
@@ -119,7 +128,8 @@ impl Parser<'_> {
             return Err(self.error(first, SqlState::SYNTAX_ERROR, message));
         };
         if self.variables[variable.0].is_constant {
-            let message = format!("variable \"{}\" is declared CONSTANT", self.variables[variable.0].name);
+            let message =
+                format!("variable \"{}\" is declared CONSTANT", self.variables[variable.0].name);
             return Err(self.error(first, SqlState::ERROR_IN_ASSIGNMENT, message));
         }
         self.at += count;
@@ -172,7 +182,8 @@ impl Parser<'_> {
                 return Err(self.wrong("unexpected end of function definition"));
             }
             let before = self.at;
-            let is_own = before > start && ["insert", "merge"].iter().any(|word| self.is(self.tokens[before - 1], word));
+            let is_own = before > start
+                && ["insert", "merge"].iter().any(|word| self.is(self.tokens[before - 1], word));
             if !self.accepts("into") || is_own {
                 self.at = before + 1;
                 continue;
@@ -188,7 +199,11 @@ impl Parser<'_> {
         self.at += 1;
         let text = match &into {
             None => self.text_between(start..end),
-            Some((_, place)) => format!("{} {}", self.text_between(start..place.start), self.text_between(place.end..end)),
+            Some((_, place)) => format!(
+                "{} {}",
+                self.text_between(start..place.start),
+                self.text_between(place.end..end)
+            ),
         };
         Ok((self.fragment(text.trim_end().to_owned()), into.map(|(into, _)| into)))
     }
@@ -203,11 +218,16 @@ impl Parser<'_> {
                 Ok(variable)
             }
             Some(_) => {
-                let message = format!("variable \"{}\" must be of type cursor or refcursor", names.join("."));
+                let message =
+                    format!("variable \"{}\" must be of type cursor or refcursor", names.join("."));
                 Err(self.error(token, SqlState::DATATYPE_MISMATCH, message))
             }
             None if names.is_empty() => Err(self.unexpected()),
-            None => Err(self.error(token, SqlState::SYNTAX_ERROR, format!("\"{}\" is not a known variable", names.join(".")))),
+            None => Err(self.error(
+                token,
+                SqlState::SYNTAX_ERROR,
+                format!("\"{}\" is not a known variable", names.join(".")),
+            )),
         }
     }
 

@@ -76,7 +76,11 @@ impl Parser<'_> {
         let (query, end) = self.expression_until(&["..", "loop"])?;
         if end == 1 {
             if is_reverse {
-                return Err(self.error(first, SqlState::SYNTAX_ERROR, "cannot specify REVERSE in query FOR loop"));
+                return Err(self.error(
+                    first,
+                    SqlState::SYNTAX_ERROR,
+                    "cannot specify REVERSE in query FOR loop",
+                ));
             }
             return self.rows(first, start, Query::Static(query));
         }
@@ -84,7 +88,11 @@ impl Parser<'_> {
         let by = if end == 0 { Some(self.expression_until(&["loop"])?.0) } else { None };
         let name = self.name_of(first).unwrap_or_default();
         if names > 1 || self.is(self.tokens[start + 1], ".") {
-            return Err(self.error(first, SqlState::SYNTAX_ERROR, "integer FOR loop must have only one target variable"));
+            return Err(self.error(
+                first,
+                SqlState::SYNTAX_ERROR,
+                "integer FOR loop must have only one target variable",
+            ));
         }
         let variable = self.declare(&name, DeclaredType::Named("integer".into()));
         Ok(Over::Integers { variable, from: query, to, by, is_reverse })
@@ -95,7 +103,8 @@ impl Parser<'_> {
         let end = std::mem::replace(&mut self.at, start);
         let into: Targets = self.targets().map_err(|error| match error.sqlstate {
             SqlState::SYNTAX_ERROR => {
-                let message = "loop variable of loop over rows must be a record variable or list of scalar variables";
+                let message = "loop variable of loop over rows must be a record variable or list \
+                               of scalar variables";
                 self.error(first, SqlState::SYNTAX_ERROR, message)
             }
             _ => error,
@@ -106,7 +115,11 @@ impl Parser<'_> {
 
     fn cursor_loop(&mut self, first: Token, cursor: crate::tree::VariableId) -> Parsed<Over> {
         if self.variables[cursor.0].cursor.is_none() {
-            return Err(self.error(first, SqlState::SYNTAX_ERROR, "cursor FOR loop must use a bound cursor variable"));
+            return Err(self.error(
+                first,
+                SqlState::SYNTAX_ERROR,
+                "cursor FOR loop must use a bound cursor variable",
+            ));
         }
         let arguments = self.cursor_arguments(cursor)?;
         self.expect("loop")?;
@@ -124,7 +137,10 @@ impl Parser<'_> {
             let name = self.name()?;
             match self.scope.labelled(&name) {
                 None => {
-                    let message = format!("there is no label \"{name}\" attached to any block or loop enclosing this statement");
+                    let message = format!(
+                        "there is no label \"{name}\" attached to any block or loop enclosing \
+                         this statement"
+                    );
                     return Err(self.error(token, SqlState::SYNTAX_ERROR, message));
                 }
                 Some(LevelKind::Block) if is_continue => {

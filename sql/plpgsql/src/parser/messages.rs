@@ -28,7 +28,8 @@ const OPTIONS: [RaiseOption; 9] = [
     RaiseOption::Schema,
 ];
 
-const CURRENT: [(&str, Diagnostic); 2] = [("row_count", Diagnostic::RowCount), ("pg_context", Diagnostic::Context)];
+const CURRENT: [(&str, Diagnostic); 2] =
+    [("row_count", Diagnostic::RowCount), ("pg_context", Diagnostic::Context)];
 
 const STACKED: [(&str, Diagnostic); 10] = [
     ("returned_sqlstate", Diagnostic::ReturnedSqlstate),
@@ -62,17 +63,26 @@ impl Parser<'_> {
             }
             check_placeholders(&format, arguments.len())?;
             let options = if end == 0 { self.raise_options()? } else { Vec::new() };
-            return Ok(StatementKind::Raise(Raise { level, what: Raised::Message { format, arguments }, options }));
+            return Ok(StatementKind::Raise(Raise {
+                level,
+                what: Raised::Message { format, arguments },
+                options,
+            }));
         }
         if !self.next_is(";") && !self.next_is("using") {
             let name = self.name()?;
-            let code = if name == "sqlstate" { Some(self.sqlstate()?) } else { conditions::named(&name).next() };
+            let code = if name == "sqlstate" {
+                Some(self.sqlstate()?)
+            } else {
+                conditions::named(&name).next()
+            };
             let unknown = || {
                 let message = format!("unrecognized exception condition \"{name}\"");
                 self.error(token, SqlState::UNDEFINED_OBJECT, message)
             };
             let code = code.ok_or_else(unknown)?;
-            what = Raised::Condition(code, if name == "sqlstate" { code.to_string() } else { name });
+            what =
+                Raised::Condition(code, if name == "sqlstate" { code.to_string() } else { name });
         }
         let options = if self.accepts("using") { self.raise_options()? } else { Vec::new() };
         if options.is_empty() {
@@ -85,7 +95,8 @@ impl Parser<'_> {
         let mut options = Vec::new();
         loop {
             let option = OPTIONS.iter().find(|option| self.next_is(option.name()));
-            let option = *option.ok_or_else(|| self.wrong("unrecognized RAISE statement option"))?;
+            let option =
+                *option.ok_or_else(|| self.wrong("unrecognized RAISE statement option"))?;
             self.at += 1;
             if !self.accepts("=") && !self.accepts(":=") {
                 return Err(self.wrong("syntax error, expected \"=\""));
@@ -117,13 +128,22 @@ impl Parser<'_> {
                 self.expect(":=")?;
             }
             let token = self.peek();
-            let known = |items: &[(&str, Diagnostic)]| items.iter().find(|(name, _)| self.next_is(name)).map(|(_, item)| *item);
+            let known = |items: &[(&str, Diagnostic)]| {
+                items.iter().find(|(name, _)| self.next_is(name)).map(|(_, item)| *item)
+            };
             let item = match (known(&CURRENT), known(&STACKED), is_stacked) {
                 (Some(item), _, false) | (_, Some(item), true) => item,
                 (None, None, _) => return Err(self.wrong("unrecognized GET DIAGNOSTICS item")),
                 _ => {
-                    let kind = if is_stacked { "GET STACKED DIAGNOSTICS" } else { "GET CURRENT DIAGNOSTICS" };
-                    let message = format!("diagnostics item {} is not allowed in {kind}", self.text_of(token).to_uppercase());
+                    let kind = if is_stacked {
+                        "GET STACKED DIAGNOSTICS"
+                    } else {
+                        "GET CURRENT DIAGNOSTICS"
+                    };
+                    let message = format!(
+                        "diagnostics item {} is not allowed in {kind}",
+                        self.text_of(token).to_uppercase()
+                    );
                     return Err(self.error(token, SqlState::SYNTAX_ERROR, message));
                 }
             };
@@ -146,5 +166,8 @@ fn check_placeholders(format: &str, arguments: usize) -> Parsed<()> {
         std::cmp::Ordering::Less => "many",
         std::cmp::Ordering::Greater => "few",
     };
-    Err(common::error::Report::new(SqlState::SYNTAX_ERROR, format!("too {what} parameters specified for RAISE")))
+    Err(common::error::Report::new(
+        SqlState::SYNTAX_ERROR,
+        format!("too {what} parameters specified for RAISE"),
+    ))
 }

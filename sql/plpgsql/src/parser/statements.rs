@@ -66,7 +66,10 @@ impl Parser<'_> {
     /// Statements up to a word that ends them.
     pub(super) fn statements(&mut self) -> Parsed<Vec<Statement>> {
         let mut statements = Vec::new();
-        while !["end", "exception", "elsif", "elseif", "else", "when"].iter().any(|end| self.next_is(end)) {
+        while !["end", "exception", "elsif", "elseif", "else", "when"]
+            .iter()
+            .any(|end| self.next_is(end))
+        {
             if self.peek().kind == Kind::End {
                 return Err(self.unexpected());
             }
@@ -82,18 +85,28 @@ impl Parser<'_> {
             let target = self.target(true)?;
             self.at += 1;
             let value = self.expression_until(&[";"])?.0;
-            return Ok(StatementKind::Assign { target, value, text: self.text_between(start..self.at - 1) });
+            return Ok(StatementKind::Assign {
+                target,
+                value,
+                text: self.text_between(start..self.at - 1),
+            });
         }
         let label = self.label()?;
         let begins = self.peek();
-        let word = if begins.kind == Kind::Word { self.text_of(begins).to_ascii_lowercase() } else { String::new() };
+        let word = if begins.kind == Kind::Word {
+            self.text_of(begins).to_ascii_lowercase()
+        } else {
+            String::new()
+        };
         match word.as_str() {
             "declare" | "begin" => {
                 let block = self.block(label)?;
                 self.expect(";")?;
                 return Ok(StatementKind::Block(block));
             }
-            "loop" | "while" | "for" | "foreach" => return self.deeper(|parser| parser.loop_statement(label)),
+            "loop" | "while" | "for" | "foreach" => {
+                return self.deeper(|parser| parser.loop_statement(label));
+            }
             _ if label.is_some() => return Err(self.unexpected()),
             _ => {}
         }
@@ -198,7 +211,9 @@ impl Parser<'_> {
             self.require_set("RETURN NEXT")?;
             if self.returns == Returns::Columns {
                 if !self.next_is(";") {
-                    return Err(self.mismatch("RETURN NEXT cannot have a parameter in function with OUT parameters"));
+                    return Err(self.mismatch(
+                        "RETURN NEXT cannot have a parameter in function with OUT parameters",
+                    ));
                 }
                 self.at += 1;
                 return Ok(StatementKind::ReturnNext(None));
@@ -214,17 +229,27 @@ impl Parser<'_> {
             Returns::Void => "RETURN cannot have a parameter in function returning void",
             Returns::Procedure => "RETURN cannot have a parameter in a procedure",
             Returns::Columns => "RETURN cannot have a parameter in function with OUT parameters",
-            Returns::Value => return Ok(StatementKind::Return(Some(self.expression_until(&[";"])?.0))),
+            Returns::Value => {
+                return Ok(StatementKind::Return(Some(self.expression_until(&[";"])?.0)));
+            }
         };
         if self.accepts(";") {
             return Ok(StatementKind::Return(None));
         }
         let report = self.mismatch(message);
-        Err(if self.returns_set { report.with_hint("Use RETURN NEXT or RETURN QUERY.") } else { report })
+        Err(if self.returns_set {
+            report.with_hint("Use RETURN NEXT or RETURN QUERY.")
+        } else {
+            report
+        })
     }
 
     fn require_set(&self, what: &str) -> Parsed<()> {
-        if self.returns_set { Ok(()) } else { Err(self.mismatch(&format!("cannot use {what} in a non-SETOF function"))) }
+        if self.returns_set {
+            Ok(())
+        } else {
+            Err(self.mismatch(&format!("cannot use {what} in a non-SETOF function")))
+        }
     }
 
     fn mismatch(&self, message: &str) -> Report {
@@ -237,7 +262,10 @@ impl Parser<'_> {
         while end < 2 {
             if end == 0 && into.is_none() {
                 into = Some(self.into()?);
-                end = ["into", "using", ";"].iter().position(|word| self.accepts(word)).ok_or_else(|| self.unexpected())?;
+                end = ["into", "using", ";"]
+                    .iter()
+                    .position(|word| self.accepts(word))
+                    .ok_or_else(|| self.unexpected())?;
             } else if end == 1 && using.is_empty() {
                 (using, end) = self.expressions_until(&["into", "using", ";"])?;
             } else {

@@ -1,7 +1,8 @@
-//! Strings with backslashes, `E'…'`: what they say, and where they are wrong, in PostgreSQL's words.
+//! Strings with backslashes, `E'…'`: what they say, and where they are wrong, in PostgreSQL's
+//! words.
 //!
-//! The tokenizer knows fewer escapes and tells no errors of them. It is given a text in which such strings hold nothing, as long as they were, and their
-//! values take their places in the tokens.
+//! The tokenizer knows fewer escapes and tells no errors of them. It is given a text in which such
+//! strings hold nothing, as long as they were, and their values take their places in the tokens.
 
 use std::borrow::Cow;
 
@@ -40,7 +41,10 @@ pub(crate) fn without_values(text: &str) -> Result<(Cow<'_, str>, Vec<String>), 
     let mut out = String::with_capacity(text.len());
     let mut values = Vec::new();
     let mut from = 0;
-    let mut literals = literals(text, false).into_iter().filter(|literal| literal.kind == Kind::Escapes).peekable();
+    let mut literals = literals(text, false)
+        .into_iter()
+        .filter(|literal| literal.kind == Kind::Escapes)
+        .peekable();
     while let Some(first) = literals.next() {
         let (mut said, mut close) = (value(text, first)?, first.close);
         while let Some(next) = literals.next_if(|next| next.continues) {
@@ -68,7 +72,8 @@ pub(crate) fn fill(tokens: &mut [TokenWithSpan], values: Vec<String>) {
     }
 }
 
-/// A text that was written with `standard_conforming_strings` off, in the words of the standard: plain strings with backslashes become `E'…'`.
+/// A text that was written with `standard_conforming_strings` off, in the words of the standard:
+/// plain strings with backslashes become `E'…'`.
 pub fn conforming(text: &str) -> Cow<'_, str> {
     if !text.contains('\\') {
         return Cow::Borrowed(text);
@@ -88,7 +93,8 @@ pub fn conforming(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The strings of a text, up to the first that does not end. `escapes`: plain ones have escapes too.
+/// The strings of a text, up to the first that does not end. `escapes`: plain ones have escapes
+/// too.
 fn literals(text: &str, escapes: bool) -> Vec<Literal> {
     let bytes = text.as_bytes();
     let is_word = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'$') || b >= 0x80;
@@ -109,10 +115,11 @@ fn literals(text: &str, escapes: bool) -> Vec<Literal> {
                     _ => Kind::Plain,
                 };
                 let continues = earlier.is_some();
-                closing_quote(bytes, at, kind == Kind::Escapes || kind == Kind::Plain && escapes).map(|close| {
-                    out.push(Literal { kind, open: at, close, continues });
-                    close + 1
-                })
+                closing_quote(bytes, at, kind == Kind::Escapes || kind == Kind::Plain && escapes)
+                    .map(|close| {
+                        out.push(Literal { kind, open: at, close, continues });
+                        close + 1
+                    })
             }
             b'"' => find(at + 1, "\"").map(|end| end + 1),
             b'-' if rest.starts_with(b"--") => find(at, "\n"),
@@ -134,7 +141,8 @@ fn literals(text: &str, escapes: bool) -> Vec<Literal> {
     out
 }
 
-/// Whether a string behind this goes on with the one before it: there is a line's end, and nothing but comments.
+/// Whether a string behind this goes on with the one before it: there is a line's end, and nothing
+/// but comments.
 fn goes_on(between: &str) -> bool {
     let says_nothing = |line: &str| {
         let line = line.trim_start();
@@ -179,7 +187,8 @@ fn value(text: &str, literal: Literal) -> Result<String, Report> {
     };
     while at <= literal.close {
         let Some(first) = text[at..].chars().next() else { break };
-        let escape = if first == '\\' && at < literal.close { unicode_escape(text, at)? } else { None };
+        let escape =
+            if first == '\\' && at < literal.close { unicode_escape(text, at)? } else { None };
         if let Some((code, end)) = escape {
             let character = match (high.take(), code) {
                 (None, 0xd800..=0xdbff) => {
@@ -187,11 +196,16 @@ fn value(text: &str, literal: Literal) -> Result<String, Report> {
                     at = end;
                     continue;
                 }
-                (Some(high), 0xdc00..=0xdfff) => char::from_u32(0x10000 + ((high - 0xd800) << 10) + (code - 0xdc00)),
-                (Some(_), _) | (None, 0xdc00..=0xdfff) => return Err(near("invalid Unicode surrogate pair", at, end)),
+                (Some(high), 0xdc00..=0xdfff) => {
+                    char::from_u32(0x10000 + ((high - 0xd800) << 10) + (code - 0xdc00))
+                }
+                (Some(_), _) | (None, 0xdc00..=0xdfff) => {
+                    return Err(near("invalid Unicode surrogate pair", at, end));
+                }
                 (None, _) => char::from_u32(code).filter(|c| *c != '\0'),
             };
-            let character = character.ok_or_else(|| near("invalid Unicode escape value", at, end))?;
+            let character =
+                character.ok_or_else(|| near("invalid Unicode escape value", at, end))?;
             out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
             at = end;
             continue;
@@ -215,7 +229,8 @@ fn unicode_escape(text: &str, at: usize) -> Result<Option<(u32, usize)>, Report>
         _ => return Ok(None),
     };
     let end = at + 2 + length;
-    let digits = text.get(at + 2..end).filter(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
+    let digits =
+        text.get(at + 2..end).filter(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
     match digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()) {
         Some(code) => Ok(Some((code, end))),
         None => Err(Report::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid Unicode escape")
@@ -228,9 +243,12 @@ fn unicode_escape(text: &str, at: usize) -> Result<Option<(u32, usize)>, Report>
 fn put_next(text: &str, at: usize, out: &mut Vec<u8>) -> usize {
     let bytes = text.as_bytes();
     let digits = |from: usize, most: usize, base: u32| {
-        let count = bytes[from..].iter().take(most).take_while(|b| char::from(**b).is_digit(base)).count();
+        let count =
+            bytes[from..].iter().take(most).take_while(|b| char::from(**b).is_digit(base)).count();
         // Octal digits may say more than a byte holds.
-        u32::from_str_radix(&text[from..from + count], base).ok().map(|code| (code as u8, from + count))
+        u32::from_str_radix(&text[from..from + count], base)
+            .ok()
+            .map(|code| (code as u8, from + count))
     };
     let character = match bytes[at] {
         b'\'' => {
@@ -275,12 +293,24 @@ mod tests {
 
     #[test]
     fn escapes_are_read() {
-        assert_eq!(values(r"select E'a\tb\x41\101\'\\''\q', 'E\t', e'\ud83d\ude00'").unwrap(), ["a\tbAA'\\'q", "😀"]);
-        assert_eq!(values("select 'it''s e', $$E'\\u$$, \"E'\\u\" -- E'\\u'\n /* E'\\u' */").unwrap(), Vec::<String>::new());
+        assert_eq!(
+            values(r"select E'a\tb\x41\101\'\\''\q', 'E\t', e'\ud83d\ude00'").unwrap(),
+            ["a\tbAA'\\'q", "😀"]
+        );
+        assert_eq!(
+            values("select 'it''s e', $$E'\\u$$, \"E'\\u\" -- E'\\u'\n /* E'\\u' */").unwrap(),
+            Vec::<String>::new()
+        );
         assert_eq!(values("select E'a\\n' -- so\n  '\\tb', '\\t'").unwrap(), ["a\n\tb"]);
         assert_eq!(values(r"select E'\u06'").unwrap_err(), "invalid Unicode escape");
-        assert_eq!(values(r"select E'\udb99'").unwrap_err(), "invalid Unicode surrogate pair at or near \"'\"");
-        assert_eq!(values(r"select E'\xff'").unwrap_err(), "invalid byte sequence for encoding \"UTF8\": 0xff");
+        assert_eq!(
+            values(r"select E'\udb99'").unwrap_err(),
+            "invalid Unicode surrogate pair at or near \"'\""
+        );
+        assert_eq!(
+            values(r"select E'\xff'").unwrap_err(),
+            "invalid byte sequence for encoding \"UTF8\": 0xff"
+        );
     }
 
     #[test]

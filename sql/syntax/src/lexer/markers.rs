@@ -1,13 +1,16 @@
 //! Keeps the parser's markers out of the text that clients send.
 //!
-//! Token rewrites and stored definitions use names and strings that begin with U+0001: for syntax that `sqlparser` lacks, and for objects by oid
-//! ([`common::ids::Oid::reference`]). U+0002 and U+0003 separate the parts of some. In a client's text:
+//! Token rewrites and stored definitions use names and strings that begin with U+0001: for syntax
+//! that `sqlparser` lacks, and for objects by oid ([`common::ids::Oid::reference`]). U+0002 and
+//! U+0003 separate the parts of some. In a client's text:
 //!
 //! - a name with one of these characters is refused;
-//! - a string with U+0001 in it becomes an `E'…'` token. That has the same value, but the parser never takes it for a name or a type modifier, and no rewrite uses it.
+//! - a string with U+0001 in it becomes an `E'…'` token. That has the same value, but the parser
+//!   never takes it for a name or a type modifier, and no rewrite uses it.
 //!
-//! Trees are printed and parsed again as generated text, so printing must not turn data into syntax. `sqlparser` prints a quote that follows a backslash or
-//! another quote without doubling it; strings that have one become `E'…'` tokens too, which it prints correctly.
+//! Trees are printed and parsed again as generated text, so printing must not turn data into
+//! syntax. `sqlparser` prints a quote that follows a backslash or another quote without doubling
+//! it; strings that have one become `E'…'` tokens too, which it prints correctly.
 
 use common::error::Report;
 use common::ids::REFERENCE;
@@ -26,7 +29,9 @@ pub(crate) fn check(tokens: &mut [TokenWithSpan], source: &str) -> Result<(), Re
     for (at, token) in tokens.iter_mut().enumerate() {
         refuse_name(token, source)?;
         match &mut token.token {
-            Token::Word(word) if word.quote_style.is_some() && is_misprinted(&word.value, '"') => misprinted_name = Some(at),
+            Token::Word(word) if word.quote_style.is_some() && is_misprinted(&word.value, '"') => {
+                misprinted_name = Some(at)
+            }
             Token::SingleQuotedString(text) if text.contains(REFERENCE) => {
                 token.token = Token::EscapedStringLiteral(std::mem::take(text));
                 has_marked_string = true;
@@ -38,7 +43,8 @@ pub(crate) fn check(tokens: &mut [TokenWithSpan], source: &str) -> Result<(), Re
             _ => {}
         }
     }
-    // A name has no other way to be printed. Its quotes may pair up with those in a string, whose contents would be a name then.
+    // A name has no other way to be printed. Its quotes may pair up with those in a string, whose
+    // contents would be a name then.
     match misprinted_name.filter(|_| has_marked_string) {
         Some(at) => Err(invalid_name(&tokens[at], source)),
         None => Ok(()),
@@ -61,14 +67,21 @@ fn invalid_name(token: &TokenWithSpan, source: &str) -> Report {
 
 /// The token for a client's string.
 pub(crate) fn string_token(text: String) -> Token {
-    if text.contains(REFERENCE) { Token::EscapedStringLiteral(text) } else { Token::SingleQuotedString(text) }
+    if text.contains(REFERENCE) {
+        Token::EscapedStringLiteral(text)
+    } else {
+        Token::SingleQuotedString(text)
+    }
 }
 
 /// Gives the strings of one statement or expression tokens that are printed with the same value.
 pub(crate) fn make_printable(tokens: &mut [TokenWithSpan]) {
-    // The parser reads the labels of CREATE and ALTER TYPE as names, which an `E'…'` token cannot be. They are never printed.
+    // The parser reads the labels of CREATE and ALTER TYPE as names, which an `E'…'` token cannot
+    // be. They are never printed.
     let mut first = significant(tokens).map(|(_, token)| token);
-    let defines = first.next().is_some_and(|verb| is_keyword(verb, Keyword::CREATE) || is_keyword(verb, Keyword::ALTER));
+    let defines = first
+        .next()
+        .is_some_and(|verb| is_keyword(verb, Keyword::CREATE) || is_keyword(verb, Keyword::ALTER));
     if defines && first.next().is_some_and(|kind| is_keyword(kind, Keyword::TYPE)) {
         return;
     }

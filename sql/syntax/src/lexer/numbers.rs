@@ -1,6 +1,8 @@
-//! Numbers with underscores between their digits, and integers of another radix: `1_000`, `0x1F`, `0o17`, `0b101`.
+//! Numbers with underscores between their digits, and integers of another radix: `1_000`, `0x1F`,
+//! `0o17`, `0b101`.
 //!
-//! They are written as in PostgreSQL 16; 15 has none. The tokenizer cuts them into several tokens, of which one is made again, in plain digits.
+//! They are written as in PostgreSQL 16; 15 has none. The tokenizer cuts them into several tokens,
+//! of which one is made again, in plain digits.
 
 use num_bigint::BigUint;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
@@ -10,25 +12,38 @@ use crate::position::Places;
 /// The most digits of another radix; bringing them into ours takes quadratic time.
 const RADIX_DIGITS_MAX: usize = 10_000;
 
-/// Makes one token of each such number. One that runs into a word stays as it is, and is refused later.
+/// Makes one token of each such number. One that runs into a word stays as it is, and is refused
+/// later.
 pub(crate) fn join(tokens: Vec<TokenWithSpan>, text: &str) -> Vec<TokenWithSpan> {
     let may_begin = |rest: &[TokenWithSpan]| match rest {
         [TokenWithSpan { token: Token::HexStringLiteral(_), .. }, ..] => true,
-        [number, word, ..] => matches!((&number.token, &word.token), (Token::Number(..), Token::Word(_))),
+        [number, word, ..] => {
+            matches!((&number.token, &word.token), (Token::Number(..), Token::Word(_)))
+        }
         _ => false,
     };
     if !(0..tokens.len()).any(|at| may_begin(&tokens[at..])) {
         return tokens;
     }
-    let (mut places, mut joined, mut rest) = (Places::new(text), Vec::with_capacity(tokens.len()), tokens.as_slice());
+    let (mut places, mut joined, mut rest) =
+        (Places::new(text), Vec::with_capacity(tokens.len()), tokens.as_slice());
     while let Some(first) = rest.first() {
-        let whole = may_begin(rest).then(|| &text[places.offset(first.span.start)..]).and_then(|text| {
-            let (length, digits) = number(text).filter(|(length, _)| !text[*length..].starts_with(char::is_alphanumeric))?;
-            let end = first.span.start.column + u64::try_from(length).ok()?;
-            let last =
-                rest.iter().take(length).position(|part| part.span.end.column == end && part.span.end.line == first.span.start.line)?;
-            Some((last, TokenWithSpan { token: Token::Number(digits, false), span: Span::new(first.span.start, rest[last].span.end) }))
-        });
+        let whole =
+            may_begin(rest).then(|| &text[places.offset(first.span.start)..]).and_then(|text| {
+                let (length, digits) = number(text)
+                    .filter(|(length, _)| !text[*length..].starts_with(char::is_alphanumeric))?;
+                let end = first.span.start.column + u64::try_from(length).ok()?;
+                let last = rest.iter().take(length).position(|part| {
+                    part.span.end.column == end && part.span.end.line == first.span.start.line
+                })?;
+                Some((
+                    last,
+                    TokenWithSpan {
+                        token: Token::Number(digits, false),
+                        span: Span::new(first.span.start, rest[last].span.end),
+                    },
+                ))
+            });
         let (last, token) = whole.unwrap_or_else(|| (0, first.clone()));
         joined.push(token);
         rest = &rest[last + 1..];

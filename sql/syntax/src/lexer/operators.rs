@@ -1,7 +1,9 @@
-//! What an operator is: the longest run of characters that operators are made of, cut where PostgreSQL cuts it.
+//! What an operator is: the longest run of characters that operators are made of, cut where
+//! PostgreSQL cuts it.
 //!
-//! `a->-1` is `a -> -1`, for an operator of several characters ends in a plus or a minus only if it also has one of the characters that no operator of the
-//! standard has; a comment ends it too. The tokenizer knows some operators, and not where others end.
+//! `a->-1` is `a -> -1`, for an operator of several characters ends in a plus or a minus only if it
+//! also has one of the characters that no operator of the standard has; a comment ends it too. The
+//! tokenizer knows some operators, and not where others end.
 
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
@@ -9,8 +11,13 @@ use crate::dialect::PartitaDialect;
 use crate::operator::{OWN, is_part};
 use crate::position::Places;
 
-/// Makes one token of each operator, from one token on. Where a comment begins that was taken for a part of an operator, the tokens end; its place is answered.
-pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, first: usize, text: &str) -> Option<Location> {
+/// Makes one token of each operator, from one token on. Where a comment begins that was taken for a
+/// part of an operator, the tokens end; its place is answered.
+pub(crate) fn normalise(
+    tokens: &mut Vec<TokenWithSpan>,
+    first: usize,
+    text: &str,
+) -> Option<Location> {
     let mut places = Places::new(text);
     let mut at = first;
     while at < tokens.len() {
@@ -59,7 +66,11 @@ fn operators(mut run: &str, mut start: Location) -> Vec<TokenWithSpan> {
     let mut found = Vec::new();
     while !run.is_empty() {
         // The first character is always one of it.
-        let length = if run.contains(OWN) { run.len() } else { run.trim_end_matches(['+', '-']).len().max(1) };
+        let length = if run.contains(OWN) {
+            run.len()
+        } else {
+            run.trim_end_matches(['+', '-']).len().max(1)
+        };
         let end = behind(start, length);
         found.push(TokenWithSpan { token: token(&run[..length]), span: Span::new(start, end) });
         (run, start) = (&run[length..], end);
@@ -84,7 +95,10 @@ mod tests {
     use super::*;
 
     fn cut(run: &str) -> Vec<String> {
-        operators(run, Location::new(1, 1)).into_iter().map(|token| token.token.to_string()).collect()
+        operators(run, Location::new(1, 1))
+            .into_iter()
+            .map(|token| token.token.to_string())
+            .collect()
     }
 
     #[test]

@@ -15,11 +15,17 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result
         if let Some((text, is_name)) = escaped(tokens, at) {
             let (escape, end) = escape_clause(tokens, at + 3, source)?.unwrap_or(('\\', at + 3));
             let span = tokens[at].span.union(&tokens[end - 1].span);
-            let text = decoded(&text, escape).map_err(|(report, chars)| match position_of(span.start, source) {
-                Some(begins) => report.at(begins + 3 + chars),
-                None => report,
+            let text = decoded(&text, escape).map_err(|(report, chars)| {
+                match position_of(span.start, source) {
+                    Some(begins) => report.at(begins + 3 + chars),
+                    None => report,
+                }
             })?;
-            let token = if is_name { Token::make_word(&text, Some('"')) } else { markers::string_token(text) };
+            let token = if is_name {
+                Token::make_word(&text, Some('"'))
+            } else {
+                markers::string_token(text)
+            };
             tokens[kept] = TokenWithSpan { token, span };
             // The server never writes its markers as escapes.
             markers::refuse_name(&tokens[kept], source)?;
@@ -48,8 +54,13 @@ fn escaped(tokens: &[TokenWithSpan], at: usize) -> Option<(String, bool)> {
 }
 
 /// The escape character that `UESCAPE 'c'` names, and where the clause ends.
-fn escape_clause(tokens: &[TokenWithSpan], start: usize, source: &str) -> Result<Option<(char, usize)>, Report> {
-    let mut significant = (start..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)));
+fn escape_clause(
+    tokens: &[TokenWithSpan],
+    start: usize,
+    source: &str,
+) -> Result<Option<(char, usize)>, Report> {
+    let mut significant =
+        (start..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)));
     let is_word = |at: usize| matches!(&tokens[at].token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("uescape"));
     if !significant.next().is_some_and(is_word) {
         return Ok(None);
@@ -59,13 +70,18 @@ fn escape_clause(tokens: &[TokenWithSpan], start: usize, source: &str) -> Result
         Report { message: report.message.replacen("syntax error", what, 1), ..report }
     };
     let Some(at) = significant.next() else {
-        return Err(refused("UESCAPE must be followed by a simple string literal", &TokenWithSpan::wrap(Token::EOF)));
+        return Err(refused(
+            "UESCAPE must be followed by a simple string literal",
+            &TokenWithSpan::wrap(Token::EOF),
+        ));
     };
     let Token::SingleQuotedString(text) = &tokens[at].token else {
         return Err(refused("UESCAPE must be followed by a simple string literal", &tokens[at]));
     };
     let mut chars = text.chars();
-    let valid = |c: &char| !c.is_ascii_hexdigit() && !matches!(c, '+' | '\'' | '"') && !c.is_ascii_whitespace();
+    let valid = |c: &char| {
+        !c.is_ascii_hexdigit() && !matches!(c, '+' | '\'' | '"') && !c.is_ascii_whitespace()
+    };
     match (chars.next().filter(valid), chars.next()) {
         (Some(escape), None) => Ok(Some((escape, at + 1))),
         _ => Err(refused("invalid Unicode escape character", &tokens[at])),
@@ -74,7 +90,9 @@ fn escape_clause(tokens: &[TokenWithSpan], start: usize, source: &str) -> Result
 
 /// The text, or what is wrong with it behind how many characters.
 fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
-    let place = |rest: &str| u32::try_from(text[..text.len() - rest.len()].chars().count()).unwrap_or(u32::MAX);
+    let place = |rest: &str| {
+        u32::try_from(text[..text.len() - rest.len()].chars().count()).unwrap_or(u32::MAX)
+    };
     let refused = |what: &str, rest: &str| (Report::new(SqlState::SYNTAX_ERROR, what), place(rest));
     let pair = |rest: &str| refused("invalid Unicode surrogate pair", rest);
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
@@ -90,7 +108,8 @@ fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
             rest = if c == escape { &rest[escape.len_utf8()..] } else { rest };
             continue;
         }
-        let (digits, length) = if let Some(tail) = rest.strip_prefix('+') { (tail, 6) } else { (rest, 4) };
+        let (digits, length) =
+            if let Some(tail) = rest.strip_prefix('+') { (tail, 6) } else { (rest, 4) };
         let hex = digits.get(..length).filter(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
         let Some(code) = hex.and_then(|hex| u32::from_str_radix(hex, 16).ok()) else {
             let (report, at) = refused("invalid Unicode escape", begun);

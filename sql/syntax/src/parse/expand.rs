@@ -1,14 +1,16 @@
-//! Expands the SEARCH and CYCLE clauses of recursive WITH queries, which [`crate::rewrite::search_cycle`] has encoded as a name.
+//! Expands the SEARCH and CYCLE clauses of recursive WITH queries, which
+//! [`crate::rewrite::search_cycle`] has encoded as a name.
 //!
-//! The query is rewritten with the columns that the clauses add. The rows visited so far are collected in arrays of records.
+//! The query is rewritten with the columns that the clauses add. The rows visited so far are
+//! collected in arrays of records.
 
 use std::ops::ControlFlow;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::ast::{
-    Cte, ExceptSelectItem, Expr, Ident, Query, Select, SelectItem, SetExpr, SetOperator, SetQuantifier, TableAliasColumnDef, TableFactor,
-    VisitMut, VisitorMut,
+    Cte, ExceptSelectItem, Expr, Ident, Query, Select, SelectItem, SetExpr, SetOperator,
+    SetQuantifier, TableAliasColumnDef, TableFactor, VisitMut, VisitorMut,
 };
 
 use crate::ident::ident_name;
@@ -29,7 +31,9 @@ pub(crate) fn expand(tree: &mut impl VisitMut) -> Result<(), Report> {
                 let expanded = match name.value.strip_prefix(MARK) {
                     Some(_) if !with.recursive => Err(not_recursive()),
                     Some(clauses) => expand_query(cte, clauses),
-                    None => Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"from\"")),
+                    None => {
+                        Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"from\""))
+                    }
                 };
                 if let Err(report) = expanded {
                     return ControlFlow::Break(report);
@@ -49,7 +53,8 @@ struct Added {
     name: String,
     /// For the rows of the first part, over its columns as `l`.
     start: String,
-    /// For the rows that are found from others, over their columns and the column's own value there as `r`.
+    /// For the rows that are found from others, over their columns and the column's own value there
+    /// as `r`.
     step: String,
 }
 
@@ -58,14 +63,19 @@ fn not_recursive() -> Report {
 }
 
 fn expand_query(cte: &mut Cte, clauses: &str) -> Result<(), Report> {
-    let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right } = cte.query.body.as_ref() else {
+    let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right } =
+        cte.query.body.as_ref()
+    else {
         return Err(not_recursive());
     };
     let SetExpr::Select(step) = right.as_ref() else { return Err(not_recursive()) };
     let itself = itself(step, &ident_name(&cte.alias.name)).ok_or_else(not_recursive)?;
     // Without names, the columns are a `*`.
-    let names =
-        if cte.alias.columns.is_empty() { names_of(left)? } else { Some(cte.alias.columns.iter().map(|c| ident_name(&c.name)).collect()) };
+    let names = if cte.alias.columns.is_empty() {
+        names_of(left)?
+    } else {
+        Some(cte.alias.columns.iter().map(|c| ident_name(&c.name)).collect())
+    };
     let (mut added, mut condition) = (Vec::new(), String::new());
     for clause in clauses.split(NEXT) {
         let fields: Vec<&str> = clause.split(MARK).collect();
@@ -83,23 +93,37 @@ fn expand_query(cte: &mut Cte, clauses: &str) -> Result<(), Report> {
     let (columns, all, kept) = match &names {
         Some(names) => (
             format!(" ({})", list(names.iter().map(|name| quoted(name)).collect())),
-            format!(" ({})", list(names.iter().chain(added.iter().map(|column| &column.name)).map(|name| quoted(name)).collect())),
+            format!(
+                " ({})",
+                list(
+                    names
+                        .iter()
+                        .chain(added.iter().map(|column| &column.name))
+                        .map(|name| quoted(name))
+                        .collect()
+                )
+            ),
             list(names.iter().map(|name| format!("r.{}", quoted(name))).collect()),
         ),
         None => (String::new(), String::new(), "r.*".to_owned()),
     };
-    let starts = list(added.iter().map(|c| format!("{} AS {}", c.start, quoted(&c.name))).collect());
+    let starts =
+        list(added.iter().map(|c| format!("{} AS {}", c.start, quoted(&c.name))).collect());
     let steps = list(added.iter().map(|c| c.step.clone()).collect());
     let quantifier = if *set_quantifier == SetQuantifier::All { " ALL" } else { "" };
     let text = format!(
-        "SELECT l.*, {starts} FROM ({left}) AS l{columns} UNION{quantifier} SELECT {kept}, {steps} FROM ({step}) AS r{all}{condition}"
+        "SELECT l.*, {starts} FROM ({left}) AS l{columns} UNION{quantifier} SELECT {kept}, \
+         {steps} FROM ({step}) AS r{all}{condition}"
     );
     cte.query.body = parse_query(&text)?.body;
     if names.is_none() {
         leave_out(&mut cte.query.body, &added);
     }
     if !cte.alias.columns.is_empty() {
-        let column = |column: &Added| TableAliasColumnDef { name: Ident::with_quote('"', &column.name), data_type: None };
+        let column = |column: &Added| TableAliasColumnDef {
+            name: Ident::with_quote('"', &column.name),
+            data_type: None,
+        };
         cte.alias.columns.extend(added.iter().map(column));
     }
     Ok(())
@@ -110,18 +134,25 @@ fn leave_out(body: &mut SetExpr, added: &[Added]) {
     let SetExpr::SetOperation { right, .. } = body else { return };
     let SetExpr::Select(step) = right.as_mut() else { return };
     let mut names = added.iter().map(|column| Ident::with_quote('"', &column.name));
-    if let (Some(SelectItem::QualifiedWildcard(_, options)), Some(first_element)) = (step.projection.first_mut(), names.next()) {
-        options.opt_except = Some(ExceptSelectItem { first_element, additional_elements: names.collect() });
+    if let (Some(SelectItem::QualifiedWildcard(_, options)), Some(first_element)) =
+        (step.projection.first_mut(), names.next())
+    {
+        options.opt_except =
+            Some(ExceptSelectItem { first_element, additional_elements: names.collect() });
     }
 }
 
-/// The columns of one clause, which is cut into its parts; `names` are the query's own, if they are known.
+/// The columns of one clause, which is cut into its parts; `names` are the query's own, if they are
+/// known.
 fn added_columns(fields: &[&str], names: Option<&[String]>) -> Result<Vec<Added>, Report> {
     let wrong = |message: String| Err(Report::new(SqlState::SYNTAX_ERROR, message));
     let (added, columns, kind) = match fields {
         ["cycle", mark, found, otherwise, path, columns @ ..] => {
-            let (on_left, on_right, places) = (row("l", "", columns), row("r", "", columns), quoted(path));
-            let step = format!("CASE WHEN {on_right} = ANY (r.{places}) THEN {found} ELSE {otherwise} END");
+            let (on_left, on_right, places) =
+                (row("l", "", columns), row("r", "", columns), quoted(path));
+            let step = format!(
+                "CASE WHEN {on_right} = ANY (r.{places}) THEN {found} ELSE {otherwise} END"
+            );
             let mark = Added { name: (*mark).to_owned(), start: (*otherwise).to_owned(), step };
             let step = format!("array_append(r.{places}, {on_right})");
             let path = Added { name: (*path).to_owned(), start: format!("ARRAY[{on_left}]"), step };
@@ -134,7 +165,8 @@ fn added_columns(fields: &[&str], names: Option<&[String]>) -> Result<Vec<Added>
         }
         [_, sequence, columns @ ..] => {
             let deeper = format!("(r.{}).f1 + 1, ", quoted(sequence));
-            let (start, step) = (row("l", "CAST(0 AS bigint), ", columns), row("r", &deeper, columns));
+            let (start, step) =
+                (row("l", "CAST(0 AS bigint), ", columns), row("r", &deeper, columns));
             (vec![Added { name: (*sequence).to_owned(), start, step }], columns, "search")
         }
         _ => return Err(not_recursive()),
@@ -145,7 +177,10 @@ fn added_columns(fields: &[&str], names: Option<&[String]>) -> Result<Vec<Added>
     }
     let what = if kind == "search" { &["sequence"][..] } else { &["mark", "path"][..] };
     match added.iter().zip(what).find(|(added, _)| names.contains(&added.name)) {
-        Some((taken, what)) => wrong(format!("{kind} {what} column name \"{}\" already used in WITH query column list", taken.name)),
+        Some((taken, what)) => wrong(format!(
+            "{kind} {what} column name \"{}\" already used in WITH query column list",
+            taken.name
+        )),
         None => Ok(added),
     }
 }
@@ -155,7 +190,8 @@ fn quoted(name: &str) -> String {
 }
 
 fn row(of: &str, first: &str, columns: &[&str]) -> String {
-    let columns: Vec<String> = columns.iter().map(|column| format!("{of}.{}", quoted(column))).collect();
+    let columns: Vec<String> =
+        columns.iter().map(|column| format!("{of}.{}", quoted(column))).collect();
     format!("ROW({first}{})", columns.join(", "))
 }
 
@@ -182,7 +218,9 @@ fn names_of(body: &SetExpr) -> Result<Option<Vec<String>>, Report> {
 
 /// The name under which a SELECT reads the query of that name.
 fn itself(select: &Select, name: &str) -> Option<String> {
-    let items = select.from.iter().flat_map(|item| std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation)));
+    let items = select.from.iter().flat_map(|item| {
+        std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation))
+    });
     items.into_iter().find_map(|factor| match factor {
         TableFactor::Table { name: table, alias, .. } => {
             let [part] = table.0.as_slice() else { return None };

@@ -1,4 +1,5 @@
-//! The stage after parsing: expands what a rewrite has deferred, and rejects what only the tree shows to be invalid.
+//! The stage after parsing: expands what a rewrite has deferred, and rejects what only the tree
+//! shows to be invalid.
 //!
 //! It applies to `sqlparser`'s trees, so it also looks for those inside our own statements.
 
@@ -42,22 +43,32 @@ impl Finisher<'_> {
     pub(super) fn routine(&self, statement: &mut RoutineStatement) -> Result<(), Report> {
         match statement {
             RoutineStatement::Call(call) => self.tree(call),
-            RoutineStatement::Create(create) => create.arguments.iter_mut().try_for_each(|argument| self.tree(&mut argument.default)),
+            RoutineStatement::Create(create) => create
+                .arguments
+                .iter_mut()
+                .try_for_each(|argument| self.tree(&mut argument.default)),
             _ => Ok(()),
         }
     }
 
     pub(super) fn object(&self, statement: &mut ObjectStatement) -> Result<(), Report> {
         match statement {
-            ObjectStatement::AlterTable(alter) => alter.actions.iter_mut().try_for_each(|action| match action {
-                TableAction::Plain(operation) => self.tree(operation),
-                TableAction::SetType { using, .. } => self.tree(using),
-                TableAction::AttachPartition { bound, .. } => self.tree(bound),
-                _ => Ok(()),
-            }),
-            ObjectStatement::Trigger(TriggerStatement::Create(create)) => self.tree(&mut create.condition),
+            ObjectStatement::AlterTable(alter) => {
+                alter.actions.iter_mut().try_for_each(|action| match action {
+                    TableAction::Plain(operation) => self.tree(operation),
+                    TableAction::SetType { using, .. } => self.tree(using),
+                    TableAction::AttachPartition { bound, .. } => self.tree(bound),
+                    _ => Ok(()),
+                })
+            }
+            ObjectStatement::Trigger(TriggerStatement::Create(create)) => {
+                self.tree(&mut create.condition)
+            }
             ObjectStatement::Role(role) => match role.as_mut() {
-                RoleStatement::Policy(PolicyStatement::Create { clauses, .. } | PolicyStatement::Alter { clauses, .. }) => {
+                RoleStatement::Policy(
+                    PolicyStatement::Create { clauses, .. }
+                    | PolicyStatement::Alter { clauses, .. },
+                ) => {
                     self.tree(&mut clauses.using)?;
                     self.tree(&mut clauses.check)
                 }

@@ -1,5 +1,5 @@
-//! `BEGIN ATOMIC … END`, the body of a function in the words of the standard: it becomes the text of a body, `AS '…'`, before the statements of the whole
-//! text are told apart by their semicolons.
+//! `BEGIN ATOMIC … END`, the body of a function in the words of the standard: it becomes the text
+//! of a body, `AS '…'`, before the statements of the whole text are told apart by their semicolons.
 
 use sqlparser::ast::DollarQuotedString;
 use sqlparser::keywords::Keyword;
@@ -15,10 +15,14 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     let mut at = 0;
     while let Some(atomic) = tokens[at..].iter().position(is_atomic).map(|place| at + place) {
         at = atomic + 1;
-        let begin = tokens[..atomic].iter().rposition(|token| !matches!(token.token, Token::Whitespace(_)));
-        let Some(begin) = begin.filter(|begin| is_keyword(&tokens[*begin], Keyword::BEGIN)) else { continue };
+        let begin =
+            tokens[..atomic].iter().rposition(|token| !matches!(token.token, Token::Whitespace(_)));
+        let Some(begin) = begin.filter(|begin| is_keyword(&tokens[*begin], Keyword::BEGIN)) else {
+            continue;
+        };
         let Some(end) = end_of(tokens, atomic + 1) else { return };
-        let (start, stop) = (places.offset(tokens[atomic].span.end), places.offset(tokens[end].span.start));
+        let (start, stop) =
+            (places.offset(tokens[atomic].span.end), places.offset(tokens[end].span.start));
         let value = source.get(start..stop).unwrap_or_default().trim().to_owned();
         let span = tokens[begin].span;
         let body = [

@@ -1,6 +1,8 @@
-//! Targets of ON CONFLICT that `sqlparser` does not read: expressions, operator classes, and a condition behind the list.
+//! Targets of ON CONFLICT that `sqlparser` does not read: expressions, operator classes, and a
+//! condition behind the list.
 //!
-//! `ON CONFLICT (lower(a), b) WHERE c DO …` becomes `ON CONFLICT ("…") DO …`, where the quoted name carries the texts.
+//! `ON CONFLICT (lower(a), b) WHERE c DO …` becomes `ON CONFLICT ("…") DO …`, where the quoted name
+//! carries the texts.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -15,7 +17,8 @@ pub(crate) const CONDITION: char = '\u{3}';
 
 /// Rewrites the tokens of a statement that has such a target.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let found = significant.windows(3).filter(|three| {
         is_keyword(&tokens[three[0]], Keyword::ON)
             && is_keyword(&tokens[three[1]], Keyword::CONFLICT)
@@ -28,12 +31,17 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 /// Rewrites the target whose bracket opens at a place.
 fn carry_in_name(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let Some(close) = closing(tokens, open) else { return };
-    let end = (close + 1..tokens.len()).find(|at| is_keyword(&tokens[*at], Keyword::DO)).unwrap_or(tokens.len());
+    let end = (close + 1..tokens.len())
+        .find(|at| is_keyword(&tokens[*at], Keyword::DO))
+        .unwrap_or(tokens.len());
     let behind = tokens[close + 1..end].iter().find(|t| !matches!(t.token, Token::Whitespace(_)));
     let has_condition = behind.is_some_and(|token| is_keyword(token, Keyword::WHERE));
-    let is_plain = |token: &TokenWithSpan| matches!(token.token, Token::Word(_) | Token::Comma | Token::Whitespace(_));
+    let is_plain = |token: &TokenWithSpan| {
+        matches!(token.token, Token::Word(_) | Token::Comma | Token::Whitespace(_))
+    };
     let words_follow = |tokens: &[TokenWithSpan]| {
-        let words: Vec<&TokenWithSpan> = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).collect();
+        let words: Vec<&TokenWithSpan> =
+            tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).collect();
         words.windows(2).any(|two| two.iter().all(|token| matches!(token.token, Token::Word(_))))
     };
     let list = &tokens[open + 1..close];
@@ -44,7 +52,8 @@ fn carry_in_name(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     text.push_str(&elements(list));
     if has_condition {
         text.push(CONDITION);
-        let at = (close + 1..end).find(|at| is_keyword(&tokens[*at], Keyword::WHERE)).unwrap_or(close);
+        let at =
+            (close + 1..end).find(|at| is_keyword(&tokens[*at], Keyword::WHERE)).unwrap_or(close);
         text.extend(tokens[at + 1..end].iter().map(written));
     }
     let span = tokens[open].span;
@@ -68,8 +77,14 @@ fn elements(list: &[TokenWithSpan]) -> String {
             }
             _ => {}
         }
-        let begun = text.rsplit(ELEMENT).next().is_some_and(|element| !element.trim().trim_start_matches(CONFLICT_MARK).is_empty());
-        ended |= depth == 0 && begun && matches!(token.token, Token::Word(_)) && text.ends_with([' ', '\n', '\t']);
+        let begun = text
+            .rsplit(ELEMENT)
+            .next()
+            .is_some_and(|element| !element.trim().trim_start_matches(CONFLICT_MARK).is_empty());
+        ended |= depth == 0
+            && begun
+            && matches!(token.token, Token::Word(_))
+            && text.ends_with([' ', '\n', '\t']);
         if !ended {
             text.push_str(&written(token));
         }

@@ -1,9 +1,12 @@
 //! Forms of CREATE TABLE that `sqlparser` does not read: they are put into ones that it knows.
 //!
 //! - `CREATE TABLE t (a, b) AS …`: the columns get a type that nobody reads.
-//! - `… AS query WITH NO DATA`: the query gets brackets where `unnest` would take the WITH for its own.
-//! - `CREATE TABLE t (LIKE u INCLUDING ALL, …)`: a column of the name [`LIKE_COLUMN`], whose type is the table's name and whose modifiers are the options.
-//! - `CREATE TABLE t OF c (a WITH OPTIONS …, …)`: a column of the name [`TYPE_COLUMN`] and of the type; the others get a type that nobody reads.
+//! - `… AS query WITH NO DATA`: the query gets brackets where `unnest` would take the WITH for its
+//!   own.
+//! - `CREATE TABLE t (LIKE u INCLUDING ALL, …)`: a column of the name [`LIKE_COLUMN`], whose type
+//!   is the table's name and whose modifiers are the options.
+//! - `CREATE TABLE t OF c (a WITH OPTIONS …, …)`: a column of the name [`TYPE_COLUMN`] and of the
+//!   type; the others get a type that nobody reads.
 //! - `SELECT … INTO t FROM …`: CREATE TABLE t AS SELECT ….
 //! - `UNIQUE NULLS NOT DISTINCT` behind a column.
 //! - NOT VALID behind a constraint.
@@ -42,32 +45,48 @@ pub fn like_of(ty: &DataType) -> Option<Like> {
 
 /// Rewrites the tokens of a CREATE TABLE; leaves those of any other statement.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |at: usize, keyword| significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword));
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let is = |at: usize, keyword| {
+        significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    };
     let creates = is(0, Keyword::CREATE) && (1..=3).any(|at| is(at, Keyword::TABLE));
     if !creates {
         return;
     }
     let mut depth = 0;
     let is_outer_as = |at: &usize| {
-        depth += i32::from(tokens[*at].token == Token::LParen) - i32::from(tokens[*at].token == Token::RParen);
+        depth += i32::from(tokens[*at].token == Token::LParen)
+            - i32::from(tokens[*at].token == Token::RParen);
         depth == 0 && is_keyword(&tokens[*at], Keyword::AS)
     };
     if let Some(word) = significant.iter().position(is_outer_as) {
         return with_query(tokens, &significant, word);
     }
-    // Before anything that may have a column of this name; behind PARTITION it names a table, and behind these words it is one's name.
+    // Before anything that may have a column of this name; behind PARTITION it names a table, and
+    // behind these words it is one's name.
     let ends = |at: &usize| tokens[*at].token == Token::LParen;
-    let no_type = |of: usize| [Keyword::PARTITION, Keyword::TABLE, Keyword::EXISTS].iter().any(|word| is(of.saturating_sub(1), *word));
+    let no_type = |of: usize| {
+        [Keyword::PARTITION, Keyword::TABLE, Keyword::EXISTS]
+            .iter()
+            .any(|word| is(of.saturating_sub(1), *word))
+    };
     let head = significant.iter().take(TYPE_WITHIN).take_while(|at| !ends(at)).enumerate();
-    let of = head.filter(|(place, at)| is_keyword(&tokens[**at], Keyword::OF) && !no_type(*place)).map(|(place, _)| place).next();
+    let of = head
+        .filter(|(place, at)| is_keyword(&tokens[**at], Keyword::OF) && !no_type(*place))
+        .map(|(place, _)| place)
+        .next();
     if let Some(of) = of {
         return typed(tokens, significant[of]);
     }
     without_not_valid(tokens, &significant);
     if let Some(open) = columns_of_partition(tokens, &significant) {
         let mut out = tokens[..=open].to_vec();
-        let rest: Vec<TokenWithSpan> = tokens[open + 1..].iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).cloned().collect();
+        let rest: Vec<TokenWithSpan> = tokens[open + 1..]
+            .iter()
+            .filter(|t| !matches!(t.token, Token::Whitespace(_)))
+            .cloned()
+            .collect();
         column_options(&mut out, rest);
         *tokens = out;
         return;
@@ -81,10 +100,22 @@ fn with_query(tokens: &mut Vec<TokenWithSpan>, significant: &[usize], word: usiz
     let is = |at: &usize, keyword| is_keyword(&tokens[*at], keyword);
     let mut added: Vec<(usize, Token)> = Vec::new();
     // The columns' names stand right behind the table's; other brackets are those of clauses.
-    let is_clause = |words: &[usize]| is(&words[1], Keyword::WITH) || is(&words[0], Keyword::PARTITION) && is(&words[1], Keyword::BY);
-    let open = head.iter().position(|at| tokens[*at].token == Token::LParen).filter(|open| !head[..*open].windows(2).any(is_clause));
-    let list = open.into_iter().flat_map(|open| &head[open + 1..]).take_while(|at| tokens[**at].token != Token::RParen);
-    added.extend(list.filter(|at| matches!(tokens[**at].token, Token::Word(_))).map(|at| (at + 1, Token::make_keyword("TEXT"))));
+    let is_clause = |words: &[usize]| {
+        is(&words[1], Keyword::WITH)
+            || is(&words[0], Keyword::PARTITION) && is(&words[1], Keyword::BY)
+    };
+    let open = head
+        .iter()
+        .position(|at| tokens[*at].token == Token::LParen)
+        .filter(|open| !head[..*open].windows(2).any(is_clause));
+    let list = open
+        .into_iter()
+        .flat_map(|open| &head[open + 1..])
+        .take_while(|at| tokens[**at].token != Token::RParen);
+    added.extend(
+        list.filter(|at| matches!(tokens[**at].token, Token::Word(_)))
+            .map(|at| (at + 1, Token::make_keyword("TEXT"))),
+    );
     if query.last().is_some_and(|at| is(at, Keyword::DATA))
         && query.iter().any(|at| is(at, Keyword::UNNEST))
         && let Some(with) = query.iter().rev().take(3).find(|at| is(at, Keyword::WITH))
@@ -96,7 +127,8 @@ fn with_query(tokens: &mut Vec<TokenWithSpan>, significant: &[usize], word: usiz
     }
 }
 
-/// NOT VALID behind a constraint of a new table means nothing: there are no rows. It becomes blanks.
+/// NOT VALID behind a constraint of a new table means nothing: there are no rows. It becomes
+/// blanks.
 fn without_not_valid(tokens: &mut [TokenWithSpan], significant: &[usize]) {
     let mut depth = 0_usize;
     for (place, at) in significant.iter().enumerate() {
@@ -107,7 +139,9 @@ fn without_not_valid(tokens: &mut [TokenWithSpan], significant: &[usize]) {
         }
         let next = significant.get(place + 1).copied();
         let is_valid = |token: &TokenWithSpan| matches!(&token.token, Token::Word(w) if w.value.eq_ignore_ascii_case("valid"));
-        if let Some(next) = next.filter(|next| depth == 1 && is_keyword(&tokens[*at], Keyword::NOT) && is_valid(&tokens[*next])) {
+        if let Some(next) = next.filter(|next| {
+            depth == 1 && is_keyword(&tokens[*at], Keyword::NOT) && is_valid(&tokens[*next])
+        }) {
             for at in [*at, next] {
                 tokens[at].token = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
             }
@@ -125,7 +159,11 @@ fn typed(tokens: &mut Vec<TokenWithSpan>, of: usize) {
     let mut out = tokens[..of].to_vec();
     add(&mut out, Token::LParen);
     add(&mut out, Token::make_word(TYPE_COLUMN, Some('"')));
-    let mut rest = tokens[of + 1..].iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).cloned().peekable();
+    let mut rest = tokens[of + 1..]
+        .iter()
+        .filter(|t| !matches!(t.token, Token::Whitespace(_)))
+        .cloned()
+        .peekable();
     // The type's name.
     out.extend(rest.next());
     while rest.peek().is_some_and(|next| next.token == Token::Period) {
@@ -145,8 +183,11 @@ fn typed(tokens: &mut Vec<TokenWithSpan>, of: usize) {
 
 /// The bracket behind `PARTITION OF t`, where there is one: columns follow, without their types.
 fn columns_of_partition(tokens: &[TokenWithSpan], significant: &[usize]) -> Option<usize> {
-    let is = |at: usize, keyword| significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword));
-    let of = (1..TYPE_WITHIN.min(significant.len())).find(|at| is(*at, Keyword::OF) && is(at - 1, Keyword::PARTITION))?;
+    let is = |at: usize, keyword| {
+        significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    };
+    let of = (1..TYPE_WITHIN.min(significant.len()))
+        .find(|at| is(*at, Keyword::OF) && is(at - 1, Keyword::PARTITION))?;
     let mut at = of + 2;
     while significant.get(at).is_some_and(|at| tokens[*at].token == Token::Period) {
         at += 2;
@@ -154,11 +195,19 @@ fn columns_of_partition(tokens: &[TokenWithSpan], significant: &[usize]) -> Opti
     significant.get(at).copied().filter(|at| tokens[*at].token == Token::LParen)
 }
 
-/// What follows in the brackets: names of columns get a type, so that the parser takes their options.
+/// What follows in the brackets: names of columns get a type, so that the parser takes their
+/// options.
 fn column_options(out: &mut Vec<TokenWithSpan>, rest: Vec<TokenWithSpan>) {
     let mut rest = rest.into_iter().peekable();
     let (mut depth, mut begins) = (1_usize, true);
-    let constraints = [Keyword::CONSTRAINT, Keyword::UNIQUE, Keyword::PRIMARY, Keyword::CHECK, Keyword::FOREIGN, Keyword::EXCLUDE];
+    let constraints = [
+        Keyword::CONSTRAINT,
+        Keyword::UNIQUE,
+        Keyword::PRIMARY,
+        Keyword::CHECK,
+        Keyword::FOREIGN,
+        Keyword::EXCLUDE,
+    ];
     while let Some(token) = rest.next() {
         let is_name = begins && !constraints.iter().any(|keyword| is_keyword(&token, *keyword));
         match token.token {
@@ -211,7 +260,9 @@ fn like_clauses(tokens: &mut Vec<TokenWithSpan>) {
 fn one_like(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     let span = tokens[at].span;
     tokens[at].token = Token::make_word(LIKE_COLUMN, Some('"'));
-    let word = |t: &Token| if let Token::Word(w) = t { w.value.to_ascii_lowercase() } else { String::new() };
+    let word = |t: &Token| {
+        if let Token::Word(w) = t { w.value.to_ascii_lowercase() } else { String::new() }
+    };
     let mut end = at + 1;
     let mut options: Vec<Token> = Vec::new();
     let mut first = None;
@@ -219,7 +270,10 @@ fn one_like(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         let how = word(&tokens[end].token);
         if matches!(how.as_str(), "including" | "excluding") {
             first.get_or_insert(end);
-            let what = tokens[end + 1..].iter().find(|t| !matches!(t.token, Token::Whitespace(_))).map(|t| word(&t.token));
+            let what = tokens[end + 1..]
+                .iter()
+                .find(|t| !matches!(t.token, Token::Whitespace(_)))
+                .map(|t| word(&t.token));
             if !options.is_empty() {
                 options.push(Token::Comma);
             }
@@ -245,7 +299,9 @@ fn first_into(query: &mut SetExpr) -> Option<&mut Option<SelectInto>> {
 /// `SELECT … INTO t` as the CREATE TABLE that it is.
 pub(crate) fn into_table(statement: Statement) -> Statement {
     let Statement::Query(mut query) = statement else { return statement };
-    let Some(into) = first_into(&mut query.body).and_then(Option::take) else { return Statement::Query(query) };
+    let Some(into) = first_into(&mut query.body).and_then(Option::take) else {
+        return Statement::Query(query);
+    };
     let name = match into.targets.as_slice() {
         [Expr::Identifier(name)] => ObjectName::from(vec![name.clone()]),
         [Expr::CompoundIdentifier(parts)] => ObjectName::from(parts.clone()),

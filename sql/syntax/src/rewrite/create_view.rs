@@ -1,4 +1,5 @@
-//! `CREATE VIEW … WITH CHECK OPTION`, which `sqlparser` does not read: it becomes the view's option `check_option`.
+//! `CREATE VIEW … WITH CHECK OPTION`, which `sqlparser` does not read: it becomes the view's option
+//! `check_option`.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
@@ -18,14 +19,20 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     }
     recursive(tokens);
     let significant = significant_places(tokens);
-    let is = |at: usize, keyword| significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword));
+    let is = |at: usize, keyword| {
+        significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    };
     let named = |at: usize, word: &str| {
         let token = significant.get(at).map(|at| &tokens[*at].token);
         matches!(token, Some(Token::Word(found)) if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
     };
     let end = significant.len();
     let creates = is(0, Keyword::CREATE) && (1..=4).any(|at| is(at, Keyword::VIEW));
-    if creates && end > 6 && is(end - 1, Keyword::DATA) && (1..=2).any(|at| is(at, Keyword::MATERIALIZED)) {
+    if creates
+        && end > 6
+        && is(end - 1, Keyword::DATA)
+        && (1..=2).any(|at| is(at, Keyword::MATERIALIZED))
+    {
         with_data(tokens, &significant);
         return;
     }
@@ -37,8 +44,13 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     if !is(with, Keyword::WITH) {
         return;
     }
-    let Some(begin) = significant.iter().position(|at| is_keyword(&tokens[*at], Keyword::AS)) else { return };
-    let has_options = begin > 0 && tokens[significant[begin - 1]].token == Token::RParen && (0..begin).any(|at| is(at, Keyword::WITH));
+    let Some(begin) = significant.iter().position(|at| is_keyword(&tokens[*at], Keyword::AS))
+    else {
+        return;
+    };
+    let has_options = begin > 0
+        && tokens[significant[begin - 1]].token == Token::RParen
+        && (0..begin).any(|at| is(at, Keyword::WITH));
     tokens.truncate(significant[with]);
     let span = tokens[significant[begin]].span;
     let value = Token::SingleQuotedString(if local { "local" } else { "cascaded" }.to_owned());
@@ -53,24 +65,44 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     tokens.splice(at..at, added.into_iter().map(|token| TokenWithSpan { token, span }));
 }
 
-/// `CREATE RECURSIVE VIEW v (a) AS query` is `CREATE VIEW v (a) AS WITH RECURSIVE v (a) AS (query) SELECT a FROM v`.
+/// `CREATE RECURSIVE VIEW v (a) AS query` is `CREATE VIEW v (a) AS WITH RECURSIVE v (a) AS (query)
+/// SELECT a FROM v`.
 fn recursive(tokens: &mut Vec<TokenWithSpan>) {
     let places = significant_places(tokens);
-    let Some(word) = places.iter().take(5).position(|at| is_keyword(&tokens[*at], Keyword::RECURSIVE)) else { return };
+    let Some(word) =
+        places.iter().take(5).position(|at| is_keyword(&tokens[*at], Keyword::RECURSIVE))
+    else {
+        return;
+    };
     let open = places.iter().position(|at| tokens[*at].token == Token::LParen);
     let begin = places.iter().position(|at| is_keyword(&tokens[*at], Keyword::AS));
     let (Some(open), Some(begin)) = (open, begin) else { return };
-    if !places.get(word + 1).is_some_and(|at| is_keyword(&tokens[*at], Keyword::VIEW)) || open > begin {
+    if !places.get(word + 1).is_some_and(|at| is_keyword(&tokens[*at], Keyword::VIEW))
+        || open > begin
+    {
         return;
     }
     let span = tokens[places[begin]].span;
-    let (name, list) = (tokens[places[open - 1]].token.clone(), tokens[places[open]..places[begin]].to_vec());
-    let columns = list.iter().map(|token| token.token.clone()).filter(|token| !matches!(token, Token::LParen | Token::RParen));
+    let (name, list) =
+        (tokens[places[open - 1]].token.clone(), tokens[places[open]..places[begin]].to_vec());
+    let columns = list
+        .iter()
+        .map(|token| token.token.clone())
+        .filter(|token| !matches!(token, Token::LParen | Token::RParen));
     let blank = || Token::Whitespace(Whitespace::Space);
-    let head = [blank(), Token::make_keyword("WITH"), blank(), Token::make_keyword("RECURSIVE"), blank(), name.clone()];
+    let head = [
+        blank(),
+        Token::make_keyword("WITH"),
+        blank(),
+        Token::make_keyword("RECURSIVE"),
+        blank(),
+        name.clone(),
+    ];
     let head = head.into_iter().chain(list.iter().map(|token| token.token.clone()));
-    let head: Vec<Token> = head.chain([blank(), Token::make_keyword("AS"), blank(), Token::LParen]).collect();
-    let tail = [Token::RParen, blank(), Token::make_keyword("SELECT"), blank()].into_iter().chain(columns);
+    let head: Vec<Token> =
+        head.chain([blank(), Token::make_keyword("AS"), blank(), Token::LParen]).collect();
+    let tail =
+        [Token::RParen, blank(), Token::make_keyword("SELECT"), blank()].into_iter().chain(columns);
     let tail = tail.chain([blank(), Token::make_keyword("FROM"), blank(), name]);
     tokens.extend(tail.map(|token| TokenWithSpan { token, span }));
     let after = places[begin] + 1;
@@ -99,7 +131,8 @@ fn give_values(tokens: &mut Vec<TokenWithSpan>) {
     let bare: Vec<usize> = (with + 2..end).filter(is_bare).map(|at| places[at]).collect();
     for at in bare.into_iter().rev() {
         let span = tokens[at].span;
-        let value = [Token::Eq, Token::make_keyword("true")].map(|token| TokenWithSpan { token, span });
+        let value =
+            [Token::Eq, Token::make_keyword("true")].map(|token| TokenWithSpan { token, span });
         tokens.splice(at + 1..at + 1, value);
     }
 }
@@ -110,13 +143,20 @@ fn with_data(tokens: &mut Vec<TokenWithSpan>, significant: &[usize]) {
     let without = is_keyword(&tokens[significant[end - 2]], Keyword::NO);
     let with = if without { end - 3 } else { end - 2 };
     let begin = significant.iter().position(|at| is_keyword(&tokens[*at], Keyword::AS));
-    let Some(begin) = begin.filter(|_| is_keyword(&tokens[significant[with]], Keyword::WITH)) else { return };
+    let Some(begin) = begin.filter(|_| is_keyword(&tokens[significant[with]], Keyword::WITH))
+    else {
+        return;
+    };
     tokens.truncate(significant[with]);
     if !without {
         return;
     }
     let span = tokens[significant[begin]].span;
-    let option = [Token::make_word(WITHOUT_DATA, Some('"')), Token::Eq, Token::SingleQuotedString("true".to_owned())];
+    let option = [
+        Token::make_word(WITHOUT_DATA, Some('"')),
+        Token::Eq,
+        Token::SingleQuotedString("true".to_owned()),
+    ];
     let has_options = tokens[significant[begin - 1]].token == Token::RParen
         && significant[..begin].iter().any(|at| is_keyword(&tokens[*at], Keyword::WITH));
     let (at, added): (usize, Vec<Token>) = if has_options {
@@ -147,8 +187,12 @@ mod tests {
             "CREATE VIEW v WITH (check_option = 'cascaded') AS SELECT 1 AS a"
         );
         assert_eq!(
-            parsed("create or replace view v (a) with (security_barrier) as select 1 with local check option"),
-            "CREATE OR REPLACE VIEW v (a) WITH (security_barrier = true, check_option = 'local') AS SELECT 1"
+            parsed(
+                "create or replace view v (a) with (security_barrier) as select 1 with local \
+                 check option"
+            ),
+            "CREATE OR REPLACE VIEW v (a) WITH (security_barrier = true, check_option = 'local') \
+             AS SELECT 1"
         );
         assert_eq!(parsed("create view v as select 1 as a"), "CREATE VIEW v AS SELECT 1 AS a");
     }

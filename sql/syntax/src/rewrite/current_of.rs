@@ -10,14 +10,22 @@ pub const CURRENT_OF: &str = "\u{1}current of";
 
 /// `WHERE CURRENT OF c` is said as a call of [`CURRENT_OF`].
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     for places in significant.windows(4).rev() {
-        let is_it = [Keyword::WHERE, Keyword::CURRENT, Keyword::OF].iter().zip(places).all(|(word, at)| is_keyword(&tokens[*at], *word));
+        let is_it = [Keyword::WHERE, Keyword::CURRENT, Keyword::OF]
+            .iter()
+            .zip(places)
+            .all(|(word, at)| is_keyword(&tokens[*at], *word));
         let Token::Word(word) = &tokens[places[3]].token else { continue };
         if !is_it {
             continue;
         }
-        let name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() };
+        let name = if word.quote_style.is_some() {
+            word.value.clone()
+        } else {
+            word.value.to_ascii_lowercase()
+        };
         let span = tokens[places[3]].span;
         let call = [
             Token::Whitespace(Whitespace::Space),

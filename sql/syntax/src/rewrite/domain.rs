@@ -1,5 +1,6 @@
-//! CREATE DOMAIN and ALTER DOMAIN, which say what a column definition and ALTER TABLE say: they become statements about a table of one column
-//! `value`, whose name begins with a mark that no name has.
+//! CREATE DOMAIN and ALTER DOMAIN, which say what a column definition and ALTER TABLE say: they
+//! become statements about a table of one column `value`, whose name begins with a mark that no
+//! name has.
 
 use sqlparser::ast::ObjectName;
 use sqlparser::keywords::Keyword;
@@ -12,9 +13,14 @@ pub const VALUE: &str = "value";
 
 /// Rewrites the statement, if it is one of these.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword };
-    let places: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let word = |at: usize| places.get(at).map_or(Keyword::NoKeyword, |place| keyword(&tokens[*place].token));
+    let keyword = |token: &Token| {
+        if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
+    };
+    let places: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let word = |at: usize| {
+        places.get(at).map_or(Keyword::NoKeyword, |place| keyword(&tokens[*place].token))
+    };
     let creates = word(0) == Keyword::CREATE;
     if !(creates || word(0) == Keyword::ALTER) || word(1) != Keyword::DOMAIN {
         return;
@@ -30,8 +36,9 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let Some(&name) = places.get(2) else { return };
     let Some(&after) = places.get(end) else { return };
     let body = if creates && word(end) == Keyword::AS { after + 1 } else { after };
-    let alters_column =
-        !creates && (matches!(word(end), Keyword::SET) || word(end) == Keyword::DROP && word(end + 1) != Keyword::CONSTRAINT);
+    let alters_column = !creates
+        && (matches!(word(end), Keyword::SET)
+            || word(end) == Keyword::DROP && word(end + 1) != Keyword::CONSTRAINT);
     let span = tokens[name].span;
     let add = |out: &mut Vec<TokenWithSpan>, token: Token| out.push(TokenWithSpan { token, span });
     let mut out = tokens[..name].to_vec();
@@ -55,7 +62,11 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 }
 
 fn quoted(name: &str) -> Token {
-    Token::Word(Word { value: name.to_owned(), quote_style: Some('"'), keyword: Keyword::NoKeyword })
+    Token::Word(Word {
+        value: name.to_owned(),
+        quote_style: Some('"'),
+        keyword: Keyword::NoKeyword,
+    })
 }
 
 /// The domain that a table's name stands for; `None` for a table.

@@ -1,4 +1,5 @@
-//! `FETCH FIRST (expression) ROWS …`: the parser reads a literal there, which carries the text of the expression.
+//! `FETCH FIRST (expression) ROWS …`: the parser reads a literal there, which carries the text of
+//! the expression.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -29,6 +30,12 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
         let Some(close) = close else { return };
         let text: String = tokens[three[2]..=close].iter().map(written).collect();
         let span = open.span;
-        tokens.splice(three[2]..=close, [TokenWithSpan { token: Token::SingleQuotedString(format!("{FETCH_MARK}{text}")), span }]);
+        tokens.splice(
+            three[2]..=close,
+            [TokenWithSpan {
+                token: Token::SingleQuotedString(format!("{FETCH_MARK}{text}")),
+                span,
+            }],
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! `ON DELETE SET NULL (a, b)` in a FOREIGN KEY constraint, which `sqlparser` does not read: the column list moves to the place where the parser reads
-//! the name of an index, which PostgreSQL does not have.
+//! `ON DELETE SET NULL (a, b)` in a FOREIGN KEY constraint, which `sqlparser` does not read: the
+//! column list moves to the place where the parser reads the name of an index, which PostgreSQL
+//! does not have.
 
 use sqlparser::ast::ForeignKeyConstraint;
 use sqlparser::keywords::Keyword;
@@ -18,27 +19,40 @@ pub fn set_columns(tree: &ForeignKeyConstraint) -> Vec<String> {
 
 /// Moves the lists of a CREATE TABLE or ALTER TABLE.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let mut places: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let defines = places.first().is_some_and(|at| is_keyword(&tokens[*at], Keyword::CREATE) || is_keyword(&tokens[*at], Keyword::ALTER));
+    let mut places: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let defines = places.first().is_some_and(|at| {
+        is_keyword(&tokens[*at], Keyword::CREATE) || is_keyword(&tokens[*at], Keyword::ALTER)
+    });
     if !defines {
         return;
     }
     let mut key = None;
     let mut at = 0;
     while at < places.len() {
-        let is = |n: usize, keyword| places.get(at + n).is_some_and(|place| is_keyword(&tokens[*place], keyword));
+        let is = |n: usize, keyword| {
+            places.get(at + n).is_some_and(|place| is_keyword(&tokens[*place], keyword))
+        };
         if is(0, Keyword::FOREIGN) && is(1, Keyword::KEY) {
             key = places.get(at + 1).copied();
         }
-        let sets = is(0, Keyword::DELETE) && is(1, Keyword::SET) && (is(2, Keyword::NULL) || is(2, Keyword::DEFAULT));
+        let sets = is(0, Keyword::DELETE)
+            && is(1, Keyword::SET)
+            && (is(2, Keyword::NULL) || is(2, Keyword::DEFAULT));
         if let (true, Some(place)) = (sets, key)
             && let Some((list, columns)) = column_list(tokens, &places[at + 3..])
         {
             let span = tokens[place].span;
             tokens.drain(list);
-            let name: String = columns.iter().flat_map(|column| [MARK.to_string(), column.clone()]).collect();
-            tokens.insert(place + 1, TokenWithSpan { token: Token::make_word(&name, Some('"')), span });
-            places = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+            let name: String =
+                columns.iter().flat_map(|column| [MARK.to_string(), column.clone()]).collect();
+            tokens.insert(
+                place + 1,
+                TokenWithSpan { token: Token::make_word(&name, Some('"')), span },
+            );
+            places = (0..tokens.len())
+                .filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)))
+                .collect();
             key = None;
         }
         at += 1;
@@ -46,14 +60,21 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 }
 
 /// The tokens of `(a, b)`, and the names.
-fn column_list(tokens: &[TokenWithSpan], places: &[usize]) -> Option<(std::ops::Range<usize>, Vec<String>)> {
+fn column_list(
+    tokens: &[TokenWithSpan],
+    places: &[usize],
+) -> Option<(std::ops::Range<usize>, Vec<String>)> {
     let first = *places.first()?;
     (tokens[first].token == Token::LParen).then_some(())?;
     let mut columns = Vec::new();
     let mut at = 1;
     loop {
         let Token::Word(word) = &tokens[*places.get(at)?].token else { return None };
-        columns.push(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() });
+        columns.push(if word.quote_style.is_some() {
+            word.value.clone()
+        } else {
+            word.value.to_ascii_lowercase()
+        });
         match tokens[*places.get(at + 1)?].token {
             Token::Comma => at += 2,
             Token::RParen => return Some((first..places[at + 1] + 1, columns)),

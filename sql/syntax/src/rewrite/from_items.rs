@@ -30,7 +30,8 @@ struct Level {
     item: Option<usize>,
     is_rows_from: bool,
     is_natural: bool,
-    /// The joins that wait for ON or USING: where the right side begins, and whether it needs brackets.
+    /// The joins that wait for ON or USING: where the right side begins, and whether it needs
+    /// brackets.
     open_joins: Vec<(usize, bool)>,
     /// The place of a bracket whose end is also that of one that was put in.
     closes_twice: Option<usize>,
@@ -50,16 +51,24 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 }
 
 fn edits(tokens: &[&Token]) -> Vec<Edit> {
-    let keyword = |at: usize| if let Some(Token::Word(word)) = tokens.get(at) { word.keyword } else { K::NoKeyword };
+    let keyword = |at: usize| {
+        if let Some(Token::Word(word)) = tokens.get(at) { word.keyword } else { K::NoKeyword }
+    };
     let opens = |at: usize| tokens.get(at) == Some(&&Token::LParen);
     let rows_from = || Token::make_word(ROWS_FROM, Some('"'));
-    let (mut edits, mut around, mut level, mut functions_at) = (Vec::new(), Vec::new(), Level::default(), None);
+    let (mut edits, mut around, mut level, mut functions_at) =
+        (Vec::new(), Vec::new(), Level::default(), None);
     for (at, token) in tokens.iter().enumerate() {
         let begins_item = level.in_from && level.item == Some(at);
         let before = |back: usize| keyword(at.wrapping_sub(back));
         match (token, keyword(at)) {
             (Token::LParen | Token::LBracket, _) => {
-                let inner = Level { in_from: begins_item, item: Some(at + 1), is_rows_from: functions_at == Some(at), ..Level::default() };
+                let inner = Level {
+                    in_from: begins_item,
+                    item: Some(at + 1),
+                    is_rows_from: functions_at == Some(at),
+                    ..Level::default()
+                };
                 around.push((at, std::mem::replace(&mut level, inner)));
             }
             (Token::RParen | Token::RBracket, _) => {
@@ -74,27 +83,45 @@ fn edits(tokens: &[&Token]) -> Vec<Edit> {
             (_, K::UPDATE | K::DELETE) => level.is_statement = true,
             (_, K::WHERE | K::GROUP | K::HAVING | K::ORDER | K::RETURNING) => level.in_from = false,
             (_, K::VALUES) if opens(at + 1) => level.in_from = false,
-            (_, K::FROM) if level.is_statement && before(1) != K::DISTINCT && functions_at != Some(at + 1) => {
+            (_, K::FROM)
+                if level.is_statement
+                    && before(1) != K::DISTINCT
+                    && functions_at != Some(at + 1) =>
+            {
                 (level.in_from, level.item) = (true, Some(at + 1));
             }
-            (_, K::ROWS) if (begins_item || before(1) == K::USING) && keyword(at + 1) == K::FROM && opens(at + 2) => {
+            (_, K::ROWS)
+                if (begins_item || before(1) == K::USING)
+                    && keyword(at + 1) == K::FROM
+                    && opens(at + 2) =>
+            {
                 edits.push((at, 2, vec![rows_from()]));
                 functions_at = Some(at + 2);
             }
             (_, K::AS) if level.is_rows_from && opens(at + 1) => {
-                let query = vec![Token::LParen, Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
+                let query = vec![
+                    Token::LParen,
+                    Token::make_keyword("SELECT"),
+                    Token::Mul,
+                    Token::make_keyword("FROM"),
+                ];
                 edits.extend(level.item.map(|item| (item, 0, query)));
                 level.closes_twice = Some(at + 1);
             }
-            (_, K::CAST | K::EXTRACT | K::OVERLAY | K::POSITION | K::SUBSTRING | K::TRIM) if begins_item && opens(at + 1) => {
+            (_, K::CAST | K::EXTRACT | K::OVERLAY | K::POSITION | K::SUBSTRING | K::TRIM)
+                if begins_item && opens(at + 1) =>
+            {
                 edits.push((at, 0, vec![rows_from(), Token::LParen]));
                 level.closes_twice = Some(at + 1);
             }
-            (_, K::TABLESAMPLE) if level.in_from => edits.extend(crate::rewrite::table_sample::edits(tokens, at + 1).into_iter().flatten()),
+            (_, K::TABLESAMPLE) if level.in_from => edits
+                .extend(crate::rewrite::table_sample::edits(tokens, at + 1).into_iter().flatten()),
             (_, K::CROSS | K::NATURAL) => level.is_natural = level.in_from,
             (_, K::JOIN) if level.in_from => {
                 level.item = Some(at + 1);
-                level.open_joins.iter_mut().for_each(|(_, needs_brackets)| *needs_brackets |= level.is_merge || level.is_natural);
+                level.open_joins.iter_mut().for_each(|(_, needs_brackets)| {
+                    *needs_brackets |= level.is_merge || level.is_natural
+                });
                 if !std::mem::take(&mut level.is_natural) {
                     level.open_joins.push((at + 1, false));
                 }
@@ -105,7 +132,9 @@ fn edits(tokens: &[&Token]) -> Vec<Edit> {
                 level.open_joins.push((at + 1, false));
             }
             (_, word @ (K::ON | K::USING)) => match level.open_joins.pop() {
-                Some((right, true)) => edits.extend([(right, 0, vec![Token::LParen]), (at, 0, vec![Token::RParen])]),
+                Some((right, true)) => {
+                    edits.extend([(right, 0, vec![Token::LParen]), (at, 0, vec![Token::RParen])])
+                }
                 // That of DELETE.
                 None if word == K::USING => level.item = Some(at + 1),
                 _ => {}

@@ -1,7 +1,8 @@
 //! Names of tables that say whether those which inherit from them are meant: `ONLY t` and `t *`.
 //!
-//! The parser knows these in few places. Elsewhere `ONLY a.t` becomes the name `"␁only".a.t`, and the star, which says what a bare name says, goes.
-//! ALTER TABLE reads ONLY for itself ([`crate::statement::alter_table`]).
+//! The parser knows these in few places. Elsewhere `ONLY a.t` becomes the name `"␁only".a.t`, and
+//! the star, which says what a bare name says, goes. ALTER TABLE reads ONLY for itself
+//! ([`crate::statement::alter_table`]).
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -14,27 +15,38 @@ const NAMED_BEHIND: [Keyword; 4] = [Keyword::JOIN, Keyword::UPDATE, Keyword::INT
 
 /// Puts ONLY into the names, and takes the stars away.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let has_any = tokens.iter().any(|token| is_keyword(token, Keyword::ONLY) || token.token == Token::Mul);
+    let has_any =
+        tokens.iter().any(|token| is_keyword(token, Keyword::ONLY) || token.token == Token::Mul);
     if !has_any {
         return;
     }
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let significant: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let first = significant.first().map(|at| &tokens[*at]);
     // The parser reads ONLY in these, but not in their subqueries.
-    let is_known =
-        first.is_some_and(|first| [Keyword::ALTER, Keyword::TRUNCATE, Keyword::LOCK].iter().any(|word| is_keyword(first, *word)));
+    let is_known = first.is_some_and(|first| {
+        [Keyword::ALTER, Keyword::TRUNCATE, Keyword::LOCK]
+            .iter()
+            .any(|word| is_keyword(first, *word))
+    });
     let mut edits: Vec<(usize, Edit)> = Vec::new();
     for at in names(tokens, &significant) {
         let mut name = at;
         if is_keyword(&tokens[significant[at]], Keyword::ONLY) {
             name += 1;
             // ONLY (t) is the same.
-            let bracketed = significant.get(name).is_some_and(|at| tokens[*at].token == Token::LParen);
-            if bracketed && let Some(close) = significant[name..].iter().find(|at| tokens[**at].token == Token::RParen) {
+            let bracketed =
+                significant.get(name).is_some_and(|at| tokens[*at].token == Token::LParen);
+            if bracketed
+                && let Some(close) =
+                    significant[name..].iter().find(|at| tokens[**at].token == Token::RParen)
+            {
                 edits.extend([(significant[name], Edit::Remove), (*close, Edit::Remove)]);
                 name += 1;
             }
-            if !is_known || parenthesized(tokens).iter().any(|inside| inside.contains(&significant[at])) {
+            if !is_known
+                || parenthesized(tokens).iter().any(|inside| inside.contains(&significant[at]))
+            {
                 edits.push((significant[at], Edit::Only));
             }
         }
@@ -44,7 +56,8 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     }
     edits.sort_by_key(|(at, _)| *at);
     for (at, edit) in edits.into_iter().rev() {
-        let behind = tokens[at + 1..].iter().find(|token| !matches!(token.token, Token::Whitespace(_)));
+        let behind =
+            tokens[at + 1..].iter().find(|token| !matches!(token.token, Token::Whitespace(_)));
         let span = behind.map_or(tokens[at].span, |token| token.span);
         let new = match edit {
             Edit::Remove => Vec::new(),
@@ -52,7 +65,11 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
         };
         // Blanks between the parts of a name are none of it.
         let end = if matches!(edit, Edit::Only) {
-            at + 1 + tokens[at + 1..].iter().take_while(|t| matches!(t.token, Token::Whitespace(_))).count()
+            at + 1
+                + tokens[at + 1..]
+                    .iter()
+                    .take_while(|t| matches!(t.token, Token::Whitespace(_)))
+                    .count()
         } else {
             at + 1
         };
@@ -74,13 +91,22 @@ struct Level {
     is_query: bool,
     /// Its list of tables is being read.
     in_list: bool,
-    /// It is a DELETE or MERGE, whose USING names tables. Elsewhere an expression follows, a method, or columns.
+    /// It is a DELETE or MERGE, whose USING names tables. Elsewhere an expression follows, a
+    /// method, or columns.
     has_using: bool,
 }
 
 /// What begins a query in brackets.
-const QUERIES: [Keyword; 8] =
-    [Keyword::SELECT, Keyword::WITH, Keyword::VALUES, Keyword::INSERT, Keyword::UPDATE, Keyword::DELETE, Keyword::MERGE, Keyword::TABLE];
+const QUERIES: [Keyword; 8] = [
+    Keyword::SELECT,
+    Keyword::WITH,
+    Keyword::VALUES,
+    Keyword::INSERT,
+    Keyword::UPDATE,
+    Keyword::DELETE,
+    Keyword::MERGE,
+    Keyword::TABLE,
+];
 
 /// What ends a list of tables.
 const BEHIND_LIST: [Keyword; 16] = [
@@ -151,17 +177,26 @@ fn opened(tokens: &[TokenWithSpan], significant: &[usize], place: usize, around:
 }
 
 /// What a word makes of the bracket that it stands in, and whether a table is named behind it.
-fn behind_word(tokens: &[TokenWithSpan], significant: &[usize], place: usize, level: Level) -> (Level, bool) {
-    let is_at = |place: usize, keyword| significant.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword));
+fn behind_word(
+    tokens: &[TokenWithSpan],
+    significant: &[usize],
+    place: usize,
+    level: Level,
+) -> (Level, bool) {
+    let is_at = |place: usize, keyword| {
+        significant.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    };
     let is = |keyword| is_at(place, keyword);
     let is_query = level.is_query || is(Keyword::SELECT);
     if !is_query {
         return (level, false);
     }
-    let changes = is(Keyword::DELETE) && is_at(place + 1, Keyword::FROM) || is(Keyword::MERGE) && is_at(place + 1, Keyword::INTO);
+    let changes = is(Keyword::DELETE) && is_at(place + 1, Keyword::FROM)
+        || is(Keyword::MERGE) && is_at(place + 1, Keyword::INTO);
     let has_using = level.has_using || changes;
     // IS DISTINCT FROM compares.
-    let is_from = is(Keyword::FROM) && !place.checked_sub(1).is_some_and(|before| is_at(before, Keyword::DISTINCT));
+    let is_from = is(Keyword::FROM)
+        && !place.checked_sub(1).is_some_and(|before| is_at(before, Keyword::DISTINCT));
     let is_first = place == 0 && (is(Keyword::TRUNCATE) || is(Keyword::LOCK));
     let begins_list = is_from || is_first || is(Keyword::USING) && has_using;
     let behind_only = (is(Keyword::ON) || is(Keyword::EXISTS)) && is_at(place + 1, Keyword::ONLY);
@@ -193,13 +228,21 @@ mod tests {
 
     #[test]
     fn only_is_a_part_of_the_name_and_the_star_goes() {
-        check("select a * b from only t, u*, only (v) where c * d > 1", "SELECT a * b FROM \"only\".t, u, \"only\".v WHERE c * d > 1");
         check(
-            "select extract(year from d) * 2, (select 1 from s.t*) from t * join only u on x * y = 2",
-            "SELECT EXTRACT(YEAR FROM d) * 2, (SELECT 1 FROM s.t) FROM t JOIN \"only\".u ON x * y = 2",
+            "select a * b from only t, u*, only (v) where c * d > 1",
+            "SELECT a * b FROM \"only\".t, u, \"only\".v WHERE c * d > 1",
+        );
+        check(
+            "select extract(year from d) * 2, (select 1 from s.t*) from t * join only u on x * y \
+             = 2",
+            "SELECT EXTRACT(YEAR FROM d) * 2, (SELECT 1 FROM s.t) FROM t JOIN \"only\".u ON x * y \
+             = 2",
         );
         check("update only t set a = a * 2", "UPDATE \"only\".t SET a = a * 2");
-        check("delete from t * using only u where true", "DELETE FROM t USING \"only\".u WHERE true");
+        check(
+            "delete from t * using only u where true",
+            "DELETE FROM t USING \"only\".u WHERE true",
+        );
         check("truncate only t, u*", "TRUNCATE ONLY t, u");
         check("create index on only t (a)", "CREATE INDEX ON \"only\".t(a)");
     }
@@ -210,7 +253,10 @@ mod tests {
         same("SELECT a IS DISTINCT FROM b * -1 FROM t WHERE a IS NOT DISTINCT FROM b * 2");
         same("SELECT * FROM t, (VALUES (x), (x * -2)) AS v WHERE a = 1 UNION VALUES (a), (a * 2)");
         same("SELECT lock, a * b FROM t");
-        check("select substring((a) from b * 2) from t *", "SELECT SUBSTRING((a) FROM b * 2) FROM t");
+        check(
+            "select substring((a) from b * 2) from t *",
+            "SELECT SUBSTRING((a) FROM b * 2) FROM t",
+        );
         check("(select 1) union select 2 from t *", "(SELECT 1) UNION SELECT 2 FROM t");
     }
 }

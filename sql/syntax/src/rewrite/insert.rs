@@ -51,29 +51,49 @@ impl Overriding {
     pub fn read(clause: Option<&[Expr]>) -> Result<Option<Self>, Report> {
         match clause {
             None => Ok(None),
-            Some([Expr::Identifier(name)]) if name.value == OVERRIDING_SYSTEM => Ok(Some(Self::System)),
+            Some([Expr::Identifier(name)]) if name.value == OVERRIDING_SYSTEM => {
+                Ok(Some(Self::System))
+            }
             Some([Expr::Identifier(name)]) if name.value == OVERRIDING_USER => Ok(Some(Self::User)),
-            Some(_) => Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"partition\"")),
+            Some(_) => {
+                Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"partition\""))
+            }
         }
     }
 }
 
-/// The one column of an INSERT that names none, where the parser would take the bracket around a query for the beginning of a list of columns.
+/// The one column of an INSERT that names none, where the parser would take the bracket around a
+/// query for the beginning of a list of columns.
 pub(crate) const NO_LIST: &str = "\u{1}no list";
 
 /// Puts [`NO_LIST`] before the source of an INSERT that begins with a bracket.
 pub(crate) fn bracketed_source(tokens: &mut Vec<TokenWithSpan>) {
     let is_target = |token: &TokenWithSpan| match &token.token {
-        Token::Word(word) => !matches!(word.keyword, Keyword::VALUES | Keyword::SELECT | Keyword::WITH | Keyword::TABLE),
+        Token::Word(word) => !matches!(
+            word.keyword,
+            Keyword::VALUES | Keyword::SELECT | Keyword::WITH | Keyword::TABLE
+        ),
         other => *other == Token::Period,
     };
-    for insert in (0..tokens.len()).rev().filter(|at| is_keyword(&tokens[*at], Keyword::INSERT)).collect::<Vec<_>>() {
-        let mut behind = significant(&tokens[insert + 1..]).map(|(place, token)| (insert + 1 + place, token));
+    for insert in (0..tokens.len())
+        .rev()
+        .filter(|at| is_keyword(&tokens[*at], Keyword::INSERT))
+        .collect::<Vec<_>>()
+    {
+        let mut behind =
+            significant(&tokens[insert + 1..]).map(|(place, token)| (insert + 1 + place, token));
         let into = behind.next().filter(|(_, token)| is_keyword(token, Keyword::INTO));
-        let Some((at, _)) = into.and_then(|_| behind.find(|(_, token)| !is_target(token))) else { continue };
-        let is_bracket = |next: Option<(usize, &TokenWithSpan)>| next.is_some_and(|(_, next)| next.token == Token::LParen);
+        let Some((at, _)) = into.and_then(|_| behind.find(|(_, token)| !is_target(token))) else {
+            continue;
+        };
+        let is_bracket = |next: Option<(usize, &TokenWithSpan)>| {
+            next.is_some_and(|(_, next)| next.token == Token::LParen)
+        };
         drop(behind);
-        if is_bracket(Some((at, &tokens[at]))) && (is_bracket(significant(&tokens[at + 1..]).next()) || begins_query(&tokens[at + 1..])) {
+        if is_bracket(Some((at, &tokens[at])))
+            && (is_bracket(significant(&tokens[at + 1..]).next())
+                || begins_query(&tokens[at + 1..]))
+        {
             let span = tokens[at].span;
             let list = [Token::LParen, Token::make_word(NO_LIST, Some('"')), Token::RParen];
             tokens.splice(at..at, list.map(|token| TokenWithSpan { token, span }));
@@ -83,14 +103,18 @@ pub(crate) fn bracketed_source(tokens: &mut Vec<TokenWithSpan>) {
 
 /// The columns that an INSERT names.
 pub fn columns(insert: &Insert) -> &[ObjectName] {
-    let is_none = |name: &ObjectName| name.0.first().and_then(|part| part.as_ident()).is_some_and(|ident| ident.value == NO_LIST);
+    let is_none = |name: &ObjectName| {
+        name.0.first().and_then(|part| part.as_ident()).is_some_and(|ident| ident.value == NO_LIST)
+    };
     if insert.columns.first().is_some_and(is_none) { &[] } else { &insert.columns }
 }
 
-/// Puts the OVERRIDING clauses of INSERT into forms that the parser knows: in a statement a PARTITION clause of one name, in an action of MERGE a column of that
-/// name before the others.
+/// Puts the OVERRIDING clauses of INSERT into forms that the parser knows: in a statement a
+/// PARTITION clause of one name, in an action of MERGE a column of that name before the others.
 pub(crate) fn overriding(tokens: &mut Vec<TokenWithSpan>) {
-    let word = |t: &TokenWithSpan| if let Token::Word(w) = &t.token { w.value.to_ascii_uppercase() } else { String::new() };
+    let word = |t: &TokenWithSpan| {
+        if let Token::Word(w) = &t.token { w.value.to_ascii_uppercase() } else { String::new() }
+    };
     let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
     if !places.iter().any(|at| is_keyword(&tokens[*at], Keyword::INSERT)) {
         return;
@@ -103,33 +127,47 @@ pub(crate) fn overriding(tokens: &mut Vec<TokenWithSpan>) {
         if !is_it {
             continue;
         }
-        let name = if word(&tokens[which]) == "SYSTEM" { OVERRIDING_SYSTEM } else { OVERRIDING_USER };
+        let name =
+            if word(&tokens[which]) == "SYSTEM" { OVERRIDING_SYSTEM } else { OVERRIDING_USER };
         let span = tokens[first].span;
         let name = Token::make_word(name, Some('"'));
         match list_of_action(tokens, &places[..at]) {
             Some(Some(open)) => {
                 tokens.drain(first..=last);
-                tokens.splice(open + 1..open + 1, [name, Token::Comma].map(|token| TokenWithSpan { token, span }));
+                tokens.splice(
+                    open + 1..open + 1,
+                    [name, Token::Comma].map(|token| TokenWithSpan { token, span }),
+                );
             }
             Some(None) => {
-                tokens.splice(first..=last, [Token::LParen, name, Token::RParen].map(|token| TokenWithSpan { token, span }));
+                tokens.splice(
+                    first..=last,
+                    [Token::LParen, name, Token::RParen].map(|token| TokenWithSpan { token, span }),
+                );
             }
             None => {
-                let mut clause = vec![Token::make_keyword("PARTITION"), Token::LParen, name, Token::RParen];
-                // Behind a table without columns or another name, the parser would take the clause for a name.
-                let before: Vec<&Token> = places[..at].iter().rev().take(2).map(|at| &tokens[*at].token).collect();
+                let mut clause =
+                    vec![Token::make_keyword("PARTITION"), Token::LParen, name, Token::RParen];
+                // Behind a table without columns or another name, the parser would take the clause
+                // for a name.
+                let before: Vec<&Token> =
+                    places[..at].iter().rev().take(2).map(|at| &tokens[*at].token).collect();
                 if let [table @ Token::Word(_), other] = before[..]
                     && !matches!(other, Token::Word(word) if word.keyword == Keyword::AS)
                 {
                     clause.splice(0..0, [Token::make_keyword("AS"), table.clone()]);
                 }
-                tokens.splice(first..=last, clause.into_iter().map(|token| TokenWithSpan { token, span }));
+                tokens.splice(
+                    first..=last,
+                    clause.into_iter().map(|token| TokenWithSpan { token, span }),
+                );
             }
         }
     }
 }
 
-/// Whether an INSERT that names no table stands before a clause, and where its list of columns opens.
+/// Whether an INSERT that names no table stands before a clause, and where its list of columns
+/// opens.
 fn list_of_action(tokens: &[TokenWithSpan], before: &[usize]) -> Option<Option<usize>> {
     let last = *before.last()?;
     if is_keyword(&tokens[last], Keyword::INSERT) {

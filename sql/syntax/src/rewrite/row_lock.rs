@@ -1,5 +1,6 @@
-//! FOR UPDATE and its relatives, as `sqlparser` does not know them all: the clause is given the one form that it parses, `FOR UPDATE OF …`, with
-//! the strength as the first part of the name and the tables as the others; LIMIT and OFFSET that stand behind it are put before it.
+//! FOR UPDATE and its relatives, as `sqlparser` does not know them all: the clause is given the one
+//! form that it parses, `FOR UPDATE OF …`, with the strength as the first part of the name and the
+//! tables as the others; LIMIT and OFFSET that stand behind it are put before it.
 
 use sqlparser::ast::{LockClause, NonBlock, ObjectName};
 use sqlparser::keywords::Keyword;
@@ -44,8 +45,14 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 pub fn read(clause: &LockClause) -> RowLockClause {
     let parts = clause.of.as_ref().map(|ObjectName(parts)| parts.as_slice()).unwrap_or_default();
     let mut idents = parts.iter().filter_map(|part| part.as_ident().cloned());
-    let strength = idents.next().and_then(|first| RowLockStrength::ALL.into_iter().find(|s| first.value == marked(*s)));
-    RowLockClause { strength: strength.unwrap_or(RowLockStrength::Update), tables: idents.collect(), nonblock: clause.nonblock }
+    let strength = idents
+        .next()
+        .and_then(|first| RowLockStrength::ALL.into_iter().find(|s| first.value == marked(*s)));
+    RowLockClause {
+        strength: strength.unwrap_or(RowLockStrength::Update),
+        tables: idents.collect(),
+        nonblock: clause.nonblock,
+    }
 }
 
 fn marked(strength: RowLockStrength) -> String {
@@ -61,7 +68,10 @@ fn keyword(token: &Token) -> Keyword {
 
 /// The next token that is no blank, and its place.
 fn next(tokens: &[TokenWithSpan], from: usize) -> Option<(usize, &Token)> {
-    tokens[from..].iter().position(|t| !matches!(t.token, Token::Whitespace(_))).map(|at| (from + at, &tokens[from + at].token))
+    tokens[from..]
+        .iter()
+        .position(|t| !matches!(t.token, Token::Whitespace(_)))
+        .map(|at| (from + at, &tokens[from + at].token))
 }
 
 /// A locking clause that begins at FOR: where it ends, and what stands for it.
@@ -85,10 +95,13 @@ fn clause(tokens: &[TokenWithSpan], start: usize) -> Option<(usize, Vec<TokenWit
         (&[Keyword::UPDATE], RowLockStrength::Update),
         (&[Keyword::SHARE], RowLockStrength::Share),
     ];
-    let strength = forms.into_iter().find_map(|(words, strength)| take(words).map(|()| strength))?;
+    let strength =
+        forms.into_iter().find_map(|(words, strength)| take(words).map(|()| strength))?;
     let has_tables = take(&[Keyword::OF]).is_some();
     // A definition that is kept has the form already.
-    if has_tables && matches!(next(tokens, at), Some((_, Token::Word(word))) if word.value.starts_with(MARK)) {
+    if has_tables
+        && matches!(next(tokens, at), Some((_, Token::Word(word))) if word.value.starts_with(MARK))
+    {
         return None;
     }
     let span = tokens[start].span;
@@ -100,7 +113,8 @@ fn clause(tokens: &[TokenWithSpan], start: usize) -> Option<(usize, Vec<TokenWit
     put(Token::make_keyword("FOR"), span);
     put(Token::make_keyword("UPDATE"), span);
     put(Token::make_keyword("OF"), span);
-    let mark = Word { value: marked(strength), quote_style: Some('"'), keyword: Keyword::NoKeyword };
+    let mark =
+        Word { value: marked(strength), quote_style: Some('"'), keyword: Keyword::NoKeyword };
     put(Token::Word(mark), span);
     if has_tables {
         loop {
@@ -136,7 +150,15 @@ fn limit_behind(tokens: &[TokenWithSpan], end: usize) -> Option<usize> {
             Token::LParen => depth += 1,
             Token::RParen if depth == 0 => return Some(place),
             Token::RParen => depth -= 1,
-            other if depth == 0 && matches!(keyword(other), Keyword::FOR | Keyword::ON | Keyword::RETURNING) => return Some(place),
+            other
+                if depth == 0
+                    && matches!(
+                        keyword(other),
+                        Keyword::FOR | Keyword::ON | Keyword::RETURNING
+                    ) =>
+            {
+                return Some(place);
+            }
             _ => {}
         }
     }
@@ -175,7 +197,8 @@ mod tests {
     use super::*;
 
     fn rewritten(text: &str) -> String {
-        let mut tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize_with_location().unwrap();
+        let mut tokens =
+            Tokenizer::new(&PostgreSqlDialect {}, text).tokenize_with_location().unwrap();
         normalise(&mut tokens);
         let text: Vec<String> = tokens.iter().map(|t| t.token.to_string()).collect();
         text.join(" ").replace(MARK, "").split_whitespace().collect::<Vec<_>>().join(" ")
@@ -187,14 +210,26 @@ mod tests {
             rewritten("select 1 from t for no key update of a, b nowait"),
             r#"select 1 from t FOR UPDATE OF "NO KEY UPDATE" . a . b nowait"#
         );
-        assert_eq!(rewritten("(select 1 for share) for key share"), r#"( select 1 FOR UPDATE OF "SHARE" ) FOR UPDATE OF "KEY SHARE""#);
-        assert_eq!(rewritten("select substring(a from 1 for 2)"), "select substring ( a from 1 for 2 )");
+        assert_eq!(
+            rewritten("(select 1 for share) for key share"),
+            r#"( select 1 FOR UPDATE OF "SHARE" ) FOR UPDATE OF "KEY SHARE""#
+        );
+        assert_eq!(
+            rewritten("select substring(a from 1 for 2)"),
+            "select substring ( a from 1 for 2 )"
+        );
     }
 
     #[test]
     fn a_limit_goes_before_the_clause() {
         let expected = r#"( select 1 from t order by a limit 1 offset 2 FOR UPDATE OF "UPDATE" skip locked ) x"#;
-        assert_eq!(rewritten("(select 1 from t order by a for update skip locked limit 1 offset 2) x"), expected);
-        assert_eq!(rewritten("select 1 for share limit (1)"), r#"select 1 limit ( 1 ) FOR UPDATE OF "SHARE""#);
+        assert_eq!(
+            rewritten("(select 1 from t order by a for update skip locked limit 1 offset 2) x"),
+            expected
+        );
+        assert_eq!(
+            rewritten("select 1 for share limit (1)"),
+            r#"select 1 limit ( 1 ) FOR UPDATE OF "SHARE""#
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! `SEARCH … SET …` and `CYCLE … SET … USING …` of recursive WITH queries.
 //!
-//! The parser does not know them: their tokens become a name behind the query, in a place that the parser has for other dialects.
-//! `parse::expand` reads that name and rewrites the query.
+//! The parser does not know them: their tokens become a name behind the query, in a place that the
+//! parser has for other dialects. `parse::expand` reads that name and rewrites the query.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -25,7 +25,10 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
         {
             let span = tokens[at].span;
             let name = Token::make_word(&clauses, Some('"'));
-            tokens.splice(at + 1..end, [Token::make_keyword("FROM"), name].map(|token| TokenWithSpan { token, span }));
+            tokens.splice(
+                at + 1..end,
+                [Token::make_keyword("FROM"), name].map(|token| TokenWithSpan { token, span }),
+            );
         }
         at += 1;
     }
@@ -107,11 +110,19 @@ fn clauses(tokens: &[TokenWithSpan], start: usize) -> Option<(String, usize)> {
         let (mut found, mut otherwise) = ("true".to_owned(), "false".to_owned());
         if reader.accepts(&["TO"]) {
             found = reader.text_before(Keyword::DEFAULT)?;
-            otherwise = reader.accepts(&["DEFAULT"]).then(|| reader.text_before(Keyword::USING)).flatten()?;
+            otherwise = reader
+                .accepts(&["DEFAULT"])
+                .then(|| reader.text_before(Keyword::USING))
+                .flatten()?;
         }
         let path = reader.accepts(&["USING"]).then(|| reader.name()).flatten()?;
-        let fields: Vec<String> = ["cycle".to_owned(), mark, found, otherwise, path].into_iter().chain(columns).collect();
+        let fields: Vec<String> =
+            ["cycle".to_owned(), mark, found, otherwise, path].into_iter().chain(columns).collect();
         parts.push(fields.join(&MARK.to_string()));
     }
-    if parts.is_empty() { None } else { Some((format!("{MARK}{}", parts.join(&NEXT.to_string())), reader.at)) }
+    if parts.is_empty() {
+        None
+    } else {
+        Some((format!("{MARK}{}", parts.join(&NEXT.to_string())), reader.at))
+    }
 }

@@ -1,4 +1,5 @@
-//! Clauses that say nothing new here, and the rarer words for what the parser knows under others. They are left out or said in those.
+//! Clauses that say nothing new here, and the rarer words for what the parser knows under others.
+//! They are left out or said in those.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -14,7 +15,10 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
     }
     for at in (0..tokens.len()).rev() {
         if let Token::NationalStringLiteral(text) = &tokens[at].token {
-            let typed = [Token::make_word("bpchar", None), crate::lexer::markers::string_token(text.clone())];
+            let typed = [
+                Token::make_word("bpchar", None),
+                crate::lexer::markers::string_token(text.clone()),
+            ];
             Words::from(tokens, at).replace(0, 0, typed);
         }
         if let Token::Word(word) = &tokens[at].token
@@ -52,7 +56,10 @@ fn rewrite_of(word: &str) -> Option<Rewrite> {
         ("group", all_groups),
         ("into", temporary_targets),
     ];
-    REWRITES.iter().find(|(begins, _)| word.eq_ignore_ascii_case(begins)).map(|(_, rewrite)| *rewrite)
+    REWRITES
+        .iter()
+        .find(|(begins, _)| word.eq_ignore_ascii_case(begins))
+        .map(|(_, rewrite)| *rewrite)
 }
 
 /// The tokens from one on, without blanks between them.
@@ -65,7 +72,8 @@ impl<'a> Words<'a> {
     /// The first few behind a place.
     fn from(tokens: &'a mut Vec<TokenWithSpan>, at: usize) -> Self {
         const AHEAD: usize = 6;
-        let places = significant(&tokens[at..]).map(|(behind, _)| at + behind).take(AHEAD).collect();
+        let places =
+            significant(&tokens[at..]).map(|(behind, _)| at + behind).take(AHEAD).collect();
         Self { tokens, places }
     }
 
@@ -74,7 +82,10 @@ impl<'a> Words<'a> {
     }
 
     fn before(&self) -> Option<&Token> {
-        self.tokens[..*self.places.first()?].iter().map(|token| &token.token).rfind(|token| !matches!(token, Token::Whitespace(_)))
+        self.tokens[..*self.places.first()?]
+            .iter()
+            .map(|token| &token.token)
+            .rfind(|token| !matches!(token, Token::Whitespace(_)))
     }
 
     fn is(&self, at: usize, word: &str) -> bool {
@@ -124,13 +135,18 @@ fn session_commands(tokens: &mut Vec<TokenWithSpan>) {
     let mut words = Words::from(tokens, first);
     let is_scoped = words.is(1, "local") || words.is(1, "session");
     let name = 1 + usize::from(is_scoped);
-    if words.is(0, "set") && words.is(name, "schema") && matches!(words.token(name + 1), Some(Token::SingleQuotedString(_))) {
+    if words.is(0, "set")
+        && words.is(name, "schema")
+        && matches!(words.token(name + 1), Some(Token::SingleQuotedString(_)))
+    {
         words.replace(name, name, [keyword("search_path"), keyword("TO")]);
     } else if words.is(0, "set") && words.is(name, "xml") && words.is(name + 1, "option") {
         words.replace(name, name + 1, [keyword("xmloption"), keyword("TO")]);
     } else if words.are(&["set", "names"]) && words.token(2).is_none() {
         words.replace(1, 1, [keyword("client_encoding"), keyword("TO"), keyword("DEFAULT")]);
-    } else if words.are(&["set", "role"]) && (words.is(2, "to") || words.token(2) == Some(&Token::Eq)) {
+    } else if words.are(&["set", "role"])
+        && (words.is(2, "to") || words.token(2) == Some(&Token::Eq))
+    {
         if words.is(3, "default") {
             words.replace(2, 3, [keyword("NONE")]);
         } else {
@@ -146,7 +162,10 @@ fn session_commands(tokens: &mut Vec<TokenWithSpan>) {
 fn creates_relation(tokens: &[TokenWithSpan]) -> bool {
     // CREATE UNIQUE INDEX, CREATE LOCAL TEMPORARY TABLE, CREATE MATERIALIZED VIEW.
     let mut first = significant(tokens).take(4).map(|(_, token)| &token.token);
-    is_word(first.next(), "create") && first.any(|token| ["table", "index", "materialized"].iter().any(|kind| is_word(Some(token), kind)))
+    is_word(first.next(), "create")
+        && first.any(|token| {
+            ["table", "index", "materialized"].iter().any(|kind| is_word(Some(token), kind))
+        })
 }
 
 /// Where and how a relation is stored, as far as there is one way alone.
@@ -160,7 +179,8 @@ fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
     let mut spaced: Vec<usize> = Vec::new();
     let (mut depth, mut has_options) = (0_usize, false);
     for at in 1..places.len() {
-        let begins_item = matches!(token(at - 1), Some(Token::LParen | Token::Comma | Token::Period));
+        let begins_item =
+            matches!(token(at - 1), Some(Token::LParen | Token::Comma | Token::Period));
         match token(at) {
             Some(Token::LParen) => {
                 has_options = depth == 0 && is(at - 1, "with");
@@ -169,16 +189,27 @@ fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
             Some(Token::RParen) => depth = depth.saturating_sub(1),
             // A query follows, or a name.
             _ if depth == 0 && is(at, "as") => break,
-            _ if begins_item && has_options && token(at + 1) == Some(&Token::Period) => spaced.push(at),
+            _ if begins_item && has_options && token(at + 1) == Some(&Token::Period) => {
+                spaced.push(at)
+            }
             _ if begins_item => {}
             _ if is(at, "tablespace") && matches!(token(at + 1), Some(Token::Word(_))) => {
                 known_tablespace(token(at + 1))?;
                 let of_key = is(at - 1, "index") && is(at.saturating_sub(2), "using");
                 left_out.push((if of_key { at - 2 } else { at }, at + 1));
             }
-            _ if depth == 0 && is(at, "without") && is(at + 1, "oids") => left_out.push((at, at + 1)),
-            _ if depth == 0 && !is_index && is(at, "using") && is(at + 1, "heap") => left_out.push((at, at + 1)),
-            _ if depth == 1 && is(at, "compression") && (is(at + 1, "pglz") || is(at + 1, "default")) => left_out.push((at, at + 1)),
+            _ if depth == 0 && is(at, "without") && is(at + 1, "oids") => {
+                left_out.push((at, at + 1))
+            }
+            _ if depth == 0 && !is_index && is(at, "using") && is(at + 1, "heap") => {
+                left_out.push((at, at + 1))
+            }
+            _ if depth == 1
+                && is(at, "compression")
+                && (is(at + 1, "pglz") || is(at + 1, "default")) =>
+            {
+                left_out.push((at, at + 1))
+            }
             _ if depth > 0 && is(at, "with") && token(at + 1) == Some(&Token::LParen) => {
                 let end = places.get(at + 1).and_then(|open| closing(tokens, *open));
                 let end = end.and_then(|end| places.iter().position(|place| *place == end));
@@ -187,10 +218,14 @@ fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
             _ => {}
         }
     }
-    let mut changes: Vec<(usize, usize, Option<Token>)> = left_out.iter().map(|(from, to)| (places[*from], places[*to], None)).collect();
+    let mut changes: Vec<(usize, usize, Option<Token>)> =
+        left_out.iter().map(|(from, to)| (places[*from], places[*to], None)).collect();
     for at in spaced {
-        if let (Some(Token::Word(space)), Some(Token::Word(name)), Some(end)) = (token(at), token(at + 2), places.get(at + 2)) {
-            let whole = format!("{}.{}", space.value.to_ascii_lowercase(), name.value.to_ascii_lowercase());
+        if let (Some(Token::Word(space)), Some(Token::Word(name)), Some(end)) =
+            (token(at), token(at + 2), places.get(at + 2))
+        {
+            let whole =
+                format!("{}.{}", space.value.to_ascii_lowercase(), name.value.to_ascii_lowercase());
             changes.push((places[at], *end, Some(Token::make_word(&whole, Some('"')))));
         }
     }
@@ -205,17 +240,29 @@ fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
 /// There are the tablespaces that every PostgreSQL has, and no others.
 fn known_tablespace(name: Option<&Token>) -> Result<(), Report> {
     let Some(Token::Word(word)) = name else { return Ok(()) };
-    let name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() };
+    let name = if word.quote_style.is_some() {
+        word.value.clone()
+    } else {
+        word.value.to_ascii_lowercase()
+    };
     match name.as_str() {
         "pg_default" => Ok(()),
-        "pg_global" => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "only shared relations can be placed in pg_global tablespace")),
-        _ => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{name}\" does not exist"))),
+        "pg_global" => Err(Report::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "only shared relations can be placed in pg_global tablespace",
+        )),
+        _ => Err(Report::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("tablespace \"{name}\" does not exist"),
+        )),
     }
 }
 
 /// `NATIONAL CHARACTER` is `CHARACTER`, and `NCHAR` too.
 fn national_characters(words: &mut Words<'_>) {
-    if words.is(0, "national") && (words.is(1, "character") || words.is(1, "char") || words.is(1, "varchar")) {
+    if words.is(0, "national")
+        && (words.is(1, "character") || words.is(1, "char") || words.is(1, "varchar"))
+    {
         words.replace(0, 0, []);
     } else if words.is(0, "nchar")
         && (words.is(1, "varying")
@@ -235,14 +282,20 @@ fn collation_for(words: &mut Words<'_>) {
 
 /// `TREAT(x AS t)` is a cast.
 fn treat(words: &mut Words<'_>) {
-    if words.token(1) == Some(&Token::LParen) && !["into", "table", "references"].iter().any(|word| is_word(words.before(), word)) {
+    if words.token(1) == Some(&Token::LParen)
+        && !["into", "table", "references"].iter().any(|word| is_word(words.before(), word))
+    {
         words.replace(0, 0, [keyword("CAST")]);
     }
 }
 
 /// `substring(x FOR n FROM m)` says the same as with FROM first.
 fn length_first(words: &mut Words<'_>) {
-    let Some(open) = words.places.get(1).copied().filter(|_| words.token(1) == Some(&Token::LParen)) else { return };
+    let Some(open) =
+        words.places.get(1).copied().filter(|_| words.token(1) == Some(&Token::LParen))
+    else {
+        return;
+    };
     let Some(close) = words.closing(open) else { return };
     let (mut depth, mut length, mut start) = (0_usize, None, None);
     for at in open + 1..close {
@@ -271,13 +324,18 @@ fn computed_fetch(words: &mut Words<'_>) {
     };
     if length > 0 && (words.is(2 + length, "row") || words.is(2 + length, "rows")) {
         let count: Vec<Token> = (2..2 + length).filter_map(|at| words.token(at).cloned()).collect();
-        return words.replace(2, 1 + length, [Token::LParen].into_iter().chain(count).chain([Token::RParen]));
+        return words.replace(
+            2,
+            1 + length,
+            [Token::LParen].into_iter().chain(count).chain([Token::RParen]),
+        );
     }
     if !(words.is(1, "first") || words.is(1, "next")) || words.token(2) != Some(&Token::LParen) {
         return;
     }
     let Some(close) = words.closing(words.places[2]) else { return };
-    let behind: Vec<usize> = significant(&words.tokens[close + 1..]).map(|(at, _)| close + 1 + at).take(2).collect();
+    let behind: Vec<usize> =
+        significant(&words.tokens[close + 1..]).map(|(at, _)| close + 1 + at).take(2).collect();
     let [rows, only] = behind.as_slice() else { return };
     let is = |at: usize, word: &str| is_word(Some(&words.tokens[at].token), word);
     if (is(*rows, "row") || is(*rows, "rows")) && is(*only, "only") {
@@ -300,7 +358,8 @@ fn all_groups(words: &mut Words<'_>) {
     }
 }
 
-/// The members of GROUPING SETS within GROUPING SETS are the outer one's. A member that only begins with a bracket, as `(a + b) * 2`, is put in brackets.
+/// The members of GROUPING SETS within GROUPING SETS are the outer one's. A member that only begins
+/// with a bracket, as `(a + b) * 2`, is put in brackets.
 fn grouping_members(words: &mut Words<'_>) {
     let open = if words.is(0, "grouping") { 2 } else { 1 };
     if words.token(open) != Some(&Token::LParen) || open == 2 && !words.is(1, "sets") {
@@ -321,7 +380,10 @@ fn grouping_members(words: &mut Words<'_>) {
         }
     }
     for (start, end) in members.into_iter().rev() {
-        let Some(last) = significant(&words.tokens[start..end]).last().map(|(at, _)| start + at) else { continue };
+        let Some(last) = significant(&words.tokens[start..end]).last().map(|(at, _)| start + at)
+        else {
+            continue;
+        };
         let mut member = Words::from(words.tokens, start);
         if open == 2
             && member.are(&["grouping", "sets"])
@@ -330,7 +392,9 @@ fn grouping_members(words: &mut Words<'_>) {
         {
             member.tokens.remove(last);
             member.replace(0, 2, []);
-        } else if member.token(0) == Some(&Token::LParen) && (member.closing(member.places[0]) != Some(last) || member.is(1, "select")) {
+        } else if member.token(0) == Some(&Token::LParen)
+            && (member.closing(member.places[0]) != Some(last) || member.is(1, "select"))
+        {
             member.tokens.insert(end, TokenWithSpan::wrap(Token::RParen));
             member.replace(0, 0, [Token::LParen, Token::LParen]);
         }
@@ -339,7 +403,9 @@ fn grouping_members(words: &mut Words<'_>) {
 
 /// `INTO TEMPORARY TABLE t` is `INTO TEMPORARY t`.
 fn temporary_targets(words: &mut Words<'_>) {
-    if ["temp", "temporary", "unlogged"].iter().any(|kind| words.is(1, kind)) && words.is(2, "table") {
+    if ["temp", "temporary", "unlogged"].iter().any(|kind| words.is(1, kind))
+        && words.is(2, "table")
+    {
         words.replace(2, 2, []);
     }
 }

@@ -1,5 +1,7 @@
-//! Parts of columns as targets: `UPDATE … SET a[1].f = x`, `INSERT INTO t (a[1:2], c.f)`. The parser knows columns and names as targets only, so
-//! subscripts and what stands behind them are put into one more name, which begins with a mark that no name has; the binder reads them from there.
+//! Parts of columns as targets: `UPDATE … SET a[1].f = x`, `INSERT INTO t (a[1:2], c.f)`. The
+//! parser knows columns and names as targets only, so subscripts and what stands behind them are
+//! put into one more name, which begins with a mark that no name has; the binder reads them from
+//! there.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
@@ -49,7 +51,8 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
             Token::LParen => {
                 depth += 1;
                 let is_tuple = expects_target && matches!(lists.last(), Some(List::Assignments(_)));
-                expects_target = is_tuple || (verb == Keyword::INSERT && !begins_query(&tokens[at + 1..]));
+                expects_target =
+                    is_tuple || (verb == Keyword::INSERT && !begins_query(&tokens[at + 1..]));
                 if expects_target {
                     lists.push(List::Names(depth));
                 }
@@ -64,12 +67,22 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
             }
             Token::Comma => expects_target = lists.last().is_some_and(|list| list.depth() == depth),
             Token::Word(_) if expects_target => {
-                hide_subscripts(tokens, at + 1, matches!(lists.last(), Some(List::Assignments(_))), &mut places);
+                hide_subscripts(
+                    tokens,
+                    at + 1,
+                    matches!(lists.last(), Some(List::Assignments(_))),
+                    &mut places,
+                );
                 expects_target = false;
             }
             Token::Word(_) => match keyword {
                 // The second is MERGE's.
-                Keyword::INSERT if next_keyword(&tokens[at + 1..]) == Keyword::INTO || before == Keyword::THEN => verb = keyword,
+                Keyword::INSERT
+                    if next_keyword(&tokens[at + 1..]) == Keyword::INTO
+                        || before == Keyword::THEN =>
+                {
+                    verb = keyword
+                }
                 Keyword::UPDATE if !matches!(before, Keyword::ON | Keyword::FOR) => verb = keyword,
                 Keyword::SET if verb == Keyword::UPDATE => {
                     lists.push(List::Assignments(depth));
@@ -81,7 +94,9 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
                         lists.pop();
                     }
                 }
-                Keyword::SELECT | Keyword::VALUES | Keyword::DEFAULT | Keyword::WITH => verb = Keyword::NoKeyword,
+                Keyword::SELECT | Keyword::VALUES | Keyword::DEFAULT | Keyword::WITH => {
+                    verb = Keyword::NoKeyword
+                }
                 _ => {}
             },
             _ => expects_target = false,
@@ -99,8 +114,14 @@ fn next_keyword(tokens: &[TokenWithSpan]) -> Keyword {
 }
 
 /// Puts what follows from that token on to the end of the target into a name, if it has subscripts.
-fn hide_subscripts(tokens: &mut Vec<TokenWithSpan>, start: usize, is_assignment: bool, places: &mut Places<'_>) {
-    let (mut depth, mut end, mut has_subscripts, mut behind_period) = (0_usize, start, false, false);
+fn hide_subscripts(
+    tokens: &mut Vec<TokenWithSpan>,
+    start: usize,
+    is_assignment: bool,
+    places: &mut Places<'_>,
+) {
+    let (mut depth, mut end, mut has_subscripts, mut behind_period) =
+        (0_usize, start, false, false);
     for (at, token) in tokens.iter().enumerate().skip(start) {
         match &token.token {
             Token::LBracket => {

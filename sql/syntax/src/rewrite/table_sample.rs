@@ -1,5 +1,7 @@
-//! TABLESAMPLE, of which the parser knows too little (any method, several arguments, an expression as the seed) and too much (it takes the query's OFFSET
-//! for a part of it). So `TABLESAMPLE m (a) REPEATABLE (s)` is parsed as `TABLESAMPLE SYSTEM (f('m', a, s))`, with `WHERE TRUE` before an OFFSET that follows.
+//! TABLESAMPLE, of which the parser knows too little (any method, several arguments, an expression
+//! as the seed) and too much (it takes the query's OFFSET for a part of it). So
+//! `TABLESAMPLE m (a) REPEATABLE (s)` is parsed as `TABLESAMPLE SYSTEM (f('m', a, s))`, with
+//! `WHERE TRUE` before an OFFSET that follows.
 
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, TableSampleKind};
 use sqlparser::keywords::Keyword as K;
@@ -19,7 +21,8 @@ pub struct Sample<'a> {
     pub seed: Option<&'a Expr>,
 }
 
-/// What rewrites the clause whose method begins at `begin`; nothing for one that is misspelt, or rewritten already.
+/// What rewrites the clause whose method begins at `begin`; nothing for one that is misspelt, or
+/// rewritten already.
 pub(crate) fn edits(tokens: &[&Token], begin: usize) -> Option<Vec<Edit>> {
     let is = |at: usize, keyword: K| matches!(tokens.get(at), Some(Token::Word(word)) if word.keyword == keyword);
     let name = |at: usize| match tokens.get(at) {
@@ -38,13 +41,21 @@ pub(crate) fn edits(tokens: &[&Token], begin: usize) -> Option<Vec<Edit>> {
     let mut end = closing(tokens, opening)?;
     let has_seed = is(end + 1, K::REPEATABLE);
     let function = Token::make_word(if has_seed { SEEDED } else { UNSEEDED }, Some('"'));
-    let call = vec![Token::make_keyword("SYSTEM"), Token::LParen, function, Token::LParen, Token::SingleQuotedString(method), Token::Comma];
+    let call = vec![
+        Token::make_keyword("SYSTEM"),
+        Token::LParen,
+        function,
+        Token::LParen,
+        Token::SingleQuotedString(method),
+        Token::Comma,
+    ];
     let mut edits = vec![(begin, opening + 1 - begin, call)];
     if has_seed {
         edits.push((end, 3, vec![Token::Comma]));
         end = closing(tokens, end + 2)?;
     }
-    let behind = ["WHERE", "TRUE"].map(Token::make_keyword).into_iter().filter(|_| is(end + 1, K::OFFSET));
+    let behind =
+        ["WHERE", "TRUE"].map(Token::make_keyword).into_iter().filter(|_| is(end + 1, K::OFFSET));
     edits.push((end, 1, [Token::RParen, Token::RParen].into_iter().chain(behind).collect()));
     Some(edits)
 }
@@ -61,10 +72,17 @@ fn closing(tokens: &[&Token], opening: usize) -> Option<usize> {
 
 /// The clause as it was written; `None` for one of another dialect.
 pub fn read(clause: &TableSampleKind) -> Option<Sample<'_>> {
-    let (TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) = clause;
+    let (TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) =
+        clause;
     let Expr::Function(function) = &sample.quantity.as_ref()?.value else { return None };
     let FunctionArguments::List(list) = &function.args else { return None };
-    let values = list.args.iter().map(|arg| if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = arg { Some(value) } else { None });
+    let values = list.args.iter().map(|arg| {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = arg {
+            Some(value)
+        } else {
+            None
+        }
+    });
     let mut arguments: Vec<&Expr> = values.collect::<Option<_>>()?;
     let seed = match function.name.0.first()?.as_ident()?.value.as_str() {
         SEEDED => arguments.pop(),
@@ -72,5 +90,9 @@ pub fn read(clause: &TableSampleKind) -> Option<Sample<'_>> {
         _ => return None,
     };
     let (Expr::Value(method), arguments) = arguments.split_first()? else { return None };
-    Some(Sample { method: method.value.clone().into_string()?, arguments: arguments.to_vec(), seed })
+    Some(Sample {
+        method: method.value.clone().into_string()?,
+        arguments: arguments.to_vec(),
+        seed,
+    })
 }

@@ -33,7 +33,10 @@ pub struct CreateAggregate {
 }
 
 /// What stands behind CREATE AGGREGATE.
-pub(crate) fn parse(parser: &mut Parser<'_>, or_replace: bool) -> Result<CreateAggregate, ParserError> {
+pub(crate) fn parse(
+    parser: &mut Parser<'_>,
+    or_replace: bool,
+) -> Result<CreateAggregate, ParserError> {
     let name = parser.parse_object_name(false)?;
     let mut create = CreateAggregate {
         or_replace,
@@ -49,7 +52,8 @@ pub(crate) fn parse(parser: &mut Parser<'_>, or_replace: bool) -> Result<CreateA
         unknown: Vec::new(),
     };
     // The older form has no list of arguments, but BASETYPE among the settings.
-    let is_older = parser.peek_token_ref().token == Token::LParen && parser.peek_nth_token_ref(2).token == Token::Eq;
+    let is_older = parser.peek_token_ref().token == Token::LParen
+        && parser.peek_nth_token_ref(2).token == Token::Eq;
     if !is_older {
         (create.arguments, create.direct) = ordered_inputs(parser)?;
     }
@@ -65,8 +69,12 @@ pub(crate) fn inputs(parser: &mut Parser<'_>) -> Result<Vec<ArgumentSyntax>, Par
 }
 
 /// The same, and how many come before ORDER BY, if it is there.
-fn ordered_inputs(parser: &mut Parser<'_>) -> Result<(Vec<ArgumentSyntax>, Option<usize>), ParserError> {
-    if parser.peek_token_ref().token == Token::LParen && parser.peek_nth_token_ref(1).token == Token::Mul {
+fn ordered_inputs(
+    parser: &mut Parser<'_>,
+) -> Result<(Vec<ArgumentSyntax>, Option<usize>), ParserError> {
+    if parser.peek_token_ref().token == Token::LParen
+        && parser.peek_nth_token_ref(1).token == Token::Mul
+    {
         parser.next_token();
         parser.next_token();
         parser.expect_token(&Token::RParen)?;
@@ -99,7 +107,8 @@ fn ordered_inputs(parser: &mut Parser<'_>) -> Result<(Vec<ArgumentSyntax>, Optio
 fn setting(parser: &mut Parser<'_>, create: &mut CreateAggregate) -> Result<(), ParserError> {
     let name = parser.parse_identifier()?;
     // Once attributes were written in quotes and capitals.
-    let name = if name.quote_style.is_some() { name.value } else { name.value.to_ascii_lowercase() };
+    let name =
+        if name.quote_style.is_some() { name.value } else { name.value.to_ascii_lowercase() };
     let has_value = parser.consume_token(&Token::Eq);
     match name.as_str() {
         "finalfunc_extra" => create.last_takes_arguments = true,
@@ -113,8 +122,10 @@ fn setting(parser: &mut Parser<'_>, create: &mut CreateAggregate) -> Result<(), 
     if has_value {
         let value = parser.next_token().token.to_string().to_lowercase();
         if value == "false" {
-            (create.last_takes_arguments, create.is_hypothetical) =
-                (create.last_takes_arguments && name != "finalfunc_extra", create.is_hypothetical && name != "hypothetical");
+            (create.last_takes_arguments, create.is_hypothetical) = (
+                create.last_takes_arguments && name != "finalfunc_extra",
+                create.is_hypothetical && name != "hypothetical",
+            );
         }
     }
     Ok(())
@@ -140,7 +151,11 @@ const WITHOUT_EFFECT: [&str; 16] = [
     "stype2",
 ];
 
-fn valued_setting(parser: &mut Parser<'_>, create: &mut CreateAggregate, name: String) -> Result<(), ParserError> {
+fn valued_setting(
+    parser: &mut Parser<'_>,
+    create: &mut CreateAggregate,
+    name: String,
+) -> Result<(), ParserError> {
     match name.as_str() {
         "sfunc" | "sfunc1" => create.transition = Some(parser.parse_object_name(false)?),
         "finalfunc" => create.last = Some(parser.parse_object_name(false)?),
@@ -153,7 +168,12 @@ fn valued_setting(parser: &mut Parser<'_>, create: &mut CreateAggregate, name: S
                 }
                 return Ok(());
             }
-            create.arguments = vec![ArgumentSyntax { mode: ArgumentWord::In, name: None, ty: parser.parse_data_type()?, default: None }];
+            create.arguments = vec![ArgumentSyntax {
+                mode: ArgumentWord::In,
+                name: None,
+                ty: parser.parse_data_type()?,
+                default: None,
+            }];
         }
         "initcond" | "initcond1" => {
             create.initial = Some(match parser.next_token().token {

@@ -22,7 +22,8 @@ pub(super) fn column_action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
         }
         _ => plain_name(parser)?,
     };
-    let of_column = |column, op| Ok(plain(AlterTableOperation::AlterColumn { column_name: column, op }));
+    let of_column =
+        |column, op| Ok(plain(AlterTableOperation::AlterColumn { column_name: column, op }));
     if takes(parser, &["SET", "NOT", "NULL"]) {
         return of_column(column, AlterColumnOperation::SetNotNull);
     }
@@ -37,14 +38,25 @@ pub(super) fn column_action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
     }
     if takes(parser, &["TYPE"]) || takes(parser, &["SET", "DATA", "TYPE"]) {
         let ty = parser.parse_data_type()?;
-        let collation = if parser.parse_keyword(Keyword::COLLATE) { Some(parser.parse_object_name(false)?) } else { None };
-        let using = if parser.parse_keyword(Keyword::USING) { Some(parser.parse_expr()?) } else { None };
+        let collation = if parser.parse_keyword(Keyword::COLLATE) {
+            Some(parser.parse_object_name(false)?)
+        } else {
+            None
+        };
+        let using =
+            if parser.parse_keyword(Keyword::USING) { Some(parser.parse_expr()?) } else { None };
         return Ok(TableAction::SetType { column, ty, collation, using });
     }
     if takes(parser, &["ADD"]) {
         let next = parser.peek_token();
-        let Some(generated_as) = sequence_options::identity(parser) else { return parser.expected("GENERATED", next) };
-        return Ok(TableAction::AddIdentity { column, generated_as, options: sequence_options::options_in_parentheses(parser)? });
+        let Some(generated_as) = sequence_options::identity(parser) else {
+            return parser.expected("GENERATED", next);
+        };
+        return Ok(TableAction::AddIdentity {
+            column,
+            generated_as,
+            options: sequence_options::options_in_parentheses(parser)?,
+        });
     }
     let is_identity = takes(parser, &["DROP", "IDENTITY"]);
     if is_identity || takes(parser, &["DROP", "EXPRESSION"]) {
@@ -75,13 +87,20 @@ fn identity_changes(parser: &mut Parser<'_>) -> Parsed<(Option<GeneratedAs>, Seq
             if !always {
                 parser.expect_keywords(&[Keyword::BY, Keyword::DEFAULT])?;
             }
-            if generated_as.replace(if always { GeneratedAs::Always } else { GeneratedAs::ByDefault }).is_some() {
-                return Err(ParserError::ParserError("conflicting or redundant options".to_owned()));
+            if generated_as
+                .replace(if always { GeneratedAs::Always } else { GeneratedAs::ByDefault })
+                .is_some()
+            {
+                return Err(ParserError::ParserError(
+                    "conflicting or redundant options".to_owned(),
+                ));
             }
         } else if is_first || is_ahead(parser, &["SET"]) || is_ahead(parser, &["RESTART"]) {
             let is_set = parser.parse_keyword(Keyword::SET);
             let next = parser.peek_token();
-            if !(is_set || is_ahead(parser, &["RESTART"])) || !sequence_options::option(parser, &mut options)? {
+            if !(is_set || is_ahead(parser, &["RESTART"]))
+                || !sequence_options::option(parser, &mut options)?
+            {
                 return parser.expected("an action", next);
             }
         } else {

@@ -1,9 +1,14 @@
-//! ALTER TABLE, and ALTER VIEW, INDEX, SEQUENCE and MATERIALIZED VIEW, which say the same of other relations: a name, and actions, any number of them.
+//! ALTER TABLE, and ALTER VIEW, INDEX, SEQUENCE and MATERIALIZED VIEW, which say the same of other
+//! relations: a name, and actions, any number of them.
 //!
-//! `sqlparser` reads the constraints and columns that come; the rest is read here. Whether a relation has an action is known to who carries it out.
-//! The actions' tree is in `table_action`; `alter_column` and `storage_hints` parse some of them.
+//! `sqlparser` reads the constraints and columns that come; the rest is read here. Whether a
+//! relation has an action is known to who carries it out. The actions' tree is in `table_action`;
+//! `alter_column` and `storage_hints` parse some of them.
 
-use sqlparser::ast::{AlterTableOperation, DropBehavior, Expr, ForValues, IndexOption, ObjectName, Statement, TableConstraint};
+use sqlparser::ast::{
+    AlterTableOperation, DropBehavior, Expr, ForValues, IndexOption, ObjectName, Statement,
+    TableConstraint,
+};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -40,22 +45,33 @@ pub(crate) fn begins(first: &str, second: &str) -> bool {
 /// Parses one that [`begins`].
 pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
     parser.expect_keyword(Keyword::ALTER)?;
-    let kind =
-        match parser.expect_one_of_keywords(&[Keyword::TABLE, Keyword::VIEW, Keyword::INDEX, Keyword::SEQUENCE, Keyword::MATERIALIZED])? {
-            Keyword::TABLE => ObjectKind::Table,
-            Keyword::VIEW => ObjectKind::View,
-            Keyword::INDEX => ObjectKind::Index,
-            Keyword::SEQUENCE => ObjectKind::Sequence,
-            _ => {
-                parser.expect_keyword(Keyword::VIEW)?;
-                ObjectKind::MaterializedView
-            }
-        };
+    let kind = match parser.expect_one_of_keywords(&[
+        Keyword::TABLE,
+        Keyword::VIEW,
+        Keyword::INDEX,
+        Keyword::SEQUENCE,
+        Keyword::MATERIALIZED,
+    ])? {
+        Keyword::TABLE => ObjectKind::Table,
+        Keyword::VIEW => ObjectKind::View,
+        Keyword::INDEX => ObjectKind::Index,
+        Keyword::SEQUENCE => ObjectKind::Sequence,
+        _ => {
+            parser.expect_keyword(Keyword::VIEW)?;
+            ObjectKind::MaterializedView
+        }
+    };
     let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let only = kind == ObjectKind::Table && parser.parse_keyword(Keyword::ONLY);
     let name = relation_name(parser)?;
-    if kind == ObjectKind::Sequence && !["OWNER", "RENAME", "SET"].iter().any(|word| is_ahead(parser, &[word])) {
-        return Ok(ObjectStatement::AlterSequence { if_exists, name, options: sequence_options::options(parser)? });
+    if kind == ObjectKind::Sequence
+        && !["OWNER", "RENAME", "SET"].iter().any(|word| is_ahead(parser, &[word]))
+    {
+        return Ok(ObjectStatement::AlterSequence {
+            if_exists,
+            name,
+            options: sequence_options::options(parser)?,
+        });
     }
     let actions = match alone(parser, kind)? {
         Some(action) => vec![action],
@@ -90,20 +106,27 @@ fn alone(parser: &mut Parser<'_>, kind: ObjectKind) -> Parsed<Option<TableAction
     if takes(parser, &["RENAME", "CONSTRAINT"]) {
         let old_name = parser.parse_identifier()?;
         parser.expect_keyword(Keyword::TO)?;
-        return Ok(Some(plain(AlterTableOperation::RenameConstraint { old_name, new_name: parser.parse_identifier()? })));
+        return Ok(Some(plain(AlterTableOperation::RenameConstraint {
+            old_name,
+            new_name: parser.parse_identifier()?,
+        })));
     }
     if takes(parser, &["RENAME"]) {
         let _ = parser.parse_keyword(Keyword::COLUMN);
         let old_column_name = parser.parse_identifier()?;
         parser.expect_keyword(Keyword::TO)?;
-        return Ok(Some(plain(AlterTableOperation::RenameColumn { old_column_name, new_column_name: parser.parse_identifier()? })));
+        return Ok(Some(plain(AlterTableOperation::RenameColumn {
+            old_column_name,
+            new_column_name: parser.parse_identifier()?,
+        })));
     }
     if takes(parser, &["SET", "SCHEMA"]) {
         return Ok(Some(TableAction::SetSchema(parser.parse_identifier()?)));
     }
     if takes(parser, &["ATTACH", "PARTITION"]) {
         let partition = parser.parse_object_name(false)?;
-        let bound = if kind == ObjectKind::Index { None } else { Some(Box::new(partition_bound(parser)?)) };
+        let bound =
+            if kind == ObjectKind::Index { None } else { Some(Box::new(partition_bound(parser)?)) };
         return Ok(Some(TableAction::AttachPartition { partition, bound }));
     }
     if takes(parser, &["DETACH", "PARTITION"]) {
@@ -128,7 +151,12 @@ fn bounds(parser: &mut Parser<'_>) -> Parsed<Vec<Vec<SplitValue>>> {
     parser.expect_token(&Token::LParen)?;
     let lists = parser.parse_comma_separated(Parser::parse_expr)?;
     parser.expect_token(&Token::RParen)?;
-    Ok(lists.into_iter().map(|list| values_of(list).into_iter().map(|value| SplitValue { value, position: None }).collect()).collect())
+    Ok(lists
+        .into_iter()
+        .map(|list| {
+            values_of(list).into_iter().map(|value| SplitValue { value, position: None }).collect()
+        })
+        .collect())
 }
 
 /// What follows PARTITION BY.
@@ -138,11 +166,19 @@ fn partition_by(parser: &mut Parser<'_>) -> Parsed<TableAction> {
         _ => Method::Range,
     };
     parser.expect_token(&Token::LParen)?;
-    let columns = parser.parse_comma_separated(plain_name)?.iter().map(crate::ident::ident_name).collect();
+    let columns =
+        parser.parse_comma_separated(plain_name)?.iter().map(crate::ident::ident_name).collect();
     parser.expect_token(&Token::RParen)?;
-    let splits = if method == Method::Range && takes(parser, &["SPLIT", "AT"]) { bounds(parser)? } else { Vec::new() };
+    let splits = if method == Method::Range && takes(parser, &["SPLIT", "AT"]) {
+        bounds(parser)?
+    } else {
+        Vec::new()
+    };
     let options = if parser.parse_keyword(Keyword::WITH) { options(parser)? } else { Vec::new() };
-    Ok(TableAction::PartitionBy { clause: PartitionClause { method, columns, splits, expressions: Vec::new() }, options })
+    Ok(TableAction::PartitionBy {
+        clause: PartitionClause { method, columns, splits, expressions: Vec::new() },
+        options,
+    })
 }
 
 pub(super) fn plain(operation: AlterTableOperation) -> TableAction {
@@ -152,12 +188,15 @@ pub(super) fn plain(operation: AlterTableOperation) -> TableAction {
 /// FOR VALUES …, which the parser reads in CREATE TABLE alone: the rest is read as the end of one.
 fn partition_bound(parser: &mut Parser<'_>) -> Parsed<ForValues> {
     let head = ["CREATE", "TABLE", "a", "PARTITION", "OF", "b"];
-    let mut tokens: Vec<_> = head.into_iter().map(|word| TokenWithSpan::wrap(Token::make_keyword(word))).collect();
+    let mut tokens: Vec<_> =
+        head.into_iter().map(|word| TokenWithSpan::wrap(Token::make_keyword(word))).collect();
     while parser.peek_token_ref().token != Token::EOF {
         tokens.push(parser.next_token());
     }
     with_parser(tokens, |whole| {
-        let Statement::CreateTable(create) = whole.parse_statement()? else { return whole.expected("a bound", whole.peek_token()) };
+        let Statement::CreateTable(create) = whole.parse_statement()? else {
+            return whole.expected("a bound", whole.peek_token());
+        };
         match create.for_values {
             Some(bound) if whole.peek_token_ref().token == Token::EOF => Ok(bound),
             _ => whole.expected("the end of the statement", whole.peek_token()),
@@ -176,7 +215,8 @@ fn action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
         return drop_part(parser);
     }
     if takes(parser, &["ALTER", "CONSTRAINT"]) {
-        let (name, characteristics) = (parser.parse_identifier()?, parser.parse_constraint_characteristics()?);
+        let (name, characteristics) =
+            (parser.parse_identifier()?, parser.parse_constraint_characteristics()?);
         return Ok(TableAction::AlterConstraint { name, characteristics });
     }
     if takes(parser, &["ALTER"]) {
@@ -212,7 +252,8 @@ fn action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
     }
 }
 
-/// `WITH (…)` after the columns of a key. The tree has no field for it, so each parameter is stored as the index option `Comment("name=value")`.
+/// `WITH (…)` after the columns of a key. The tree has no field for it, so each parameter is stored
+/// as the index option `Comment("name=value")`.
 fn key_parameters(parser: &mut Parser<'_>, operation: &mut AlterTableOperation) -> Parsed<()> {
     let AlterTableOperation::AddConstraint { constraint, .. } = operation else { return Ok(()) };
     let (parameters, characteristics) = match constraint {
@@ -225,12 +266,15 @@ fn key_parameters(parser: &mut Parser<'_>, operation: &mut AlterTableOperation) 
     }
     for (name, value) in options(parser)? {
         let value = match value {
-            Some(Expr::Value(value)) => value.clone().into_string().unwrap_or_else(|| value.to_string()),
+            Some(Expr::Value(value)) => {
+                value.clone().into_string().unwrap_or_else(|| value.to_string())
+            }
             Some(Expr::Identifier(word)) => crate::ident::ident_name(&word),
             Some(other) => other.to_string(),
             None => "true".to_owned(),
         };
-        parameters.push(IndexOption::Comment(format!("{}={value}", crate::ident::ident_name(&name))));
+        parameters
+            .push(IndexOption::Comment(format!("{}={value}", crate::ident::ident_name(&name))));
     }
     *characteristics = parser.parse_constraint_characteristics()?;
     Ok(())
@@ -249,7 +293,12 @@ fn drop_part(parser: &mut Parser<'_>) -> Parsed<TableAction> {
     };
     Ok(plain(match is_constraint {
         true => AlterTableOperation::DropConstraint { if_exists, name, drop_behavior },
-        false => AlterTableOperation::DropColumn { has_column_keyword, column_names: vec![name], if_exists, drop_behavior },
+        false => AlterTableOperation::DropColumn {
+            has_column_keyword,
+            column_names: vec![name],
+            if_exists,
+            drop_behavior,
+        },
     }))
 }
 
@@ -297,7 +346,9 @@ mod tests {
     use crate::parse::{Syntax, parse_statements};
 
     fn words(text: &str) -> Vec<&'static str> {
-        let Syntax::Object(object) = &parse_statements(text).unwrap()[0].syntax else { panic!("an object's statement") };
+        let Syntax::Object(object) = &parse_statements(text).unwrap()[0].syntax else {
+            panic!("an object's statement")
+        };
         let ObjectStatement::AlterTable(alter) = object.as_ref() else { panic!("ALTER TABLE") };
         alter.actions.iter().map(TableAction::words).collect()
     }
@@ -306,19 +357,31 @@ mod tests {
     fn actions_stand_beside_each_other() {
         assert_eq!(
             words(
-                "alter table t add column a int, alter column b drop identity, inherit p, set (fillfactor = 70), alter c set storage plain"
+                "alter table t add column a int, alter column b drop identity, inherit p, set \
+                 (fillfactor = 70), alter c set storage plain"
             ),
-            ["ADD COLUMN", "ALTER COLUMN ... DROP IDENTITY", "INHERIT", "SET", "ALTER COLUMN ... SET STORAGE"]
+            [
+                "ADD COLUMN",
+                "ALTER COLUMN ... DROP IDENTITY",
+                "INHERIT",
+                "SET",
+                "ALTER COLUMN ... SET STORAGE"
+            ]
         );
         assert_eq!(words("alter table t add of int, drop inherit"), ["ADD COLUMN", "DROP COLUMN"]);
-        assert_eq!(words("alter table t alter a restart set increment 2, alter b set generated always"), ["ALTER COLUMN ... SET"; 2]);
+        assert_eq!(
+            words("alter table t alter a restart set increment 2, alter b set generated always"),
+            ["ALTER COLUMN ... SET"; 2]
+        );
     }
 
     #[test]
     fn some_stand_alone() {
-        for text in
-            ["alter table t rename a to b, add c int", "alter table t add c int, rename a to b", "alter table t set schema a, add b int"]
-        {
+        for text in [
+            "alter table t rename a to b, add c int",
+            "alter table t add c int, rename a to b",
+            "alter table t set schema a, add b int",
+        ] {
             assert!(parse_statements(text).is_err(), "{text}");
         }
     }

@@ -36,7 +36,12 @@ pub(crate) fn alter_type(parser: &mut Parser<'_>) -> Result<ObjectStatement, Par
 
 /// A change, and whether tables of the type change with it.
 fn change(parser: &mut Parser<'_>) -> Result<(AttributeChange, bool), ParserError> {
-    let verb = parser.expect_one_of_keywords(&[Keyword::ADD, Keyword::DROP, Keyword::ALTER, Keyword::RENAME])?;
+    let verb = parser.expect_one_of_keywords(&[
+        Keyword::ADD,
+        Keyword::DROP,
+        Keyword::ALTER,
+        Keyword::RENAME,
+    ])?;
     if !accepts(parser, "ATTRIBUTE") {
         let next = parser.peek_token();
         return parser.expected("ATTRIBUTE", next);
@@ -58,7 +63,11 @@ fn change(parser: &mut Parser<'_>) -> Result<(AttributeChange, bool), ParserErro
             AttributeChange::Rename { name, to: parser.parse_identifier()? }
         }
     };
-    Ok((change, parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]) == Some(Keyword::CASCADE)))
+    Ok((
+        change,
+        parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT])
+            == Some(Keyword::CASCADE),
+    ))
 }
 
 fn data_type(parser: &mut Parser<'_>) -> Result<DataType, ParserError> {

@@ -1,7 +1,8 @@
-//! What stands behind the source or target of a COPY: its options and its condition, taken out of the tokens.
+//! What stands behind the source or target of a COPY: its options and its condition, taken out of
+//! the tokens.
 //!
-//! PostgreSQL has two lists of options, `(FORMAT csv, HEADER)` and the older `CSV HEADER`; both become the same here. What options mean is for whoever
-//! carries the COPY out.
+//! PostgreSQL has two lists of options, `(FORMAT csv, HEADER)` and the older `CSV HEADER`; both
+//! become the same here. What options mean is for whoever carries the COPY out.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -48,7 +49,10 @@ pub enum CopyValue {
 }
 
 /// Takes the end of a statement that is a COPY.
-pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Option<CopyClauses>, Report> {
+pub(crate) fn take(
+    tokens: &mut Vec<TokenWithSpan>,
+    source: &str,
+) -> Result<Option<CopyClauses>, Report> {
     let Some(start) = end_of_target(tokens) else { return Ok(None) };
     let mut cursor = Cursor { tokens, at: start, source };
     let mut clauses = CopyClauses::default();
@@ -83,7 +87,9 @@ fn end_of_target(tokens: &[TokenWithSpan]) -> Option<usize> {
         match token.token {
             Token::LParen => depth += 1,
             Token::RParen => depth = depth.saturating_sub(1),
-            _ if depth == 0 && (is_keyword(token, Keyword::FROM) || is_keyword(token, Keyword::TO)) => {
+            _ if depth == 0
+                && (is_keyword(token, Keyword::FROM) || is_keyword(token, Keyword::TO)) =>
+            {
                 let (at, target) = all.next()?;
                 let last = if is_keyword(target, Keyword::PROGRAM) { all.next()?.0 } else { at };
                 return Some(last + 1);
@@ -104,7 +110,11 @@ fn condition(cursor: &mut Cursor<'_>) -> Result<CopyCondition, Report> {
     let (from, to) = (places.offset(first), places.offset(end));
     cursor.at = cursor.tokens.len();
     let text = cursor.source.get(from..to).unwrap_or_default().to_owned();
-    Ok(CopyCondition { text, position: position_of(first, cursor.source).unwrap_or(1), clause_position })
+    Ok(CopyCondition {
+        text,
+        position: position_of(first, cursor.source).unwrap_or(1),
+        clause_position,
+    })
 }
 
 /// `(FORMAT csv, HEADER)`
@@ -142,14 +152,20 @@ fn listed(cursor: &mut Cursor<'_>) -> Result<Vec<CopyOption>, Report> {
 /// An option of the older list.
 fn any_old_option(cursor: &mut Cursor<'_>) -> Result<CopyOption, Report> {
     let position = cursor.place();
-    let format = |name: &str| CopyOption { name: "format".into(), value: CopyValue::Text(name.into()), position };
+    let format = |name: &str| CopyOption {
+        name: "format".into(),
+        value: CopyValue::Text(name.into()),
+        position,
+    };
     let flag = |name: &str| CopyOption { name: name.into(), value: CopyValue::None, position };
     match cursor.next_word()?.as_str() {
         "BINARY" => Ok(format("binary")),
         "CSV" => Ok(format("csv")),
         "FREEZE" => Ok(flag("freeze")),
         "HEADER" => Ok(flag("header")),
-        name @ ("DELIMITER" | "NULL" | "QUOTE" | "ESCAPE" | "ENCODING") => old_option(cursor, &name.to_ascii_lowercase()),
+        name @ ("DELIMITER" | "NULL" | "QUOTE" | "ESCAPE" | "ENCODING") => {
+            old_option(cursor, &name.to_ascii_lowercase())
+        }
         "FORCE" => {
             let name = match cursor.next_word()?.as_str() {
                 "QUOTE" => "force_quote",
@@ -160,8 +176,13 @@ fn any_old_option(cursor: &mut Cursor<'_>) -> Result<CopyOption, Report> {
                 }
                 _ => return Err(cursor.error_before()),
             };
-            let is_all = name == "force_quote" && cursor.peek().is_some_and(|t| t.token == Token::Mul);
-            let value = if is_all { cursor.next().map(|_| CopyValue::AllColumns) } else { columns(cursor).map(CopyValue::Columns) };
+            let is_all =
+                name == "force_quote" && cursor.peek().is_some_and(|t| t.token == Token::Mul);
+            let value = if is_all {
+                cursor.next().map(|_| CopyValue::AllColumns)
+            } else {
+                columns(cursor).map(CopyValue::Columns)
+            };
             Ok(CopyOption { name: name.into(), value: value?, position })
         }
         _ => Err(cursor.error_before()),
@@ -191,7 +212,9 @@ fn text(cursor: &mut Cursor<'_>) -> Result<String, Report> {
     }
     match &cursor.next()?.token {
         Token::Number(digits, _) => Ok(format!("{sign}{digits}")),
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) if sign.is_empty() => Ok(text.clone()),
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) if sign.is_empty() => {
+            Ok(text.clone())
+        }
         Token::Word(word) if sign.is_empty() => Ok(word.value.clone()),
         _ => Err(cursor.error_before()),
     }
@@ -230,10 +253,19 @@ mod tests {
 
     #[test]
     fn both_lists_say_the_same() {
-        let new = options("copy t from stdin with (format csv, header, quote '|', null 'x', force_not_null (a, \"B\"))");
-        assert_eq!(new, options("copy t from stdin csv header quote as '|' null 'x' force not null a, \"B\""));
+        let new = options(
+            "copy t from stdin with (format csv, header, quote '|', null 'x', force_not_null (a, \
+             \"B\"))",
+        );
+        assert_eq!(
+            new,
+            options("copy t from stdin csv header quote as '|' null 'x' force not null a, \"B\"")
+        );
         assert_eq!(options("copy (select 1 from t) to stdout (format csv)").len(), 1);
-        assert_eq!(options("copy t to program 'cat' with csv force quote *")[1].1, CopyValue::AllColumns);
+        assert_eq!(
+            options("copy t to program 'cat' with csv force quote *")[1].1,
+            CopyValue::AllColumns
+        );
         assert_eq!(options("copy t to stdout"), []);
     }
 
@@ -241,13 +273,22 @@ mod tests {
     fn a_condition_is_text() {
         let text = "copy t (a) from stdin with (format csv) where a > 5 and b = 'x y'; select 1";
         let clauses = parse_statements(text).unwrap().remove(0).copy.unwrap();
-        let condition = CopyCondition { text: "a > 5 and b = 'x y'".to_owned(), position: 47, clause_position: 41 };
+        let condition = CopyCondition {
+            text: "a > 5 and b = 'x y'".to_owned(),
+            position: 47,
+            clause_position: 41,
+        };
         assert_eq!(clauses.condition, Some(condition));
     }
 
     #[test]
     fn what_is_wrong_is_named() {
-        for (text, near) in [("foo", "foo"), ("with ()", ")"), ("csv quote x", "x"), ("with (format csv) bar", "bar")] {
+        for (text, near) in [
+            ("foo", "foo"),
+            ("with ()", ")"),
+            ("csv quote x", "x"),
+            ("with (format csv) bar", "bar"),
+        ] {
             let report = parse_statements(&format!("copy t to stdout {text}")).unwrap_err();
             assert_eq!(report.message, format!("syntax error at or near \"{near}\""));
         }

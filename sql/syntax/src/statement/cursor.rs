@@ -52,7 +52,11 @@ pub enum Movement {
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     let first = tokens.iter().find(|t| !matches!(t.token, Token::Whitespace(_))).map(|t| &t.token);
     let Some(Token::Word(word)) = first else { return false };
-    word.quote_style.is_none() && matches!(word.value.to_ascii_lowercase().as_str(), "declare" | "fetch" | "move" | "close")
+    word.quote_style.is_none()
+        && matches!(
+            word.value.to_ascii_lowercase().as_str(),
+            "declare" | "fetch" | "move" | "close"
+        )
 }
 
 type Parsed<T> = Result<T, ParserError>;
@@ -97,10 +101,12 @@ fn declare(parser: &mut Parser<'_>) -> Parsed<DeclareCursor> {
         if accepts(parser, "binary") {
             binary = true;
         } else if accepts(parser, "insensitive") {
-            conflict = conflict.or((insensitive == Some(false)).then_some(("ASENSITIVE", "INSENSITIVE")));
+            conflict =
+                conflict.or((insensitive == Some(false)).then_some(("ASENSITIVE", "INSENSITIVE")));
             insensitive = Some(true);
         } else if accepts(parser, "asensitive") {
-            conflict = conflict.or((insensitive == Some(true)).then_some(("ASENSITIVE", "INSENSITIVE")));
+            conflict =
+                conflict.or((insensitive == Some(true)).then_some(("ASENSITIVE", "INSENSITIVE")));
             insensitive = Some(false);
         } else if accepts(parser, "scroll") {
             conflict = conflict.or((scroll == Some(false)).then_some(("SCROLL", "NO SCROLL")));
@@ -125,11 +131,21 @@ fn declare(parser: &mut Parser<'_>) -> Parsed<DeclareCursor> {
     parser.expect_keyword(Keyword::FOR)?;
     let next = parser.peek_token();
     let is_query = next.token == Token::LParen
-        || [Keyword::SELECT, Keyword::WITH, Keyword::VALUES, Keyword::TABLE].iter().any(|word| is_keyword(&next, *word));
+        || [Keyword::SELECT, Keyword::WITH, Keyword::VALUES, Keyword::TABLE]
+            .iter()
+            .any(|word| is_keyword(&next, *word));
     if !is_query {
         return parser.expected("a query", next);
     }
-    Ok(DeclareCursor { name, binary, scroll, insensitive, hold, query: parser.parse_query()?, conflict })
+    Ok(DeclareCursor {
+        name,
+        binary,
+        scroll,
+        insensitive,
+        hold,
+        query: parser.parse_query()?,
+        conflict,
+    })
 }
 
 fn movement(parser: &mut Parser<'_>) -> Parsed<Movement> {
@@ -159,10 +175,15 @@ fn movement(parser: &mut Parser<'_>) -> Parsed<Movement> {
                 ("relative", Some(count)) => Ok(Movement::Relative(count)),
                 ("absolute" | "relative", None) => parser.expected("a number", parser.peek_token()),
                 (direction, count) => {
-                    let is_all =
-                        count.is_none() && !matches!(parser.peek_nth_token(1).token, Token::EOF) && parser.parse_keyword(Keyword::ALL);
+                    let is_all = count.is_none()
+                        && !matches!(parser.peek_nth_token(1).token, Token::EOF)
+                        && parser.parse_keyword(Keyword::ALL);
                     let count = if is_all { ALL } else { count.unwrap_or(1) };
-                    Ok(if direction == "forward" { Movement::Forward(count) } else { Movement::Backward(count) })
+                    Ok(if direction == "forward" {
+                        Movement::Forward(count)
+                    } else {
+                        Movement::Backward(count)
+                    })
                 }
             };
         }
@@ -175,9 +196,13 @@ fn movement(parser: &mut Parser<'_>) -> Parsed<Movement> {
 /// A number with its sign.
 fn number(parser: &mut Parser<'_>) -> Parsed<Option<i64>> {
     let signed = matches!(parser.peek_token().token, Token::Minus | Token::Plus);
-    let Token::Number(digits, _) = parser.peek_nth_token(usize::from(signed)).token else { return Ok(None) };
+    let Token::Number(digits, _) = parser.peek_nth_token(usize::from(signed)).token else {
+        return Ok(None);
+    };
     // PostgreSQL's grammar takes an int4.
-    let Ok(value) = digits.parse::<i32>() else { return parser.expected("an integer", parser.peek_nth_token(usize::from(signed))) };
+    let Ok(value) = digits.parse::<i32>() else {
+        return parser.expected("an integer", parser.peek_nth_token(usize::from(signed)));
+    };
     let is_negative = signed && parser.next_token().token == Token::Minus;
     parser.next_token();
     Ok(Some(if is_negative { -i64::from(value) } else { i64::from(value) }))

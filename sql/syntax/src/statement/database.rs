@@ -84,7 +84,10 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     });
     let words: Vec<String> = words.collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    matches!(words.as_slice(), ["CREATE" | "ALTER" | "DROP", "DATABASE", ..] | ["COMMENT", "ON", "DATABASE"])
+    matches!(
+        words.as_slice(),
+        ["CREATE" | "ALTER" | "DROP", "DATABASE", ..] | ["COMMENT", "ON", "DATABASE"]
+    )
 }
 
 pub(crate) fn parse(parser: &mut Parser<'_>, source: &str) -> Parsed<DatabaseStatement> {
@@ -92,7 +95,11 @@ pub(crate) fn parse(parser: &mut Parser<'_>, source: &str) -> Parsed<DatabaseSta
         parser.expect_keyword(Keyword::DATABASE)?;
         let name = name(parser)?;
         parser.expect_keyword(Keyword::IS)?;
-        let text = if parser.parse_keyword(Keyword::NULL) { None } else { Some(parser.parse_literal_string()?) };
+        let text = if parser.parse_keyword(Keyword::NULL) {
+            None
+        } else {
+            Some(parser.parse_literal_string()?)
+        };
         return Ok(DatabaseStatement::Comment { name, text: text.filter(|text| !text.is_empty()) });
     }
     let verb = parser.next_token();
@@ -112,7 +119,10 @@ pub(crate) fn parse(parser: &mut Parser<'_>, source: &str) -> Parsed<DatabaseSta
 fn name(parser: &mut Parser<'_>) -> Parsed<String> {
     let next = parser.peek_token();
     match &next.token {
-        Token::Word(word) if word.quote_style.is_none() && matches!(word.keyword, Keyword::IF | Keyword::NOT | Keyword::WITH) => {
+        Token::Word(word)
+            if word.quote_style.is_none()
+                && matches!(word.keyword, Keyword::IF | Keyword::NOT | Keyword::WITH) =>
+        {
             parser.next_token();
             let next = if word.keyword == Keyword::IF { parser.peek_token() } else { next };
             parser.expected("a name", next)
@@ -124,7 +134,8 @@ fn name(parser: &mut Parser<'_>) -> Parsed<String> {
 fn drop(parser: &mut Parser<'_>) -> Parsed<DatabaseStatement> {
     let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let name = name(parser)?;
-    let has_options = parser.parse_keyword(Keyword::WITH) || parser.peek_token_ref().token == Token::LParen;
+    let has_options =
+        parser.parse_keyword(Keyword::WITH) || parser.peek_token_ref().token == Token::LParen;
     if has_options {
         parser.expect_token(&Token::LParen)?;
         parser.parse_comma_separated(|parser| parser.expect_keyword(Keyword::FORCE))?;
@@ -160,7 +171,10 @@ fn alter(parser: &mut Parser<'_>, source: &str) -> Parsed<DatabaseStatement> {
             parser.next_token();
             return Ok(DatabaseStatement::SettingFromCurrent { name, setting });
         }
-        return Ok(DatabaseStatement::Setting { name, change: Box::new(parser.parse_statement()?) });
+        return Ok(DatabaseStatement::Setting {
+            name,
+            change: Box::new(parser.parse_statement()?),
+        });
     }
     let _ = parser.parse_keyword(Keyword::WITH);
     Ok(DatabaseStatement::Options { name, options: options(parser, source)? })
@@ -186,12 +200,22 @@ fn value(parser: &mut Parser<'_>) -> Parsed<OptionValue> {
     let minus = parser.consume_token(&Token::Minus);
     let next = parser.next_token();
     match &next.token {
-        Token::Number(digits, _) => Ok(OptionValue::Number(if minus { format!("-{digits}") } else { digits.clone() })),
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) if !minus => Ok(OptionValue::Text(text.clone())),
-        Token::Word(word) if !minus && word.quote_style.is_none() && word.keyword == Keyword::DEFAULT => Ok(OptionValue::Default),
-        Token::Word(word) if !minus => {
-            Ok(OptionValue::Text(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() }))
+        Token::Number(digits, _) => {
+            Ok(OptionValue::Number(if minus { format!("-{digits}") } else { digits.clone() }))
         }
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) if !minus => {
+            Ok(OptionValue::Text(text.clone()))
+        }
+        Token::Word(word)
+            if !minus && word.quote_style.is_none() && word.keyword == Keyword::DEFAULT =>
+        {
+            Ok(OptionValue::Default)
+        }
+        Token::Word(word) if !minus => Ok(OptionValue::Text(if word.quote_style.is_some() {
+            word.value.clone()
+        } else {
+            word.value.to_ascii_lowercase()
+        })),
         _ => parser.expected("a value", next),
     }
 }
@@ -202,29 +226,49 @@ mod tests {
     use crate::parse::{Syntax, parse_statements};
 
     fn parsed(text: &str) -> DatabaseStatement {
-        let Syntax::Database(statement) = parse_statements(text).unwrap().remove(0).syntax else { panic!("no database: {text}") };
+        let Syntax::Database(statement) = parse_statements(text).unwrap().remove(0).syntax else {
+            panic!("no database: {text}")
+        };
         DatabaseStatement::clone(&statement)
     }
 
     #[test]
     fn options_stand_in_any_order() {
-        let DatabaseStatement::Create { name, options } =
-            parsed("CREATE DATABASE \"A b\" WITH encoding 'utf8' CONNECTION LIMIT = -1 template Default")
-        else {
+        let DatabaseStatement::Create { name, options } = parsed(
+            "CREATE DATABASE \"A b\" WITH encoding 'utf8' CONNECTION LIMIT = -1 template Default",
+        ) else {
             panic!("not made")
         };
-        let shown: Vec<(&str, &OptionValue)> = options.iter().map(|option| (option.name.as_str(), &option.value)).collect();
+        let shown: Vec<(&str, &OptionValue)> =
+            options.iter().map(|option| (option.name.as_str(), &option.value)).collect();
         assert_eq!(name, "A b");
-        let (text, number) = (OptionValue::Text("utf8".to_owned()), OptionValue::Number("-1".to_owned()));
-        assert_eq!(shown, [("encoding", &text), ("connection_limit", &number), ("template", &OptionValue::Default)]);
+        let (text, number) =
+            (OptionValue::Text("utf8".to_owned()), OptionValue::Number("-1".to_owned()));
+        assert_eq!(
+            shown,
+            [
+                ("encoding", &text),
+                ("connection_limit", &number),
+                ("template", &OptionValue::Default)
+            ]
+        );
     }
 
     #[test]
     fn settings_are_statements_of_their_own() {
-        assert!(matches!(parsed("alter database a set search_path to b, c"), DatabaseStatement::Setting { .. }));
+        assert!(matches!(
+            parsed("alter database a set search_path to b, c"),
+            DatabaseStatement::Setting { .. }
+        ));
         assert!(matches!(parsed("alter database a reset all"), DatabaseStatement::Setting { .. }));
-        assert!(matches!(parsed("alter database a set x from current"), DatabaseStatement::SettingFromCurrent { .. }));
-        assert!(matches!(parsed("drop database if exists a with (force)"), DatabaseStatement::Drop { force: true, if_exists: true, .. }));
+        assert!(matches!(
+            parsed("alter database a set x from current"),
+            DatabaseStatement::SettingFromCurrent { .. }
+        ));
+        assert!(matches!(
+            parsed("drop database if exists a with (force)"),
+            DatabaseStatement::Drop { force: true, if_exists: true, .. }
+        ));
         assert!(parse_statements("drop database a with ()").is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! CREATE, ALTER, DROP and COMMENT ON EXTENSION, TEXT SEARCH CONFIGURATION and TEXT SEARCH DICTIONARY.
+//! CREATE, ALTER, DROP and COMMENT ON EXTENSION, TEXT SEARCH CONFIGURATION and TEXT SEARCH
+//! DICTIONARY.
 
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
@@ -96,9 +97,16 @@ impl ExtensionStatement {
 
 /// Whether the tokens begin such a statement.
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    let words: Vec<String> = significant(tokens).take(5).map(|(_, token)| token.token.to_string().to_ascii_lowercase()).collect();
+    let words: Vec<String> = significant(tokens)
+        .take(5)
+        .map(|(_, token)| token.token.to_string().to_ascii_lowercase())
+        .collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let (["create" | "alter" | "drop", rest @ ..] | ["comment", "on", rest @ ..]) = words.as_slice() else { return false };
+    let (["create" | "alter" | "drop", rest @ ..] | ["comment", "on", rest @ ..]) =
+        words.as_slice()
+    else {
+        return false;
+    };
     matches!(rest, ["extension", ..] | ["text", "search", "configuration" | "dictionary", ..])
 }
 
@@ -111,7 +119,12 @@ fn object_name(parser: &mut Parser<'_>) -> Parsed<ObjectName> {
 }
 
 pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ExtensionStatement> {
-    let verb = parser.expect_one_of_keywords(&[Keyword::CREATE, Keyword::ALTER, Keyword::DROP, Keyword::COMMENT])?;
+    let verb = parser.expect_one_of_keywords(&[
+        Keyword::CREATE,
+        Keyword::ALTER,
+        Keyword::DROP,
+        Keyword::COMMENT,
+    ])?;
     let _ = parser.parse_keyword(Keyword::ON);
     let subject = match accepts(parser, "text") && accepts(parser, "search") {
         true if accepts(parser, "dictionary") => Subject::Dictionary,
@@ -119,21 +132,33 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ExtensionStatement> {
         false => expect(parser, "extension").map(|()| Subject::Extension)?,
     };
     let is_extension = subject == Subject::Extension;
-    let if_not_exists = verb == Keyword::CREATE && is_extension && parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
+    let if_not_exists = verb == Keyword::CREATE
+        && is_extension
+        && parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let if_exists = verb == Keyword::DROP && parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let name = if is_extension { parser.parse_identifier()?.into() } else { object_name(parser)? };
     let action = match verb {
-        Keyword::CREATE => {
-            Action::Create { if_not_exists, options: if is_extension { extension_options(parser)? } else { options(parser)? } }
-        }
+        Keyword::CREATE => Action::Create {
+            if_not_exists,
+            options: if is_extension { extension_options(parser)? } else { options(parser)? },
+        },
         Keyword::DROP => {
-            let others = if parser.consume_token(&Token::Comma) { parser.parse_comma_separated(object_name)? } else { Vec::new() };
-            let cascade = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]) == Some(Keyword::CASCADE);
+            let others = if parser.consume_token(&Token::Comma) {
+                parser.parse_comma_separated(object_name)?
+            } else {
+                Vec::new()
+            };
+            let cascade = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT])
+                == Some(Keyword::CASCADE);
             Action::Drop { if_exists, others, cascade }
         }
         Keyword::COMMENT => {
             parser.expect_keyword(Keyword::IS)?;
-            Action::Comment(if parser.parse_keyword(Keyword::NULL) { None } else { Some(parser.parse_literal_string()?) })
+            Action::Comment(if parser.parse_keyword(Keyword::NULL) {
+                None
+            } else {
+                Some(parser.parse_literal_string()?)
+            })
         }
         _ => alteration(parser, subject)?,
     };
@@ -145,7 +170,9 @@ fn value(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
     let next = parser.next_token();
     let mut parts = vec![match &next.token {
         Token::Word(word) => ident_name(&word.to_ident(next.span)),
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::Number(text, _) => text.clone(),
+        Token::SingleQuotedString(text)
+        | Token::EscapedStringLiteral(text)
+        | Token::Number(text, _) => text.clone(),
         _ => return parser.expected("a value", next),
     }];
     while parser.consume_token(&Token::Period) {
@@ -166,8 +193,11 @@ fn options(parser: &mut Parser<'_>) -> Parsed<Vec<NamedOption>> {
 fn extension_options(parser: &mut Parser<'_>) -> Parsed<Vec<NamedOption>> {
     let mut options = Vec::new();
     accepts(parser, "with");
-    while let Some(name) = ["schema", "version", "cascade"].into_iter().find(|name| accepts(parser, name)) {
-        options.push((name.to_owned(), if name == "cascade" { Vec::new() } else { value(parser)? }));
+    while let Some(name) =
+        ["schema", "version", "cascade"].into_iter().find(|name| accepts(parser, name))
+    {
+        options
+            .push((name.to_owned(), if name == "cascade" { Vec::new() } else { value(parser)? }));
     }
     Ok(options)
 }
@@ -177,12 +207,16 @@ fn alteration(parser: &mut Parser<'_>, subject: Subject) -> Parsed<Action> {
         return parser.parse_identifier().map(Action::SetSchema);
     }
     if subject == Subject::Extension {
-        if parser.expect_one_of_keywords(&[Keyword::UPDATE, Keyword::ADD, Keyword::DROP])? != Keyword::UPDATE {
+        if parser.expect_one_of_keywords(&[Keyword::UPDATE, Keyword::ADD, Keyword::DROP])?
+            != Keyword::UPDATE
+        {
             while parser.next_token().token != Token::EOF {}
             return Ok(Action::Members);
         }
         let version = parser.parse_keyword(Keyword::TO).then(|| value(parser)).transpose()?;
-        return Ok(Action::SetOptions(version.map(|version| ("version".to_owned(), version)).into_iter().collect()));
+        return Ok(Action::SetOptions(
+            version.map(|version| ("version".to_owned(), version)).into_iter().collect(),
+        ));
     }
     if parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
         return parser.parse_identifier().map(Action::Rename);
@@ -190,14 +224,22 @@ fn alteration(parser: &mut Parser<'_>, subject: Subject) -> Parsed<Action> {
     if parser.parse_keywords(&[Keyword::OWNER, Keyword::TO]) {
         return role_name(parser).map(Action::SetOwner);
     }
-    if subject == Subject::Dictionary { options(parser).map(Action::SetOptions) } else { mapping(parser) }
+    if subject == Subject::Dictionary {
+        options(parser).map(Action::SetOptions)
+    } else {
+        mapping(parser)
+    }
 }
 
 fn mapping(parser: &mut Parser<'_>) -> Parsed<Action> {
     let verb = parser.expect_one_of_keywords(&[Keyword::ADD, Keyword::ALTER, Keyword::DROP])?;
     expect(parser, "mapping")?;
     let if_exists = verb == Keyword::DROP && parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let token_types = if parser.parse_keyword(Keyword::FOR) { parser.parse_comma_separated(Parser::parse_identifier)? } else { Vec::new() };
+    let token_types = if parser.parse_keyword(Keyword::FOR) {
+        parser.parse_comma_separated(Parser::parse_identifier)?
+    } else {
+        Vec::new()
+    };
     if verb == Keyword::ALTER && parser.parse_keyword(Keyword::REPLACE) {
         let old = object_name(parser)?;
         parser.expect_keyword(Keyword::WITH)?;
@@ -210,5 +252,9 @@ fn mapping(parser: &mut Parser<'_>) -> Parsed<Action> {
         return Ok(Action::Unmap { token_types, if_exists });
     }
     parser.expect_keyword(Keyword::WITH)?;
-    Ok(Action::Map { token_types, dictionaries: parser.parse_comma_separated(object_name)?, replaces: verb == Keyword::ALTER })
+    Ok(Action::Map {
+        token_types,
+        dictionaries: parser.parse_comma_separated(object_name)?,
+        replaces: verb == Keyword::ALTER,
+    })
 }

@@ -97,22 +97,40 @@ pub(crate) fn cascades(parser: &mut Parser<'_>) -> bool {
 
 /// What stands behind GRANT or REVOKE.
 pub(crate) fn grant(parser: &mut Parser<'_>, is_grant: bool) -> Parsed<RoleStatement> {
-    let grant_option = !is_grant && parser.parse_keywords(&[Keyword::GRANT, Keyword::OPTION, Keyword::FOR]);
-    let admin_option = !is_grant && parser.parse_keywords(&[Keyword::ADMIN, Keyword::OPTION, Keyword::FOR]);
+    let grant_option =
+        !is_grant && parser.parse_keywords(&[Keyword::GRANT, Keyword::OPTION, Keyword::FOR]);
+    let admin_option =
+        !is_grant && parser.parse_keywords(&[Keyword::ADMIN, Keyword::OPTION, Keyword::FOR]);
     let privileges = privileges(parser)?;
     if admin_option || !parser.parse_keyword(Keyword::ON) {
         let members = grantees(parser, is_grant)?;
-        let option = admin_option || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::ADMIN, Keyword::OPTION]);
+        let option = admin_option
+            || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::ADMIN, Keyword::OPTION]);
         let granted_by = granted_by(parser)?;
         let _ = !is_grant && cascades(parser);
-        return Ok(RoleStatement::GrantRole(GrantRole { is_grant, option, roles: privileges, members, granted_by }));
+        return Ok(RoleStatement::GrantRole(GrantRole {
+            is_grant,
+            option,
+            roles: privileges,
+            members,
+            granted_by,
+        }));
     }
     let target = target(parser)?;
     let grantees = grantees(parser, is_grant)?;
-    let option = grant_option || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::GRANT, Keyword::OPTION]);
+    let option = grant_option
+        || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::GRANT, Keyword::OPTION]);
     let granted_by = granted_by(parser)?;
     let cascade = !is_grant && cascades(parser);
-    Ok(RoleStatement::Grant(Grant { is_grant, option, privileges, target, grantees, granted_by, cascade }))
+    Ok(RoleStatement::Grant(Grant {
+        is_grant,
+        option,
+        privileges,
+        target,
+        grantees,
+        granted_by,
+        cascade,
+    }))
 }
 
 fn granted_by(parser: &mut Parser<'_>) -> Parsed<Option<RoleName>> {
@@ -152,7 +170,9 @@ fn columns(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
     if !parser.consume_token(&Token::LParen) {
         return Ok(Vec::new());
     }
-    let columns = parser.parse_comma_separated(|parser| parser.parse_identifier().map(|ident| ident_name(&ident)))?;
+    let columns = parser.parse_comma_separated(|parser| {
+        parser.parse_identifier().map(|ident| ident_name(&ident))
+    })?;
     parser.expect_token(&Token::RParen)?;
     Ok(columns)
 }
@@ -167,7 +187,8 @@ fn relations(parser: &mut Parser<'_>) -> Parsed<Vec<ObjectName>> {
 
 /// Whether a word is there with a name behind it: a table may be called as kinds of objects are.
 fn kind(parser: &mut Parser<'_>, word: &str) -> bool {
-    matches!(parser.peek_nth_token_ref(1).token, Token::Word(_) | Token::Number(..)) && accepts(parser, word)
+    matches!(parser.peek_nth_token_ref(1).token, Token::Word(_) | Token::Number(..))
+        && accepts(parser, word)
 }
 
 fn target(parser: &mut Parser<'_>) -> Parsed<GrantTarget> {
@@ -181,10 +202,16 @@ fn target(parser: &mut Parser<'_>) -> Parsed<GrantTarget> {
         parser.next_token();
         return relations(parser).map(GrantTarget::Tables);
     }
-    for (word, routines) in [("function", RoutineWord::Function), ("procedure", RoutineWord::Procedure), ("routine", RoutineWord::Routine)]
-    {
+    for (word, routines) in [
+        ("function", RoutineWord::Function),
+        ("procedure", RoutineWord::Procedure),
+        ("routine", RoutineWord::Routine),
+    ] {
         if kind(parser, word) {
-            return Ok(GrantTarget::Routines(routines, parser.parse_comma_separated(routine_name)?));
+            return Ok(GrantTarget::Routines(
+                routines,
+                parser.parse_comma_separated(routine_name)?,
+            ));
         }
     }
     if kind(parser, "sequence") {
@@ -267,13 +294,16 @@ pub(crate) fn default_privileges(parser: &mut Parser<'_>) -> Parsed<RoleStatemen
             break;
         }
     }
-    let is_grant = parser.expect_one_of_keywords(&[Keyword::GRANT, Keyword::REVOKE])? == Keyword::GRANT;
-    let for_option = !is_grant && parser.parse_keywords(&[Keyword::GRANT, Keyword::OPTION, Keyword::FOR]);
+    let is_grant =
+        parser.expect_one_of_keywords(&[Keyword::GRANT, Keyword::REVOKE])? == Keyword::GRANT;
+    let for_option =
+        !is_grant && parser.parse_keywords(&[Keyword::GRANT, Keyword::OPTION, Keyword::FOR]);
     let privileges = privileges(parser)?;
     parser.expect_keyword(Keyword::ON)?;
     let objects = many(parser)?;
     let grantees = grantees(parser, is_grant)?;
-    let option = for_option || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::GRANT, Keyword::OPTION]);
+    let option = for_option
+        || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::GRANT, Keyword::OPTION]);
     let cascade = !is_grant && cascades(parser);
     Ok(RoleStatement::DefaultPrivileges(DefaultPrivilegesStatement {
         roles,

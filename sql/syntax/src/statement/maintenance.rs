@@ -1,4 +1,5 @@
-//! VACUUM, ANALYZE, CLUSTER, REINDEX, CHECKPOINT and ALTER SYSTEM. Options are checked here; the tree keeps those that have an effect.
+//! VACUUM, ANALYZE, CLUSTER, REINDEX, CHECKPOINT and ALTER SYSTEM. Options are checked here; the
+//! tree keeps those that have an effect.
 
 use common::sqlstate::SqlState;
 use sqlparser::ast::{Ident, ObjectName, Statement};
@@ -72,14 +73,20 @@ impl MaintenanceStatement {
 /// Whether the tokens begin such a statement.
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     const VERBS: [&str; 6] = ["vacuum", "analyze", "analyse", "cluster", "reindex", "checkpoint"];
-    let Some(Token::Word(word)) = significant(tokens).next().map(|(_, first)| &first.token) else { return false };
-    word.quote_style.is_none() && VERBS.iter().any(|verb| word.value.eq_ignore_ascii_case(verb)) || alters_system(tokens)
+    let Some(Token::Word(word)) = significant(tokens).next().map(|(_, first)| &first.token) else {
+        return false;
+    };
+    word.quote_style.is_none() && VERBS.iter().any(|verb| word.value.eq_ignore_ascii_case(verb))
+        || alters_system(tokens)
 }
 
 /// Whether the tokens begin `ALTER SYSTEM { SET | RESET }`.
 fn alters_system(tokens: &[TokenWithSpan]) -> bool {
-    let mut words = significant(tokens).map_while(|(_, token)| if let Token::Word(word) = &token.token { Some(word) } else { None });
-    let mut takes = |keywords: &[Keyword]| words.next().is_some_and(|word| keywords.contains(&word.keyword));
+    let mut words = significant(tokens).map_while(|(_, token)| {
+        if let Token::Word(word) = &token.token { Some(word) } else { None }
+    });
+    let mut takes =
+        |keywords: &[Keyword]| words.next().is_some_and(|word| keywords.contains(&word.keyword));
     takes(&[Keyword::ALTER]) && takes(&[Keyword::SYSTEM]) && takes(&[Keyword::SET, Keyword::RESET])
 }
 
@@ -105,8 +112,17 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
 }
 
 fn vacuum(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
-    const FLAGS: [&str; 9] =
-        ["full", "freeze", "verbose", "analyze", "skip_locked", "disable_page_skipping", "index_cleanup", "process_toast", "truncate"];
+    const FLAGS: [&str; 9] = [
+        "full",
+        "freeze",
+        "verbose",
+        "analyze",
+        "skip_locked",
+        "disable_page_skipping",
+        "index_cleanup",
+        "process_toast",
+        "truncate",
+    ];
     let begins = parser.peek_token();
     let (mut is_full, mut analyzes, mut is_parallel) = (false, false, false);
     for option in options(parser, &["full", "freeze", "verbose", "analyze"])? {
@@ -138,7 +154,8 @@ fn cluster(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
         return Ok(MaintenanceStatement::Cluster { table: None, index: None });
     }
     // The old form names the index first.
-    if matches!(&parser.peek_nth_token_ref(1).token, Token::Word(word) if word.keyword == Keyword::ON) {
+    if matches!(&parser.peek_nth_token_ref(1).token, Token::Word(word) if word.keyword == Keyword::ON)
+    {
         let index = Some(name(parser)?);
         parser.next_token();
         return Ok(MaintenanceStatement::Cluster { table: Some(table_name(parser)?), index });
@@ -151,7 +168,10 @@ fn cluster(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
 fn reindex(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
     let options = options(parser, &[])?;
     let next = parser.peek_token();
-    let Some(kind) = ["index", "table", "schema", "database", "system"].into_iter().find(|kind| accepts(parser, kind)) else {
+    let Some(kind) = ["index", "table", "schema", "database", "system"]
+        .into_iter()
+        .find(|kind| accepts(parser, kind))
+    else {
         return parser.expected("INDEX, TABLE, SCHEMA, DATABASE or SYSTEM", next);
     };
     let mut concurrently = accepts(parser, "CONCURRENTLY");
@@ -166,10 +186,17 @@ fn reindex(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
         match (option.name.as_str(), option.value.as_deref()) {
             ("tablespace", Some("pg_default")) => {}
             ("tablespace", Some(other)) => {
-                return Err(refusal(SqlState::UNDEFINED_OBJECT, &format!("tablespace \"{other}\" does not exist"), &option.token));
+                return Err(refusal(
+                    SqlState::UNDEFINED_OBJECT,
+                    &format!("tablespace \"{other}\" does not exist"),
+                    &option.token,
+                ));
             }
             ("tablespace", None) => return Err(option.error("tablespace requires a parameter")),
-            (name, _) => concurrently |= option.flag_among("REINDEX", &["verbose", "concurrently"])? && name == "concurrently",
+            (name, _) => {
+                concurrently |= option.flag_among("REINDEX", &["verbose", "concurrently"])?
+                    && name == "concurrently"
+            }
         }
     }
     Ok(MaintenanceStatement::Reindex { target, concurrently })
@@ -215,13 +242,25 @@ struct CommandOption {
 fn options(parser: &mut Parser<'_>, bare: &[&str]) -> Parsed<Vec<CommandOption>> {
     if !parser.consume_token(&Token::LParen) {
         let token = parser.peek_token();
-        let given = bare.iter().filter(|word| accepts(parser, word) || **word == "analyze" && accepts(parser, "ANALYSE"));
-        return Ok(given.map(|word| CommandOption { name: (*word).to_owned(), value: None, token: token.clone() }).collect());
+        let given = bare.iter().filter(|word| {
+            accepts(parser, word) || **word == "analyze" && accepts(parser, "ANALYSE")
+        });
+        return Ok(given
+            .map(|word| CommandOption {
+                name: (*word).to_owned(),
+                value: None,
+                token: token.clone(),
+            })
+            .collect());
     }
     let options = parser.parse_comma_separated(|parser| {
         let token = parser.peek_token();
         require_word(parser)?;
-        let name = if accepts(parser, "ANALYSE") { "analyze".to_owned() } else { ident_name(&parser.parse_identifier()?) };
+        let name = if accepts(parser, "ANALYSE") {
+            "analyze".to_owned()
+        } else {
+            ident_name(&parser.parse_identifier()?)
+        };
         let sign = if parser.consume_token(&Token::Minus) { "-" } else { "" };
         let value = match parser.peek_token().token {
             Token::Number(digits, _) => {
@@ -254,10 +293,13 @@ impl CommandOption {
     /// The value of PARALLEL.
     fn workers(&self) -> Parsed<i64> {
         match self.value.as_deref().map(str::parse::<i64>) {
-            None => Err(self.error(&format!("parallel option requires a value between 0 and {PARALLEL_MAX}"))),
+            None => Err(self
+                .error(&format!("parallel option requires a value between 0 and {PARALLEL_MAX}"))),
             Some(Err(_)) => Err(self.error("parallel requires an integer value")),
             Some(Ok(workers @ 0..=PARALLEL_MAX)) => Ok(workers),
-            Some(Ok(_)) => Err(self.error(&format!("parallel workers for vacuum must be between 0 and {PARALLEL_MAX}"))),
+            Some(Ok(_)) => Err(self.error(&format!(
+                "parallel workers for vacuum must be between 0 and {PARALLEL_MAX}"
+            ))),
         }
     }
 

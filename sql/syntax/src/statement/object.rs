@@ -1,5 +1,6 @@
-//! Statements about schema objects that `sqlparser` does not know, or knows in one order of their options only: CREATE and ALTER SEQUENCE, schemas with
-//! what is made in them, REFRESH MATERIALIZED VIEW, SET CONSTRAINTS. ALTER TABLE and its like are in [`crate::statement::alter_table`].
+//! Statements about schema objects that `sqlparser` does not know, or knows in one order of their
+//! options only: CREATE and ALTER SEQUENCE, schemas with what is made in them, REFRESH MATERIALIZED
+//! VIEW, SET CONSTRAINTS. ALTER TABLE and its like are in [`crate::statement::alter_table`].
 
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
@@ -121,22 +122,27 @@ type Parsed<T> = Result<T, ParserError>;
 
 /// Whether the tokens begin such a statement.
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    let mut words = tokens
-        .iter()
-        .filter(|t| !matches!(t.token, Token::Whitespace(_)))
-        .map(|t| if let Token::Word(w) = &t.token { w.value.to_ascii_uppercase() } else { String::new() });
+    let mut words = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).map(|t| {
+        if let Token::Word(w) = &t.token { w.value.to_ascii_uppercase() } else { String::new() }
+    });
     let first: [String; 4] = std::array::from_fn(|_| words.next().unwrap_or_default());
     let first: [&str; 4] = std::array::from_fn(|at| first[at].as_str());
     match (first[0], first[1]) {
         _ if trigger::begins(&first) => true,
-        ("CREATE", "SEQUENCE") | ("SET", "CONSTRAINTS") | ("ALTER", "SCHEMA") | ("REFRESH", "MATERIALIZED") => true,
+        ("CREATE", "SEQUENCE")
+        | ("SET", "CONSTRAINTS")
+        | ("ALTER", "SCHEMA")
+        | ("REFRESH", "MATERIALIZED") => true,
         ("CREATE", "TEMP" | "TEMPORARY") => first[2] == "SEQUENCE",
-        ("CREATE", "SCHEMA") => first[2..].contains(&"CREATE") || words.any(|word| word == "CREATE"),
+        ("CREATE", "SCHEMA") => {
+            first[2..].contains(&"CREATE") || words.any(|word| word == "CREATE")
+        }
         ("COMMENT", "ON") => matches!(first[2], "CONSTRAINT" | "TRIGGER" | "POLICY"),
         ("ALTER", "TYPE") => {
             let rest: Vec<String> = words.collect();
             let all: Vec<&str> = first.into_iter().chain(rest.iter().map(String::as_str)).collect();
-            all.contains(&"ATTRIBUTE") || all.windows(2).any(|pair| matches!(pair, ["SET", "SCHEMA"] | ["OWNER", "TO"]))
+            all.contains(&"ATTRIBUTE")
+                || all.windows(2).any(|pair| matches!(pair, ["SET", "SCHEMA"] | ["OWNER", "TO"]))
         }
         (first, second) => alter_table::begins(first, second),
     }
@@ -180,7 +186,9 @@ fn refresh(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
 
 /// Parses it.
 pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
-    let words: Vec<String> = (0..4).map(|at| parser.peek_nth_token_ref(at).token.to_string().to_ascii_uppercase()).collect();
+    let words: Vec<String> = (0..4)
+        .map(|at| parser.peek_nth_token_ref(at).token.to_string().to_ascii_uppercase())
+        .collect();
     if trigger::begins(&words.iter().map(String::as_str).collect::<Vec<_>>()) {
         return trigger::parse(parser).map(ObjectStatement::Trigger);
     }
@@ -191,11 +199,17 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
         return Ok(schema_with_elements(parser));
     }
     if parser.parse_keyword(Keyword::CREATE) {
-        let temporary = parser.parse_one_of_keywords(&[Keyword::TEMP, Keyword::TEMPORARY]).is_some();
+        let temporary =
+            parser.parse_one_of_keywords(&[Keyword::TEMP, Keyword::TEMPORARY]).is_some();
         parser.expect_keyword(Keyword::SEQUENCE)?;
         let if_not_exists = parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
         let name = parser.parse_object_name(false)?;
-        return Ok(ObjectStatement::CreateSequence { temporary, if_not_exists, name, options: sequence_options::options(parser)? });
+        return Ok(ObjectStatement::CreateSequence {
+            temporary,
+            if_not_exists,
+            name,
+            options: sequence_options::options(parser)?,
+        });
     }
     if parser.parse_keyword(Keyword::SET) {
         accepts(parser, "CONSTRAINTS");
@@ -218,7 +232,11 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
 }
 
 fn comment(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
-    match parser.expect_one_of_keywords(&[Keyword::CONSTRAINT, Keyword::TRIGGER, Keyword::POLICY])? {
+    match parser.expect_one_of_keywords(&[
+        Keyword::CONSTRAINT,
+        Keyword::TRIGGER,
+        Keyword::POLICY,
+    ])? {
         Keyword::CONSTRAINT => comment_on_constraint(parser),
         kind => comment_on_trigger(parser, kind == Keyword::POLICY),
     }
@@ -230,7 +248,11 @@ fn comment_on_trigger(parser: &mut Parser<'_>, of_policy: bool) -> Parsed<Object
     parser.expect_keyword(Keyword::ON)?;
     let table = parser.parse_object_name(false)?;
     parser.expect_keyword(Keyword::IS)?;
-    let text = if parser.parse_keyword(Keyword::NULL) { None } else { Some(parser.parse_literal_string()?) };
+    let text = if parser.parse_keyword(Keyword::NULL) {
+        None
+    } else {
+        Some(parser.parse_literal_string()?)
+    };
     Ok(if of_policy {
         ObjectStatement::CommentOnPolicy { policy: trigger, table, text }
     } else {
@@ -244,7 +266,11 @@ fn comment_on_constraint(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
     let of_domain = parser.parse_keyword(Keyword::DOMAIN);
     let name = parser.parse_object_name(false)?;
     parser.expect_keyword(Keyword::IS)?;
-    let text = if parser.parse_keyword(Keyword::NULL) { None } else { Some(parser.parse_literal_string()?) };
+    let text = if parser.parse_keyword(Keyword::NULL) {
+        None
+    } else {
+        Some(parser.parse_literal_string()?)
+    };
     Ok(ObjectStatement::CommentOnConstraint { constraint, of_domain, name, text })
 }
 
@@ -252,7 +278,9 @@ fn set_constraints(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
     let names = if parser.parse_keyword(Keyword::ALL) {
         ConstraintNames::All
     } else {
-        ConstraintNames::These(parser.parse_comma_separated(|parser| parser.parse_object_name(false))?)
+        ConstraintNames::These(
+            parser.parse_comma_separated(|parser| parser.parse_object_name(false))?,
+        )
     };
     let deferred = parser.parse_keyword(Keyword::DEFERRED);
     if !deferred {

@@ -121,7 +121,9 @@ fn attribute(parser: &mut Parser<'_>, create: &mut CreateOperator) -> Parsed<()>
         ("merges", true) => create.merges = flag(parser),
         ("leftarg", true) => create.left = Some(operand(parser, &mut create.takes_set)?),
         ("rightarg", true) => create.right = Some(operand(parser, &mut create.takes_set)?),
-        ("function" | "procedure", true) => create.function = Some(parser.parse_object_name(false)?),
+        ("function" | "procedure", true) => {
+            create.function = Some(parser.parse_object_name(false)?)
+        }
         ("restrict", true) => create.restrict = Some(parser.parse_object_name(false)?),
         ("join", true) => create.join = Some(parser.parse_object_name(false)?),
         ("commutator", true) => create.commutator = Some(operator_value(parser)?),
@@ -137,7 +139,10 @@ fn attribute(parser: &mut Parser<'_>, create: &mut CreateOperator) -> Parsed<()>
 }
 
 fn flag(parser: &mut Parser<'_>) -> bool {
-    !matches!(parser.next_token().token.to_string().to_lowercase().trim_matches('\''), "false" | "off" | "0")
+    !matches!(
+        parser.next_token().token.to_string().to_lowercase().trim_matches('\''),
+        "false" | "off" | "0"
+    )
 }
 
 fn operand(parser: &mut Parser<'_>, takes_set: &mut bool) -> Parsed<DataType> {
@@ -158,10 +163,11 @@ fn operator_value(parser: &mut Parser<'_>) -> Parsed<OperatorName> {
 pub(crate) fn signature(parser: &mut Parser<'_>) -> Parsed<OperatorSignature> {
     let name = operator_name(parser)?;
     parser.expect_token(&Token::LParen)?;
-    let operands = parser.parse_comma_separated(|parser| match parser.parse_keyword(Keyword::NONE) {
-        true => Ok(None),
-        false => parser.parse_data_type().map(Some),
-    })?;
+    let operands =
+        parser.parse_comma_separated(|parser| match parser.parse_keyword(Keyword::NONE) {
+            true => Ok(None),
+            false => parser.parse_data_type().map(Some),
+        })?;
     parser.expect_token(&Token::RParen)?;
     Ok(OperatorSignature { name, operands })
 }
@@ -170,7 +176,8 @@ pub(crate) fn signature(parser: &mut Parser<'_>) -> Parsed<OperatorSignature> {
 pub(crate) fn drop_operators(parser: &mut Parser<'_>) -> Parsed<OperatorStatement> {
     let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let operators = parser.parse_comma_separated(signature)?;
-    let cascade = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]) == Some(Keyword::CASCADE);
+    let cascade = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT])
+        == Some(Keyword::CASCADE);
     Ok(OperatorStatement::Drop { if_exists, operators, cascade })
 }
 

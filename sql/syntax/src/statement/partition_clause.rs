@@ -5,11 +5,12 @@
 //! PARTITION BY RANGE (a) SPLIT AT VALUES (('2024-02-01'), ('2024-03-01'))
 //! ```
 //!
-//! Without a number of partitions or values to split at, this is PostgreSQL's clause too, which may say LIST: such a table can have partitions that are
-//! tables.
+//! Without a number of partitions or values to split at, this is PostgreSQL's clause too, which may
+//! say LIST: such a table can have partitions that are tables.
 //!
-//! Both may be followed by `WITH (partitions = 16, colocate_with = 'orders', …)`, which stays with the statement. The storage parameters `partition_by`
-//! and `split_at` say the same as the clause, and are parsed here too.
+//! Both may be followed by `WITH (partitions = 16, colocate_with = 'orders', …)`, which stays with
+//! the statement. The storage parameters `partition_by` and `split_at` say the same as the clause,
+//! and are parsed here too.
 
 use common::error::Report;
 use common::ids::REFERENCE;
@@ -62,10 +63,16 @@ pub enum Method {
     List,
 }
 
-/// Takes the clause out of a statement's tokens, if it is a CREATE TABLE or CREATE INDEX that has one.
-pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Option<PartitionClause>, Report> {
+/// Takes the clause out of a statement's tokens, if it is a CREATE TABLE or CREATE INDEX that has
+/// one.
+pub(crate) fn take(
+    tokens: &mut Vec<TokenWithSpan>,
+    source: &str,
+) -> Result<Option<PartitionClause>, Report> {
     let words: Vec<Keyword> = significant(tokens).take(4).filter_map(|(_, t)| keyword(t)).collect();
-    if words.first() != Some(&Keyword::CREATE) || !words.iter().any(|w| matches!(w, Keyword::TABLE | Keyword::INDEX)) {
+    if words.first() != Some(&Keyword::CREATE)
+        || !words.iter().any(|w| matches!(w, Keyword::TABLE | Keyword::INDEX))
+    {
         return Ok(None);
     }
     let Some(start) = find_clause(tokens) else { return Ok(None) };
@@ -82,14 +89,18 @@ pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Opti
     let splits = if cursor.peek_is("SPLIT") { splits(&mut cursor)? } else { Vec::new() };
     let end = cursor.at;
     if method != Method::Range && !splits.is_empty() {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, "SPLIT AT VALUES is for PARTITION BY RANGE")
-            .with_hint("The number of hash partitions is given by WITH (partitions = n)."));
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            "SPLIT AT VALUES is for PARTITION BY RANGE",
+        )
+        .with_hint("The number of hash partitions is given by WITH (partitions = n)."));
     }
     tokens.drain(start..end);
     Ok(Some(PartitionClause { method, columns, splits, expressions }))
 }
 
-/// The value of the parameter `partition_by`: `hash (a, b)` or `range (a)`. The columns may be left out.
+/// The value of the parameter `partition_by`: `hash (a, b)` or `range (a)`. The columns may be left
+/// out.
 pub fn parse_key(text: &str) -> Result<PartitionClause, Report> {
     parse_all(text, |cursor| {
         let method = match cursor.next_word()?.as_str() {
@@ -115,10 +126,17 @@ pub fn parse_splits(text: &str) -> Result<Vec<Vec<SplitValue>>, Report> {
     Ok(splits)
 }
 
-fn parse_all<T>(text: &str, parse: impl FnOnce(&mut Cursor<'_>) -> Result<T, Report>) -> Result<T, Report> {
+fn parse_all<T>(
+    text: &str,
+    parse: impl FnOnce(&mut Cursor<'_>) -> Result<T, Report>,
+) -> Result<T, Report> {
     let mut tokens = tokenize(text)?;
-    // A control character in a name could be a reference by oid, which only stored definitions may have.
-    if let Some(token) = tokens.iter().find(|token| matches!(&token.token, Token::Word(word) if word.value.contains(REFERENCE))) {
+    // A control character in a name could be a reference by oid, which only stored definitions may
+    // have.
+    if let Some(token) = tokens
+        .iter()
+        .find(|token| matches!(&token.token, Token::Word(word) if word.value.contains(REFERENCE)))
+    {
         return Err(near(token, text));
     }
     markers::check(&mut tokens, text)?;
@@ -168,11 +186,17 @@ fn key_parts(cursor: &mut Cursor<'_>) -> Result<(Vec<String>, Vec<Expr>), Report
         return Ok((columns(cursor)?, Vec::new()));
     }
     let (mut names, mut expressions) = (Vec::new(), Vec::new());
-    for mut part in parse_whole(tokens, cursor.source, |parser| parser.parse_comma_separated(Parser::parse_expr))? {
+    for mut part in parse_whole(tokens, cursor.source, |parser| {
+        parser.parse_comma_separated(Parser::parse_expr)
+    })? {
         while let Expr::Nested(inner) = part {
             part = *inner;
         }
-        names.push(if let Expr::Identifier(name) = &part { crate::ident::ident_name(name) } else { String::new() });
+        names.push(if let Expr::Identifier(name) = &part {
+            crate::ident::ident_name(name)
+        } else {
+            String::new()
+        });
         expressions.extend(Some(part).filter(|part| !matches!(part, Expr::Identifier(_))));
     }
     Ok((names, expressions))
@@ -185,7 +209,9 @@ fn columns(cursor: &mut Cursor<'_>) -> Result<Vec<String>, Report> {
     for token in cursor.parenthesised()? {
         match &token.token {
             Token::Whitespace(_) => continue,
-            Token::Word(word) if !after_name && word.quote_style.is_some() => columns.push(word.value.clone()),
+            Token::Word(word) if !after_name && word.quote_style.is_some() => {
+                columns.push(word.value.clone())
+            }
             Token::Word(word) if !after_name => columns.push(word.value.to_ascii_lowercase()),
             Token::Comma if after_name => {}
             Token::LParen => return Err(Report::unsupported("PARTITION BY with an expression")),
@@ -205,8 +231,13 @@ fn splits(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<SplitValue>>, Report> {
     if significant(&tokens).next().is_none() {
         return Err(cursor.error_before());
     }
-    let lists = parse_whole(tokens, cursor.source, |parser| parser.parse_comma_separated(Parser::parse_expr))?;
-    let placed = |value: Expr| SplitValue { position: position_of(value.span().start, cursor.source), value };
+    let lists = parse_whole(tokens, cursor.source, |parser| {
+        parser.parse_comma_separated(Parser::parse_expr)
+    })?;
+    let placed = |value: Expr| SplitValue {
+        position: position_of(value.span().start, cursor.source),
+        value,
+    };
     Ok(lists.into_iter().map(|list| values_of(list).into_iter().map(placed).collect()).collect())
 }
 
@@ -225,7 +256,8 @@ mod tests {
 
     #[test]
     fn the_clause_is_taken_and_the_rest_stays() {
-        let text = "create table t (a int, \"B\" date, primary key (a)) partition by range (a, \"B\") split at values ((1, '2024-01-01'), (5)) with (fillfactor = 70)";
+        let text = "create table t (a int, \"B\" date, primary key (a)) partition by range (a, \
+                    \"B\") split at values ((1, '2024-01-01'), (5)) with (fillfactor = 70)";
         let parsed = parse_statements(text).unwrap().remove(0);
         let clause = parsed.partitioning.as_ref().unwrap();
         assert_eq!(clause.columns, ["a", "B"]);
@@ -239,14 +271,25 @@ mod tests {
         let report = parse_statements("create table t (a int) partition by heap (a)").unwrap_err();
         assert_eq!(report.message, "syntax error at or near \"heap\"");
         assert!(parse_statements("create table t (a int) partition by hash (a").is_err());
-        for (text, near) in [("range (a desc)", "desc"), ("hash ()", ")"), ("hash (a,)", ")"), ("range (a) split at values ()", ")")] {
-            let report = parse_statements(&format!("create table t (a int) partition by {text}")).unwrap_err();
+        for (text, near) in [
+            ("range (a desc)", "desc"),
+            ("hash ()", ")"),
+            ("hash (a,)", ")"),
+            ("range (a) split at values ()", ")"),
+        ] {
+            let report = parse_statements(&format!("create table t (a int) partition by {text}"))
+                .unwrap_err();
             assert_eq!(report.message, format!("syntax error at or near \"{near}\""));
         }
     }
 
     #[test]
     fn windows_keep_their_partition_by() {
-        assert!(parse_statements("create table t as select sum(a) over (partition by b) from u").unwrap()[0].partitioning.is_none());
+        assert!(
+            parse_statements("create table t as select sum(a) over (partition by b) from u")
+                .unwrap()[0]
+                .partitioning
+                .is_none()
+        );
     }
 }

@@ -22,10 +22,28 @@ pub struct PolicyClauses {
 /// A statement about row security.
 #[derive(Clone, PartialEq, Debug)]
 pub enum PolicyStatement {
-    Create { name: String, table: ObjectName, is_permissive: bool, command: char, clauses: PolicyClauses },
-    Alter { name: String, table: ObjectName, clauses: PolicyClauses },
-    Rename { name: String, table: ObjectName, to: String },
-    Drop { if_exists: bool, name: String, table: ObjectName },
+    Create {
+        name: String,
+        table: ObjectName,
+        is_permissive: bool,
+        command: char,
+        clauses: PolicyClauses,
+    },
+    Alter {
+        name: String,
+        table: ObjectName,
+        clauses: PolicyClauses,
+    },
+    Rename {
+        name: String,
+        table: ObjectName,
+        to: String,
+    },
+    Drop {
+        if_exists: bool,
+        name: String,
+        table: ObjectName,
+    },
 }
 
 type Parsed<T> = Result<T, ParserError>;
@@ -49,7 +67,11 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<PolicyStatement> {
     }
     if verb == Keyword::ALTER {
         if parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
-            return Ok(PolicyStatement::Rename { name, table, to: ident_name(&parser.parse_identifier()?) });
+            return Ok(PolicyStatement::Rename {
+                name,
+                table,
+                to: ident_name(&parser.parse_identifier()?),
+            });
         }
         return Ok(PolicyStatement::Alter { name, table, clauses: clauses(parser)? });
     }
@@ -58,13 +80,20 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<PolicyStatement> {
         match ident_name(&parser.parse_identifier()?).as_str() {
             "permissive" => true,
             "restrictive" => false,
-            other => return Err(refusal(SqlState::SYNTAX_ERROR, &format!("unrecognized row security option \"{other}\""), &token)),
+            other => {
+                return Err(refusal(
+                    SqlState::SYNTAX_ERROR,
+                    &format!("unrecognized row security option \"{other}\""),
+                    &token,
+                ));
+            }
         }
     } else {
         true
     };
     let command = if parser.parse_keyword(Keyword::FOR) {
-        let commands = [Keyword::ALL, Keyword::SELECT, Keyword::INSERT, Keyword::UPDATE, Keyword::DELETE];
+        let commands =
+            [Keyword::ALL, Keyword::SELECT, Keyword::INSERT, Keyword::UPDATE, Keyword::DELETE];
         match parser.expect_one_of_keywords(&commands)? {
             Keyword::SELECT => 'r',
             Keyword::INSERT => 'a',

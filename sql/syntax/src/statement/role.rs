@@ -1,5 +1,5 @@
-//! Roles: CREATE, ALTER and DROP ROLE, USER and GROUP; and who owns what: OWNER TO, REASSIGN OWNED, DROP OWNED. What they may do is in
-//! [`crate::statement::grant`].
+//! Roles: CREATE, ALTER and DROP ROLE, USER and GROUP; and who owns what: OWNER TO, REASSIGN OWNED,
+//! DROP OWNED. What they may do is in [`crate::statement::grant`].
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -145,18 +145,23 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     }
 }
 
-/// Whether an ALTER of something ends with OWNER TO and a role. Relations have theirs in [`crate::statement::alter_table`].
+/// Whether an ALTER of something ends with OWNER TO and a role. Relations have theirs in
+/// [`crate::statement::alter_table`].
 fn changes_owner(kind: &str, words: &[String]) -> bool {
-    const KINDS: [&str; 8] = ["SCHEMA", "FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE", "TYPE", "DOMAIN", "COLLATION"];
-    let is_operator = kind == "OPERATOR" && !words.get(2).is_some_and(|word| word == "CLASS" || word == "FAMILY");
+    const KINDS: [&str; 8] =
+        ["SCHEMA", "FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE", "TYPE", "DOMAIN", "COLLATION"];
+    let is_operator =
+        kind == "OPERATOR" && !words.get(2).is_some_and(|word| word == "CLASS" || word == "FAMILY");
     let is_kind = KINDS.contains(&kind) || kind == "LANGUAGE" || is_operator;
-    let ends = words.len().checked_sub(3).is_some_and(|at| words[at] == "OWNER" && words[at + 1] == "TO");
+    let ends =
+        words.len().checked_sub(3).is_some_and(|at| words[at] == "OWNER" && words[at + 1] == "TO");
     is_kind && ends
 }
 
 /// Parses it.
 pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
-    let [first, second] = [0, 1].map(|at| parser.peek_nth_token_ref(at).token.to_string().to_ascii_uppercase());
+    let [first, second] =
+        [0, 1].map(|at| parser.peek_nth_token_ref(at).token.to_string().to_ascii_uppercase());
     if policy::begins(&first, &second) {
         return policy::parse(parser).map(RoleStatement::Policy);
     }
@@ -190,7 +195,10 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
         }
         role_word(parser)?;
         let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-        return Ok(RoleStatement::Drop { if_exists, roles: parser.parse_comma_separated(role_name)? });
+        return Ok(RoleStatement::Drop {
+            if_exists,
+            roles: parser.parse_comma_separated(role_name)?,
+        });
     }
     parser.expect_keyword(Keyword::ALTER)?;
     if parser.parse_keyword(Keyword::DEFAULT) {
@@ -249,8 +257,13 @@ fn is_reserved(word: &str) -> bool {
 /// Refuses CREATE SCHEMA … AUTHORIZATION with a keyword that names no role.
 pub(crate) fn refuse_reserved_owner(statement: &Statement, source: &str) -> Result<(), Report> {
     let Statement::CreateSchema { schema_name, .. } = statement else { return Ok(()) };
-    let (SchemaName::UnnamedAuthorization(user) | SchemaName::NamedAuthorization(_, user)) = schema_name else { return Ok(()) };
-    let is_special = ["current_user", "current_role", "session_user"].contains(&user.value.to_ascii_lowercase().as_str());
+    let (SchemaName::UnnamedAuthorization(user) | SchemaName::NamedAuthorization(_, user)) =
+        schema_name
+    else {
+        return Ok(());
+    };
+    let is_special = ["current_user", "current_role", "session_user"]
+        .contains(&user.value.to_ascii_lowercase().as_str());
     let report = if ident_name(user) == "none" {
         Report::new(SqlState::RESERVED_NAME, "role name \"none\" is reserved")
     } else if user.quote_style.is_none() && !is_special && is_reserved(&user.value) {
@@ -297,7 +310,11 @@ fn alter_role(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
         if let Some(group) = &role
             && parser.parse_keywords(&[verb, Keyword::USER])
         {
-            return Ok(RoleStatement::AlterMembers { group: group.clone(), adds, members: parser.parse_comma_separated(role_name)? });
+            return Ok(RoleStatement::AlterMembers {
+                group: group.clone(),
+                adds,
+                members: parser.parse_comma_separated(role_name)?,
+            });
         }
     }
     let in_database = parser.parse_keywords(&[Keyword::IN, Keyword::DATABASE]);
@@ -305,7 +322,9 @@ fn alter_role(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
     if let Some(change) = setting_change(parser)? {
         return Ok(RoleStatement::AlterSettings { role, database, change });
     }
-    let Some(role) = role.filter(|_| database.is_none()) else { return parser.expected("SET or RESET", token) };
+    let Some(role) = role.filter(|_| database.is_none()) else {
+        return parser.expected("SET or RESET", token);
+    };
     let _ = parser.parse_keyword(Keyword::WITH);
     Ok(RoleStatement::Alter { role, options: options(parser, false)? })
 }
@@ -335,7 +354,8 @@ fn setting_change(parser: &mut Parser<'_>) -> Parsed<Option<SettingChange>> {
 
 fn setting_name(parser: &mut Parser<'_>) -> Parsed<String> {
     let name = parser.parse_object_name(false)?;
-    let parts: Vec<String> = name.0.iter().filter_map(|part| part.as_ident()).map(ident_name).collect();
+    let parts: Vec<String> =
+        name.0.iter().filter_map(|part| part.as_ident()).map(ident_name).collect();
     Ok(parts.join("."))
 }
 
@@ -347,9 +367,14 @@ fn options(parser: &mut Parser<'_>, creates: bool) -> Parsed<Vec<RoleOption>> {
             return Ok(options);
         }
         let option = option(parser, creates)?;
-        let same = |known: &RoleOption| std::mem::discriminant(known) == std::mem::discriminant(&option);
+        let same =
+            |known: &RoleOption| std::mem::discriminant(known) == std::mem::discriminant(&option);
         if options.iter().any(same) {
-            return Err(refusal(SqlState::SYNTAX_ERROR, "conflicting or redundant options", &token));
+            return Err(refusal(
+                SqlState::SYNTAX_ERROR,
+                "conflicting or redundant options",
+                &token,
+            ));
         }
         options.push(option);
     }
@@ -372,19 +397,28 @@ fn option(parser: &mut Parser<'_>, creates: bool) -> Parsed<RoleOption> {
         ("REPLICATION", RoleOption::Replication),
         ("BYPASSRLS", RoleOption::BypassRowSecurity),
     ];
-    let switch = switches.into_iter().find(|(known, _)| word.strip_prefix("NO").unwrap_or(&word) == *known);
+    let switch =
+        switches.into_iter().find(|(known, _)| word.strip_prefix("NO").unwrap_or(&word) == *known);
     if let Some((known, option)) = switch {
         return Ok(option(word == known));
     }
     Ok(match word.as_str() {
         "CONNECTION" if accepts(parser, "limit") => RoleOption::ConnectionLimit(number(parser)?),
-        "ENCRYPTED" if accepts(parser, "password") => RoleOption::Password(Some(routine::required_string(parser)?)),
+        "ENCRYPTED" if accepts(parser, "password") => {
+            RoleOption::Password(Some(routine::required_string(parser)?))
+        }
         "UNENCRYPTED" => {
-            return Err(refusal(SqlState::FEATURE_NOT_SUPPORTED, "UNENCRYPTED PASSWORD is no longer supported", &token));
+            return Err(refusal(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "UNENCRYPTED PASSWORD is no longer supported",
+                &token,
+            ));
         }
         "PASSWORD" if parser.parse_keyword(Keyword::NULL) => RoleOption::Password(None),
         "PASSWORD" => RoleOption::Password(Some(routine::required_string(parser)?)),
-        "VALID" if accepts(parser, "until") => RoleOption::ValidUntil(routine::required_string(parser)?),
+        "VALID" if accepts(parser, "until") => {
+            RoleOption::ValidUntil(routine::required_string(parser)?)
+        }
         "SYSID" if creates => {
             number(parser)?;
             RoleOption::SystemId
@@ -406,7 +440,8 @@ fn option(parser: &mut Parser<'_>, creates: bool) -> Parsed<RoleOption> {
 fn number(parser: &mut Parser<'_>) -> Parsed<i32> {
     let negative = parser.consume_token(&Token::Minus);
     let token = parser.next_token();
-    let digits = if let Token::Number(digits, _) = &token.token { digits.parse::<i32>().ok() } else { None };
+    let digits =
+        if let Token::Number(digits, _) = &token.token { digits.parse::<i32>().ok() } else { None };
     match digits {
         Some(number) => Ok(if negative { -number } else { number }),
         None => parser.expected("a number", token),
@@ -419,7 +454,10 @@ fn change_owner(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
     let name_of = |ident: &Ident| ident_name(ident);
     let object = match word.as_str() {
         "SCHEMA" => OwnedObject::Schema(name_of(&parser.parse_identifier()?)),
-        "TYPE" | "DOMAIN" => OwnedObject::Type { is_domain: word == "DOMAIN", name: parser.parse_object_name(false)? },
+        "TYPE" | "DOMAIN" => OwnedObject::Type {
+            is_domain: word == "DOMAIN",
+            name: parser.parse_object_name(false)?,
+        },
         "COLLATION" => OwnedObject::Collation(parser.parse_object_name(false)?),
         "OPERATOR" => OwnedObject::Operator(operator_and_cast::signature(parser)?),
         "LANGUAGE" => OwnedObject::Language(name_of(&parser.parse_identifier()?)),

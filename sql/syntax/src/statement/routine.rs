@@ -99,7 +99,8 @@ pub enum RoutineOption {
     /// `i`, `s` or `v`, as pg_proc has it.
     Volatility(char),
     Strict(bool),
-    /// Accepted and shown: COST, ROWS, PARALLEL, SECURITY, LEAKPROOF, SET. RESET takes back what SET has said.
+    /// Accepted and shown: COST, ROWS, PARALLEL, SECURITY, LEAKPROOF, SET. RESET takes back what
+    /// SET has said.
     Other(String),
 }
 
@@ -118,12 +119,18 @@ type Parsed<T> = Result<T, ParserError>;
 
 /// Whether the tokens begin such a statement.
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    let mut words = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).map(|t| match &t.token {
-        Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_uppercase(),
-        _ => String::new(),
+    let mut words = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).map(|t| {
+        match &t.token {
+            Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_uppercase(),
+            _ => String::new(),
+        }
     });
-    let is_routine =
-        |word: Option<String>| matches!(word.as_deref(), Some("FUNCTION" | "PROCEDURE" | "ROUTINE" | "AGGREGATE" | "OPERATOR" | "CAST"));
+    let is_routine = |word: Option<String>| {
+        matches!(
+            word.as_deref(),
+            Some("FUNCTION" | "PROCEDURE" | "ROUTINE" | "AGGREGATE" | "OPERATOR" | "CAST")
+        )
+    };
     let family: Vec<String> = words.clone().skip_while(|word| word != "OPERATOR").take(2).collect();
     if matches!(family.as_slice(), [_, kind] if kind == "CLASS" || kind == "FAMILY") {
         return false;
@@ -140,7 +147,8 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     }
 }
 
-/// The ranges of tokens that are expressions: the arguments of CALL, the defaults of parameters, and the body after RETURN.
+/// The ranges of tokens that are expressions: the arguments of CALL, the defaults of parameters,
+/// and the body after RETURN.
 pub(crate) fn expressions(tokens: &[TokenWithSpan]) -> Vec<Range<usize>> {
     let lists = parenthesized(tokens);
     if significant(tokens).next().is_some_and(|(_, first)| is_keyword(first, Keyword::CALL)) {
@@ -160,7 +168,8 @@ pub(crate) fn expressions(tokens: &[TokenWithSpan]) -> Vec<Range<usize>> {
     }
     ranges.extend(default.map(|start| start..parameters.end));
     let is_outside = |at: &usize| !lists.iter().any(|list| list.contains(at));
-    let body = (parameters.end..tokens.len()).find(|at| is_keyword(&tokens[*at], Keyword::RETURN) && is_outside(at));
+    let body = (parameters.end..tokens.len())
+        .find(|at| is_keyword(&tokens[*at], Keyword::RETURN) && is_outside(at));
     ranges.extend(body.map(|at| at + 1..tokens.len()));
     ranges
 }
@@ -187,19 +196,22 @@ pub(crate) fn parse(parser: &mut Parser<'_>, source: &str) -> Parsed<RoutineStat
             let create = aggregate::parse(parser, or_replace)?;
             return Ok(RoutineStatement::CreateAggregate(Box::new(create)));
         }
-        return create(parser, or_replace, kind == RoutineWord::Procedure, source).map(|create| RoutineStatement::Create(Box::new(create)));
+        return create(parser, or_replace, kind == RoutineWord::Procedure, source)
+            .map(|create| RoutineStatement::Create(Box::new(create)));
     }
     if parser.parse_keyword(Keyword::DROP) {
         let kind = kind(parser)?;
         let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
         let routines = parser.parse_comma_separated(routine_name)?;
-        let cascade = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]) == Some(Keyword::CASCADE);
+        let cascade = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT])
+            == Some(Keyword::CASCADE);
         return Ok(RoutineStatement::Drop { kind, if_exists, routines, cascade });
     }
     if parser.parse_keywords(&[Keyword::COMMENT, Keyword::ON]) {
         let (kind, routine) = (kind(parser)?, routine_name(parser)?);
         parser.expect_keyword(Keyword::IS)?;
-        let text = if parser.parse_keyword(Keyword::NULL) { None } else { Some(required_string(parser)?) };
+        let text =
+            if parser.parse_keyword(Keyword::NULL) { None } else { Some(required_string(parser)?) };
         return Ok(RoutineStatement::Comment { kind, routine, text });
     }
     parser.expect_keyword(Keyword::ALTER)?;
@@ -272,7 +284,10 @@ fn inline_code(parser: &mut Parser<'_>) -> Parsed<RoutineStatement> {
             return parser.expected("code", next);
         }
     }
-    Ok(RoutineStatement::Do { language: language.unwrap_or_else(|| "plpgsql".into()), body: body.unwrap_or_default() })
+    Ok(RoutineStatement::Do {
+        language: language.unwrap_or_else(|| "plpgsql".into()),
+        body: body.unwrap_or_default(),
+    })
 }
 
 fn language(parser: &mut Parser<'_>) -> Parsed<String> {
@@ -303,7 +318,11 @@ pub(crate) fn required_string(parser: &mut Parser<'_>) -> Parsed<String> {
 
 pub(crate) fn routine_name(parser: &mut Parser<'_>) -> Parsed<RoutineName> {
     let name = parser.parse_object_name(false)?;
-    let arguments = if parser.peek_token_ref().token == Token::LParen { Some(aggregate::inputs(parser)?) } else { None };
+    let arguments = if parser.peek_token_ref().token == Token::LParen {
+        Some(aggregate::inputs(parser)?)
+    } else {
+        None
+    };
     Ok(RoutineName { name, arguments })
 }
 
@@ -334,8 +353,9 @@ pub(crate) fn argument(parser: &mut Parser<'_>) -> Parsed<ArgumentSyntax> {
             (Some(name), parser.parse_data_type()?)
         }
     };
-    let has_default =
-        parser.parse_keyword(Keyword::DEFAULT) || parser.consume_token(&Token::Eq) || parser.consume_token(&Token::Assignment);
+    let has_default = parser.parse_keyword(Keyword::DEFAULT)
+        || parser.consume_token(&Token::Eq)
+        || parser.consume_token(&Token::Assignment);
     let default = if has_default { Some(parser.parse_expr()?) } else { None };
     Ok(ArgumentSyntax { mode: mode.unwrap_or(ArgumentWord::In), name, ty, default })
 }
@@ -345,7 +365,11 @@ fn argument_word(parser: &mut Parser<'_>) -> Option<ArgumentWord> {
     if accepts(parser, "in") {
         return Some(if accepts(parser, "out") { ArgumentWord::InOut } else { ArgumentWord::In });
     }
-    let words = [("inout", ArgumentWord::InOut), ("out", ArgumentWord::Out), ("variadic", ArgumentWord::Variadic)];
+    let words = [
+        ("inout", ArgumentWord::InOut),
+        ("out", ArgumentWord::Out),
+        ("variadic", ArgumentWord::Variadic),
+    ];
     words.into_iter().find(|(word, _)| accepts(parser, word)).map(|(_, mode)| mode)
 }
 
@@ -357,7 +381,12 @@ fn ends_type(token: &Token) -> bool {
     }
 }
 
-fn create(parser: &mut Parser<'_>, or_replace: bool, is_procedure: bool, source: &str) -> Parsed<CreateRoutine> {
+fn create(
+    parser: &mut Parser<'_>,
+    or_replace: bool,
+    is_procedure: bool,
+    source: &str,
+) -> Parsed<CreateRoutine> {
     let name = parser.parse_object_name(false)?;
     let arguments = arguments(parser)?;
     let mut returns = None;
@@ -369,7 +398,14 @@ fn create(parser: &mut Parser<'_>, or_replace: bool, is_procedure: bool, source:
             ReturnsSyntax::Type { ty: parser.parse_data_type()?, is_set }
         });
     }
-    Ok(CreateRoutine { or_replace, is_procedure, name, arguments, returns, options: options(parser, source)? })
+    Ok(CreateRoutine {
+        or_replace,
+        is_procedure,
+        name,
+        arguments,
+        returns,
+        options: options(parser, source)?,
+    })
 }
 
 fn options(parser: &mut Parser<'_>, source: &str) -> Parsed<Vec<RoutineOption>> {
@@ -380,7 +416,8 @@ fn options(parser: &mut Parser<'_>, source: &str) -> Parsed<Vec<RoutineOption>> 
     Ok(options)
 }
 
-/// The expression after RETURN, which ends the statement, as the text of a body. A body is parsed as a client's text, so it must not contain markers.
+/// The expression after RETURN, which ends the statement, as the text of a body. A body is parsed
+/// as a client's text, so it must not contain markers.
 fn returned(parser: &mut Parser<'_>, source: &str) -> Parsed<String> {
     let start = offset_of(parser.get_current_token().span.end, source).unwrap_or(source.len());
     parser.parse_expr()?;
@@ -436,12 +473,19 @@ fn option(parser: &mut Parser<'_>, source: &str) -> Parsed<Option<RoutineOption>
         if accepts(parser, word) {
             let value = parser.next_token().token.to_string().to_uppercase();
             let is_usual = matches!((word, value.as_str()), ("parallel", "UNSAFE"));
-            return Ok(Some(RoutineOption::Other(if is_usual { String::new() } else { format!("{} {value}", word.to_uppercase()) })));
+            return Ok(Some(RoutineOption::Other(if is_usual {
+                String::new()
+            } else {
+                format!("{} {value}", word.to_uppercase())
+            })));
         }
     }
     if parser.parse_keyword(Keyword::RESET) {
         let name = parser.parse_object_name(false)?;
-        return Ok(Some(RoutineOption::Other(format!("RESET {}", name.to_string().to_lowercase()))));
+        return Ok(Some(RoutineOption::Other(format!(
+            "RESET {}",
+            name.to_string().to_lowercase()
+        ))));
     }
     if parser.parse_keyword(Keyword::SET) {
         let name = parser.parse_object_name(false)?;
@@ -470,8 +514,12 @@ mod tests {
 
     #[test]
     fn arguments_have_names_or_not() {
-        let create = created("create function f(int, a double precision, out b text, variadic c int[] default '{}') returns int as 'x'");
-        let names: Vec<Option<&str>> = create.arguments.iter().map(|argument| argument.name.as_deref()).collect();
+        let create = created(
+            "create function f(int, a double precision, out b text, variadic c int[] default \
+             '{}') returns int as 'x'",
+        );
+        let names: Vec<Option<&str>> =
+            create.arguments.iter().map(|argument| argument.name.as_deref()).collect();
         assert_eq!(names, [None, Some("a"), Some("b"), Some("c")]);
         assert_eq!(create.arguments[1].ty, DataType::DoublePrecision);
         assert!(create.arguments[3].default.is_some());
@@ -480,9 +528,12 @@ mod tests {
     #[test]
     fn options_come_in_any_order() {
         let create = created(
-            "create or replace function f() returns table (a int, b text) language 'sql' stable strict cost 5 as $$ select 1 $$ set x to 'y'",
+            "create or replace function f() returns table (a int, b text) language 'sql' stable \
+             strict cost 5 as $$ select 1 $$ set x to 'y'",
         );
-        assert!(matches!(&create.returns, Some(ReturnsSyntax::Table(columns)) if columns.len() == 2));
+        assert!(
+            matches!(&create.returns, Some(ReturnsSyntax::Table(columns)) if columns.len() == 2)
+        );
         assert_eq!(create.options.len(), 6);
         assert_eq!(create.options[0], RoutineOption::Language("sql".into()));
         assert_eq!(create.options[3], RoutineOption::Other("COST 5".into()));

@@ -56,7 +56,11 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<StatisticsStatement> {
         parser.next_token();
         let name = parser.parse_object_name(false)?;
         parser.expect_keyword(Keyword::IS)?;
-        let text = if parser.parse_keyword(Keyword::NULL) { None } else { Some(parser.parse_literal_string()?) };
+        let text = if parser.parse_keyword(Keyword::NULL) {
+            None
+        } else {
+            Some(parser.parse_literal_string()?)
+        };
         return Ok(StatisticsStatement::Comment { name, text });
     }
     let verb = parser.parse_one_of_keywords(&[Keyword::CREATE, Keyword::ALTER, Keyword::DROP]);
@@ -76,7 +80,8 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<StatisticsStatement> {
 fn create(parser: &mut Parser<'_>) -> Parsed<StatisticsStatement> {
     let if_not_exists = parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let next = parser.peek_token();
-    if matches!(&next.token, Token::Word(word) if word.keyword == Keyword::ON && word.quote_style.is_none()) {
+    if matches!(&next.token, Token::Word(word) if word.keyword == Keyword::ON && word.quote_style.is_none())
+    {
         return parser.expected("a name", next);
     }
     let name = parser.parse_object_name(false)?;
@@ -90,7 +95,13 @@ fn create(parser: &mut Parser<'_>) -> Parsed<StatisticsStatement> {
     parser.expect_keyword(Keyword::ON)?;
     let columns = parser.parse_comma_separated(Parser::parse_expr)?;
     parser.expect_keyword(Keyword::FROM)?;
-    Ok(StatisticsStatement::Create { if_not_exists, name, kinds, columns, table: parser.parse_object_name(false)? })
+    Ok(StatisticsStatement::Create {
+        if_not_exists,
+        name,
+        kinds,
+        columns,
+        table: parser.parse_object_name(false)?,
+    })
 }
 
 fn alter(parser: &mut Parser<'_>) -> Parsed<StatisticsStatement> {

@@ -20,7 +20,11 @@ pub(super) fn storage(parser: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
         ("CLUSTER ON", &["CLUSTER", "ON"], StorageHint::ClusterOn),
         ("SET TABLESPACE", &["SET", "TABLESPACE"], StorageHint::Tablespace),
         ("SET ACCESS METHOD", &["SET", "ACCESS", "METHOD"], StorageHint::AccessMethod),
-        ("REPLICA IDENTITY", &["REPLICA", "IDENTITY", "USING", "INDEX"], StorageHint::ReplicaIdentity),
+        (
+            "REPLICA IDENTITY",
+            &["REPLICA", "IDENTITY", "USING", "INDEX"],
+            StorageHint::ReplicaIdentity,
+        ),
     ];
     let action = |words, hint| Ok(Some(TableAction::Storage { words, column: None, hint }));
     for (name, words) in BARE {
@@ -50,20 +54,32 @@ pub(super) fn storage(parser: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
 }
 
 /// How PostgreSQL is to store a column.
-pub(super) fn column_storage(parser: &mut Parser<'_>) -> Parsed<Option<(&'static str, StorageHint)>> {
+pub(super) fn column_storage(
+    parser: &mut Parser<'_>,
+) -> Parsed<Option<(&'static str, StorageHint)>> {
     if takes(parser, &["SET", "STATISTICS"]) {
         let sign = if parser.consume_token(&Token::Minus) { -1 } else { 1 };
         let target = i64::try_from(parser.parse_literal_uint()?).unwrap_or(i64::MAX);
-        return Ok(Some(("ALTER COLUMN ... SET STATISTICS", StorageHint::Statistics(sign * target))));
+        return Ok(Some((
+            "ALTER COLUMN ... SET STATISTICS",
+            StorageHint::Statistics(sign * target),
+        )));
     }
     if takes(parser, &["SET", "STORAGE"]) {
-        return Ok(Some(("ALTER COLUMN ... SET STORAGE", StorageHint::Storage(parser.parse_identifier()?))));
+        return Ok(Some((
+            "ALTER COLUMN ... SET STORAGE",
+            StorageHint::Storage(parser.parse_identifier()?),
+        )));
     }
     if takes(parser, &["SET", "COMPRESSION"]) {
-        return Ok(Some(("ALTER COLUMN ... SET COMPRESSION", StorageHint::Compression(parser.parse_identifier()?))));
+        return Ok(Some((
+            "ALTER COLUMN ... SET COMPRESSION",
+            StorageHint::Compression(parser.parse_identifier()?),
+        )));
     }
     let resets = is_ahead(parser, &["RESET"]);
-    if (resets || is_ahead(parser, &["SET"])) && parser.peek_nth_token_ref(1).token == Token::LParen {
+    if (resets || is_ahead(parser, &["SET"])) && parser.peek_nth_token_ref(1).token == Token::LParen
+    {
         parser.next_token();
         let names = options(parser)?.into_iter().map(|(name, _)| name).collect();
         return Ok(Some(match resets {
@@ -83,7 +99,8 @@ pub(super) fn options(parser: &mut Parser<'_>) -> Parsed<Vec<(Ident, Option<Expr
         if parser.consume_token(&Token::Period) {
             name = Ident::new(format!("{name}.{}", parser.parse_identifier()?));
         }
-        let value = if parser.consume_token(&Token::Eq) { Some(parser.parse_expr()?) } else { None };
+        let value =
+            if parser.consume_token(&Token::Eq) { Some(parser.parse_expr()?) } else { None };
         Ok((name, value))
     })?;
     parser.expect_token(&Token::RParen)?;

@@ -1,7 +1,8 @@
 //! The tree of the actions of ALTER TABLE.
 
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, ConstraintCharacteristics, DataType, Expr, ForValues, GeneratedAs, Ident, ObjectName,
+    AlterColumnOperation, AlterTableOperation, ConstraintCharacteristics, DataType, Expr,
+    ForValues, GeneratedAs, Ident, ObjectName,
 };
 
 use crate::sequence_options::SequenceOptions;
@@ -29,7 +30,8 @@ pub enum TriggerState {
 /// One action of an ALTER TABLE.
 #[derive(Clone, PartialEq, Debug)]
 pub enum TableAction {
-    /// What the parser has a tree for: columns and constraints that come, go or get other names, defaults, NOT NULL.
+    /// What the parser has a tree for: columns and constraints that come, go or get other names,
+    /// defaults, NOT NULL.
     Plain(Box<AlterTableOperation>),
     /// `ALTER COLUMN … TYPE …`
     SetType {
@@ -104,7 +106,8 @@ pub enum TableAction {
     },
     /// `SET ( … )`; without a value, `RESET ( … )`.
     Options(Vec<(Ident, Option<Expr>)>),
-    /// How and where PostgreSQL is to store a table or a column: a hint that is checked and has no effect.
+    /// How and where PostgreSQL is to store a table or a column: a hint that is checked and has no
+    /// effect.
     Storage {
         words: &'static str,
         column: Option<Ident>,

@@ -1,4 +1,5 @@
-//! What the parser does not know of transactions: `[NOT] DEFERRABLE` among the modes of BEGIN, START TRANSACTION and SET … TRANSACTION, and two-phase commit.
+//! What the parser does not know of transactions: `[NOT] DEFERRABLE` among the modes of BEGIN,
+//! START TRANSACTION and SET … TRANSACTION, and two-phase commit.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -17,31 +18,42 @@ pub enum TwoPhase {
 /// One of these statements, if the tokens are one.
 pub(crate) fn two_phase(tokens: &[TokenWithSpan]) -> Option<TwoPhase> {
     let mut words = tokens.iter().filter(|token| !matches!(token.token, Token::Whitespace(_)));
-    let (Some(first), Some(second), Some(name), None) = (words.next(), words.next(), words.next(), words.next()) else { return None };
+    let (Some(first), Some(second), Some(name), None) =
+        (words.next(), words.next(), words.next(), words.next())
+    else {
+        return None;
+    };
     let Token::SingleQuotedString(name) = &name.token else { return None };
     let commits = is_keyword(first, Keyword::COMMIT);
     if is_keyword(first, Keyword::PREPARE) && is_keyword(second, Keyword::TRANSACTION) {
         return Some(TwoPhase::Prepare);
     }
-    let is_prepared =
-        matches!(&second.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("prepared"));
-    ((commits || is_keyword(first, Keyword::ROLLBACK)) && is_prepared).then(|| TwoPhase::End { commits, name: name.clone() })
+    let is_prepared = matches!(&second.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("prepared"));
+    ((commits || is_keyword(first, Keyword::ROLLBACK)) && is_prepared)
+        .then(|| TwoPhase::End { commits, name: name.clone() })
 }
 
 /// Takes the mode out of a statement's tokens.
 pub(crate) fn take_deferrable(tokens: &mut Vec<TokenWithSpan>) -> Option<bool> {
-    let words: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |place: usize, keyword| words.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword));
+    let words: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let is = |place: usize, keyword| {
+        words.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    };
     let about_transactions = is(0, Keyword::BEGIN)
         || is(0, Keyword::START)
-        || (is(0, Keyword::SET) && (is(1, Keyword::TRANSACTION) || (is(1, Keyword::SESSION) && is(2, Keyword::CHARACTERISTICS))));
+        || (is(0, Keyword::SET)
+            && (is(1, Keyword::TRANSACTION)
+                || (is(1, Keyword::SESSION) && is(2, Keyword::CHARACTERISTICS))));
     if !about_transactions {
         return None;
     }
     let mode = words.iter().position(|at| is_keyword(&tokens[*at], Keyword::DEFERRABLE))?;
     let negated = mode > 0 && is(mode - 1, Keyword::NOT);
     let first = if negated { mode - 1 } else { mode };
-    let is_comma = |place: Option<usize>| place.and_then(|place| words.get(place)).is_some_and(|at| tokens[*at].token == Token::Comma);
+    let is_comma = |place: Option<usize>| {
+        place.and_then(|place| words.get(place)).is_some_and(|at| tokens[*at].token == Token::Comma)
+    };
     // One comma of those around it goes too.
     let (from, to) = if is_comma(first.checked_sub(1)) {
         (first - 1, mode)
@@ -63,15 +75,29 @@ mod tests {
     fn the_mode_is_taken_from_anywhere_in_the_list() {
         let parsed = |text: &str| {
             let statement = parse_statements(text).unwrap().remove(0);
-            let crate::parse::Syntax::Statement(tree) = statement.syntax else { panic!("a statement") };
+            let crate::parse::Syntax::Statement(tree) = statement.syntax else {
+                panic!("a statement")
+            };
             (statement.deferrable, tree.to_string())
         };
         for (text, deferrable, rest) in [
             ("begin", None, "BEGIN"),
             ("begin deferrable", Some(true), "BEGIN"),
-            ("begin isolation level serializable, read only, deferrable", Some(true), "BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY"),
-            ("start transaction not deferrable, read only", Some(false), "START TRANSACTION READ ONLY"),
-            ("set transaction read only not deferrable read only", Some(false), "SET TRANSACTION READ ONLY, READ ONLY"),
+            (
+                "begin isolation level serializable, read only, deferrable",
+                Some(true),
+                "BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY",
+            ),
+            (
+                "start transaction not deferrable, read only",
+                Some(false),
+                "START TRANSACTION READ ONLY",
+            ),
+            (
+                "set transaction read only not deferrable read only",
+                Some(false),
+                "SET TRANSACTION READ ONLY, READ ONLY",
+            ),
         ] {
             assert_eq!(parsed(text), (deferrable, rest.to_owned()), "{text}");
         }

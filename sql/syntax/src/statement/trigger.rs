@@ -119,9 +119,14 @@ fn create(parser: &mut Parser<'_>) -> Parsed<CreateTrigger> {
     }
     parser.expect_keyword(Keyword::ON)?;
     let table = parser.parse_object_name(false)?;
-    let referenced = if is_constraint && parser.parse_keyword(Keyword::FROM) { Some(parser.parse_object_name(false)?) } else { None };
+    let referenced = if is_constraint && parser.parse_keyword(Keyword::FROM) {
+        Some(parser.parse_object_name(false)?)
+    } else {
+        None
+    };
     let characteristics = parser.parse_constraint_characteristics()?;
-    let is_deferred = characteristics.as_ref().is_some_and(|c| c.initially == Some(DeferrableInitial::Deferred));
+    let is_deferred =
+        characteristics.as_ref().is_some_and(|c| c.initially == Some(DeferrableInitial::Deferred));
     let is_deferrable = characteristics.and_then(|c| c.deferrable).unwrap_or(is_deferred);
     let referencing = transition_names(parser)?;
     let mut is_row = false;
@@ -191,7 +196,11 @@ fn event(parser: &mut Parser<'_>) -> Parsed<TriggerEvent> {
     } else if parser.parse_keyword(Keyword::TRUNCATE) {
         Ok(TriggerEvent::Truncate)
     } else if parser.parse_keyword(Keyword::UPDATE) {
-        let columns = if parser.parse_keyword(Keyword::OF) { parser.parse_comma_separated(Parser::parse_identifier)? } else { Vec::new() };
+        let columns = if parser.parse_keyword(Keyword::OF) {
+            parser.parse_comma_separated(Parser::parse_identifier)?
+        } else {
+            Vec::new()
+        };
         Ok(TriggerEvent::Update(columns))
     } else {
         parser.expected("INSERT, UPDATE, DELETE or TRUNCATE", next)
@@ -208,7 +217,9 @@ fn arguments(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
     loop {
         let next = parser.next_token();
         arguments.push(match next.token {
-            Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::Number(text, _) => text,
+            Token::SingleQuotedString(text)
+            | Token::EscapedStringLiteral(text)
+            | Token::Number(text, _) => text,
             Token::Word(word) => word.value,
             _ => return parser.expected("an argument", next),
         });

@@ -1,8 +1,9 @@
 //! Where a query or a change leaves PostgreSQL's grammar (`grammar.txt`).
 //!
-//! The parser takes much that other databases have, and tells of a fault where it gave up its last try. PostgreSQL tells of the first token with which no
-//! statement goes on. That token is found here, before the parser sees any: each rule answers all places where it can end from a given one, once, and the
-//! furthest token that any has taken is remembered. No tree is made.
+//! The parser takes much that other databases have, and tells of a fault where it gave up its last
+//! try. PostgreSQL tells of the first token with which no statement goes on. That token is found
+//! here, before the parser sees any: each rule answers all places where it can end from a given
+//! one, once, and the furthest token that any has taken is remembered. No tree is made.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -14,7 +15,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::position::{at_end, near};
 use crate::tokens::significant;
 
-/// Longer statements, which programs write, and those that take more steps or deeper rules, are left to the parser.
+/// Longer statements, which programs write, and those that take more steps or deeper rules, are
+/// left to the parser.
 const TOKENS_MAX: usize = 2_000;
 const STEPS_MAX: usize = 1 << 20;
 const DEPTH_MAX: usize = 400;
@@ -24,10 +26,13 @@ const SIGNS: [&str; 13] = ["+", "-", "*", "/", "%", "^", "<", ">", "=", "<=", ">
 
 static GRAMMAR: LazyLock<Grammar> = LazyLock::new(|| Grammar::read(include_str!("grammar.txt")));
 
-/// 42601 at the first token with which no query or change goes on. Statements that begin otherwise pass.
+/// 42601 at the first token with which no query or change goes on. Statements that begin otherwise
+/// pass.
 pub(crate) fn check(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
-    let tokens: Vec<&TokenWithSpan> = significant(tokens).map(|(_, token)| token).take(TOKENS_MAX + 1).collect();
-    let symbol = |at: usize| GRAMMAR.symbol(&tokens[at].token, tokens.get(at + 1).map(|next| &next.token));
+    let tokens: Vec<&TokenWithSpan> =
+        significant(tokens).map(|(_, token)| token).take(TOKENS_MAX + 1).collect();
+    let symbol =
+        |at: usize| GRAMMAR.symbol(&tokens[at].token, tokens.get(at + 1).map(|next| &next.token));
     let statement = &GRAMMAR.rules[0];
     if tokens.is_empty() || tokens.len() > TOKENS_MAX || !statement.first.meets(&symbol(0)) {
         return Ok(());
@@ -87,14 +92,22 @@ impl Part {
         (self.first, self.may_be_empty) = match &mut self.form {
             Form::Terminal => return false,
             Form::Rule(rule) => rules[*rule],
-            Form::Sequence(parts) => parts.iter_mut().fold((self.first, true), |(first, is_open), part| {
-                part.learn(rules);
-                if is_open { (first.with(part.first), part.may_be_empty) } else { (first, false) }
-            }),
-            Form::Choice(parts) => parts.iter_mut().fold((self.first, false), |(first, may_be_empty), part| {
-                part.learn(rules);
-                (first.with(part.first), may_be_empty || part.may_be_empty)
-            }),
+            Form::Sequence(parts) => {
+                parts.iter_mut().fold((self.first, true), |(first, is_open), part| {
+                    part.learn(rules);
+                    if is_open {
+                        (first.with(part.first), part.may_be_empty)
+                    } else {
+                        (first, false)
+                    }
+                })
+            }
+            Form::Choice(parts) => {
+                parts.iter_mut().fold((self.first, false), |(first, may_be_empty), part| {
+                    part.learn(rules);
+                    (first.with(part.first), may_be_empty || part.may_be_empty)
+                })
+            }
             Form::Repetition(part) => {
                 part.learn(rules);
                 (part.first, true)
@@ -110,55 +123,81 @@ struct Grammar {
     names: Vec<&'static str>,
     /// As the grammar writes them, without quotes.
     terminals: HashMap<&'static str, Terminals>,
-    /// All that each keyword of PostgreSQL is, in capitals; under the empty word, what a name is that is none.
+    /// All that each keyword of PostgreSQL is, in capitals; under the empty word, what a name is
+    /// that is none.
     words: HashMap<String, Terminals>,
 }
 
 impl Grammar {
     fn read(text: &'static str) -> Self {
-        let words: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace).collect();
-        let heads: Vec<usize> = (0..words.len()).filter(|at| words.get(at + 1) == Some(&"=")).collect();
-        let mut grammar = Self { names: heads.iter().map(|at| words[*at]).collect(), ..Self::default() };
+        let words: Vec<&str> = text
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .flat_map(str::split_whitespace)
+            .collect();
+        let heads: Vec<usize> =
+            (0..words.len()).filter(|at| words.get(at + 1) == Some(&"=")).collect();
+        let mut grammar =
+            Self { names: heads.iter().map(|at| words[*at]).collect(), ..Self::default() };
         for (head, end) in heads.iter().zip(heads[1..].iter().chain([&words.len()])) {
             let rule = grammar.choice(&mut words[head + 2..*end].iter().copied());
             grammar.rules.push(rule);
         }
         loop {
-            let known: Vec<_> = grammar.rules.iter().map(|rule| (rule.first, rule.may_be_empty)).collect();
-            if !grammar.rules.iter_mut().fold(false, |has_news, rule| rule.learn(&known) | has_news) {
+            let known: Vec<_> =
+                grammar.rules.iter().map(|rule| (rule.first, rule.may_be_empty)).collect();
+            if !grammar.rules.iter_mut().fold(false, |has_news, rule| rule.learn(&known) | has_news)
+            {
                 break;
             }
         }
-        let words = types::text::keywords::keywords().chain([("", "U", true)]).map(|(word, class, is_bare)| {
-            let (word, is_name) = (word.to_ascii_uppercase(), matches!(class, "U" | "C"));
-            let kinds = [
-                (word.is_empty(), "<identifier>"),
-                (is_name, "<name>"),
-                (is_name && word != "SET", "<alias>"),
-                (is_name && !matches!(&*word, "PARTITION" | "RANGE" | "ROWS" | "GROUPS"), "<window>"),
-                (matches!(class, "U" | "T"), "<function>"),
-                (is_bare, "<bare_label>"),
-            ];
-            let all = grammar.all(kinds.into_iter().filter_map(|(is_it, kind)| is_it.then_some(kind)).chain(["<label>", &word]));
-            (word, all)
-        });
+        let words = types::text::keywords::keywords().chain([("", "U", true)]).map(
+            |(word, class, is_bare)| {
+                let (word, is_name) = (word.to_ascii_uppercase(), matches!(class, "U" | "C"));
+                let kinds = [
+                    (word.is_empty(), "<identifier>"),
+                    (is_name, "<name>"),
+                    (is_name && word != "SET", "<alias>"),
+                    (
+                        is_name && !matches!(&*word, "PARTITION" | "RANGE" | "ROWS" | "GROUPS"),
+                        "<window>",
+                    ),
+                    (matches!(class, "U" | "T"), "<function>"),
+                    (is_bare, "<bare_label>"),
+                ];
+                let all = grammar.all(
+                    kinds
+                        .into_iter()
+                        .filter_map(|(is_it, kind)| is_it.then_some(kind))
+                        .chain(["<label>", &word]),
+                );
+                (word, all)
+            },
+        );
         Self { words: words.collect(), ..grammar }
     }
 
     /// Reads up to a closing bracket, and that.
     fn choice(&mut self, words: &mut impl Iterator<Item = &'static str>) -> Part {
-        let whole =
-            |parts: Vec<Part>, form: fn(_) -> Form| <[Part; 1]>::try_from(parts).map_or_else(|parts| form(parts).into(), |[only]| only);
+        let whole = |parts: Vec<Part>, form: fn(_) -> Form| {
+            <[Part; 1]>::try_from(parts).map_or_else(|parts| form(parts).into(), |[only]| only)
+        };
         let (mut choices, mut parts) = (Vec::new(), Vec::new());
         while let Some(word) = words.next().filter(|word| !matches!(*word, ")" | "]" | "}")) {
             match (word, word.strip_suffix(',')) {
                 ("|", _) => choices.push(whole(std::mem::take(&mut parts), Form::Sequence)),
                 ("(", _) => parts.push(self.choice(words)),
-                ("[", _) => parts.push(Form::Choice(vec![self.choice(words), Form::Sequence(Vec::new()).into()]).into()),
+                ("[", _) => parts.push(
+                    Form::Choice(vec![self.choice(words), Form::Sequence(Vec::new()).into()])
+                        .into(),
+                ),
                 ("{", _) => parts.push(Form::Repetition(Box::new(self.choice(words))).into()),
                 (_, Some(item)) => {
                     let further = Form::Sequence(vec![self.named("','"), self.named(item)]);
-                    parts.extend([self.named(item), Form::Repetition(Box::new(further.into())).into()]);
+                    parts.extend([
+                        self.named(item),
+                        Form::Repetition(Box::new(further.into())).into(),
+                    ]);
                 }
                 (_, None) => parts.push(self.named(word)),
             }
@@ -173,39 +212,63 @@ impl Grammar {
         }
         let (mut new, count) = (Terminals::default(), self.terminals.len());
         new.0[count / 64] = 1 << (count % 64);
-        Part { first: *self.terminals.entry(word.trim_matches('\'')).or_insert(new), ..Form::Terminal.into() }
+        Part {
+            first: *self.terminals.entry(word.trim_matches('\'')).or_insert(new),
+            ..Form::Terminal.into()
+        }
     }
 
     /// A token of these kinds, which is no bracket.
     fn all<'w>(&self, kinds: impl IntoIterator<Item = &'w str>) -> Terminals {
-        kinds.into_iter().filter_map(|kind| self.terminals.get(kind)).fold(self.terminals["<no_bracket>"], |all, kind| all.with(*kind))
+        kinds
+            .into_iter()
+            .filter_map(|kind| self.terminals.get(kind))
+            .fold(self.terminals["<no_bracket>"], |all, kind| all.with(*kind))
     }
 
     /// All that a token is before another.
     fn symbol(&self, token: &Token, next: Option<&Token>) -> Terminals {
         let word_of = |token: Option<&Token>| match token {
-            Some(Token::Word(word)) if word.quote_style.is_none() => word.value.to_ascii_uppercase(),
+            Some(Token::Word(word)) if word.quote_style.is_none() => {
+                word.value.to_ascii_uppercase()
+            }
             _ => String::new(),
         };
         match token {
             Token::Word(_) => match word_of(Some(token)).as_str() {
-                "NOT" if matches!(&*word_of(next), "BETWEEN" | "IN" | "LIKE" | "ILIKE" | "SIMILAR") => self.all(["NOT_"]),
+                "NOT"
+                    if matches!(
+                        &*word_of(next),
+                        "BETWEEN" | "IN" | "LIKE" | "ILIKE" | "SIMILAR"
+                    ) =>
+                {
+                    self.all(["NOT_"])
+                }
                 "NULLS" if matches!(&*word_of(next), "FIRST" | "LAST") => self.all(["NULLS_"]),
                 "WITH" if matches!(&*word_of(next), "TIME" | "ORDINALITY") => self.all(["WITH_"]),
                 word => *self.words.get(word).unwrap_or_else(|| &self.words[""]),
             },
-            Token::Number(digits, _) if digits.parse::<i32>().is_ok() => self.all(["<integer>", "<number>"]),
+            Token::Number(digits, _) if digits.parse::<i32>().is_ok() => {
+                self.all(["<integer>", "<number>"])
+            }
             Token::Number(..) => self.all(["<number>"]),
             Token::SingleQuotedString(_)
             | Token::EscapedStringLiteral(_)
             | Token::DollarQuotedString(_)
             | Token::UnicodeStringLiteral(_) => self.all(["<string>"]),
-            Token::HexStringLiteral(_) | Token::SingleQuotedByteStringLiteral(_) | Token::NationalStringLiteral(_) => self.all(["<bits>"]),
+            Token::HexStringLiteral(_)
+            | Token::SingleQuotedByteStringLiteral(_)
+            | Token::NationalStringLiteral(_) => self.all(["<bits>"]),
             Token::Placeholder(name) if name.starts_with('$') => self.all(["<parameter>"]),
             other => match other.to_string().as_str() {
                 bracket @ ("(" | ")") => self.terminals[bracket],
                 sign if SIGNS.contains(&sign) => self.all(["<sign>", sign]),
-                operator if operator != "=>" && operator.starts_with(|c| "+-*/<>=~!@#%^&|`?".contains(c)) => self.all(["<operator>"]),
+                operator
+                    if operator != "=>"
+                        && operator.starts_with(|c| "+-*/<>=~!@#%^&|`?".contains(c)) =>
+                {
+                    self.all(["<operator>"])
+                }
                 punctuation => self.all([punctuation]),
             },
         }
@@ -233,13 +296,16 @@ impl Run {
             self.places.extend(part.may_be_empty.then_some(at));
             return Some(());
         }
-        let (base, depth) = (self.places.len(), Some(depth + 1).filter(|depth| *depth < DEPTH_MAX)?);
+        let (base, depth) =
+            (self.places.len(), Some(depth + 1).filter(|depth| *depth < DEPTH_MAX)?);
         match &part.form {
             Form::Terminal => {
                 self.taken = self.taken.max(at + 1);
                 self.places.push(at + 1);
             }
-            Form::Rule(rule) if let Some(known) = self.known.get(&(*rule, at)) => self.places.extend(&self.answers[known.clone()]),
+            Form::Rule(rule) if let Some(known) = self.known.get(&(*rule, at)) => {
+                self.places.extend(&self.answers[known.clone()])
+            }
             Form::Rule(rule) => {
                 self.ends(&GRAMMAR.rules[*rule], at, depth)?;
                 let start = self.answers.len();
@@ -251,7 +317,9 @@ impl Run {
                 self.places.push(at);
                 for part in parts {
                     let reached = base..self.places.len();
-                    reached.clone().try_for_each(|from| self.ends(part, self.places[from], depth))?;
+                    reached
+                        .clone()
+                        .try_for_each(|from| self.ends(part, self.places[from], depth))?;
                     self.places.drain(reached);
                     self.sort_from(base);
                 }

@@ -1,7 +1,9 @@
-//! How deep the expressions of a text nest when it has no brackets: `1+1+1` is a tree of two levels.
+//! How deep the expressions of a text nest when it has no brackets: `1+1+1` is a tree of two
+//! levels.
 //!
-//! Whoever works on a tree of expressions goes down it, so its depth must have an end. That of brackets is for the parser to count; chains of
-//! operators are counted here. AND, OR and UNION do not nest, however many there are.
+//! Whoever works on a tree of expressions goes down it, so its depth must have an end. That of
+//! brackets is for the parser to count; chains of operators are counted here. AND, OR and UNION do
+//! not nest, however many there are.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -37,13 +39,16 @@ pub(crate) fn refuse_long_chains(tokens: &[TokenWithSpan]) -> Result<(), Report>
                 depth -= chain;
                 chain = around.pop().unwrap_or(0);
             }
-            Token::Word(word) if word.quote_style.is_some() || word.keyword == Keyword::NoKeyword => {}
+            Token::Word(word)
+                if word.quote_style.is_some() || word.keyword == Keyword::NoKeyword => {}
             Token::Word(word) if !is_operator(word.keyword) => depth -= std::mem::take(&mut chain),
             Token::Comma | Token::SemiColon => depth -= std::mem::take(&mut chain),
             _ => {
                 (chain, depth) = (chain + 1, depth + 1);
                 if depth > OPERATORS_MAX {
-                    return Err(too_deep().with_hint("The expressions of the statement have too many operators in a row."));
+                    return Err(too_deep().with_hint(
+                        "The expressions of the statement have too many operators in a row.",
+                    ));
                 }
             }
         }
@@ -51,7 +56,8 @@ pub(crate) fn refuse_long_chains(tokens: &[TokenWithSpan]) -> Result<(), Report>
     Ok(())
 }
 
-/// 54001 for the name of a type with so many words that they could nest too deep: each `[]` is a level.
+/// 54001 for the name of a type with so many words that they could nest too deep: each `[]` is a
+/// level.
 pub(crate) fn refuse_long_type(tokens: &[TokenWithSpan]) -> Result<(), Report> {
     if significant(tokens).count() > TYPE_TOKENS_MAX { Err(too_deep()) } else { Ok(()) }
 }
@@ -82,7 +88,9 @@ mod tests {
     use super::*;
 
     fn is_refused(text: &str) -> bool {
-        let tokens = sqlparser::tokenizer::Tokenizer::new(&sqlparser::dialect::PostgreSqlDialect {}, text).tokenize_with_location();
+        let tokens =
+            sqlparser::tokenizer::Tokenizer::new(&sqlparser::dialect::PostgreSqlDialect {}, text)
+                .tokenize_with_location();
         refuse_long_chains(&tokens.unwrap()).is_err()
     }
 

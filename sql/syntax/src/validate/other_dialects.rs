@@ -1,16 +1,17 @@
-//! What the parser takes because other databases have it: in PostgreSQL's grammar it is a syntax error, and so it is here. In queries and changes
-//! [`crate::validate::grammar`] has found it before, unless they are very long or stand in another statement.
+//! What the parser takes because other databases have it: in PostgreSQL's grammar it is a syntax
+//! error, and so it is here. In queries and changes [`crate::validate::grammar`] has found it
+//! before, unless they are very long or stand in another statement.
 //!
-//! The parser's tree tells that such a clause is there, not always where. The place is then looked for in the text, at the clause's word or behind what
-//! stands before it.
+//! The parser's tree tells that such a clause is there, not always where. The place is then looked
+//! for in the text, at the clause's word or behind what stands before it.
 
 use std::ops::ControlFlow;
 
 use common::error::Report;
 use sqlparser::ast::{
-    BeginTransactionKind, CastKind, ColumnOption, CreateIndex, CreateTable, Expr, Function, FunctionArguments, IndexOption, Insert,
-    JoinConstraint, JoinOperator, Query, Select, SelectItem, Spanned, Statement, TableConstraint, TableFactor, TableWithJoins, Visit,
-    Visitor,
+    BeginTransactionKind, CastKind, ColumnOption, CreateIndex, CreateTable, Expr, Function,
+    FunctionArguments, IndexOption, Insert, JoinConstraint, JoinOperator, Query, Select,
+    SelectItem, Spanned, Statement, TableConstraint, TableFactor, TableWithJoins, Visit, Visitor,
 };
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
@@ -32,11 +33,14 @@ impl Place {
     }
 }
 
-/// Rejects a tree that PostgreSQL has no syntax for. Its statement starts at `begins` in the source.
+/// Rejects a tree that PostgreSQL has no syntax for. Its statement starts at `begins` in the
+/// source.
 pub(crate) fn refuse(tree: &impl Visit, begins: Location, source: &str) -> Result<(), Report> {
     let ControlFlow::Break(place) = tree.visit(&mut Refusal) else { return Ok(()) };
     let tokens = tokenize(source)?;
-    let is_own = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_)) && token.span.start >= begins;
+    let is_own = |token: &&TokenWithSpan| {
+        !matches!(token.token, Token::Whitespace(_)) && token.span.start >= begins
+    };
     let mut own = tokens.iter().filter(is_own);
     let found = match &place {
         Place::Word(word) => own.find(|token| token.to_string().eq_ignore_ascii_case(word)),
@@ -87,12 +91,20 @@ impl Visitor for Refusal {
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Place> {
         match factor {
             TableFactor::NestedJoin { table_with_joins, .. } => joins(table_with_joins),
-            TableFactor::Table { with_hints, .. } if !with_hints.is_empty() => ControlFlow::Break(Place::word("with")),
+            TableFactor::Table { with_hints, .. } if !with_hints.is_empty() => {
+                ControlFlow::Break(Place::word("with"))
+            }
             TableFactor::Table { name, alias, .. } => {
-                let mut names = name.0.iter().filter_map(|part| part.as_ident()).chain(alias.iter().map(|alias| &alias.name));
+                let mut names = name
+                    .0
+                    .iter()
+                    .filter_map(|part| part.as_ident())
+                    .chain(alias.iter().map(|alias| &alias.name));
                 names
                     .find(|name| name.quote_style == Some('\''))
-                    .map_or(ControlFlow::Continue(()), |name| ControlFlow::Break(Place::Word(name.to_string())))
+                    .map_or(ControlFlow::Continue(()), |name| {
+                        ControlFlow::Break(Place::Word(name.to_string()))
+                    })
             }
             _ => ControlFlow::Continue(()),
         }
@@ -102,7 +114,9 @@ impl Visitor for Refusal {
         let place = match expr {
             Expr::Function(function) => of_call(function),
             Expr::Named { expr, .. } => Some(Place::Behind(expr.span().end, 0)),
-            Expr::TypedString(typed) if matches!(typed.value.value, sqlparser::ast::Value::Number(..)) => {
+            Expr::TypedString(typed)
+                if matches!(typed.value.value, sqlparser::ast::Value::Number(..)) =>
+            {
                 Some(Place::At(typed.value.span.start))
             }
             Expr::TypedString(typed) if typed.uses_odbc_syntax => Some(Place::word("{")),
@@ -116,7 +130,9 @@ impl Visitor for Refusal {
 fn joins(item: &TableWithJoins) -> ControlFlow<Place> {
     use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
     for join in &item.joins {
-        let (Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on) | FullOuter(on)) = &join.join_operator else {
+        let (Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on)
+        | FullOuter(on)) = &join.join_operator
+        else {
             continue;
         };
         if matches!(on, JoinConstraint::None) {
@@ -135,9 +151,16 @@ fn of_call(function: &Function) -> Option<Place> {
     let FunctionArguments::List(list) = &function.args else { return None };
     let end = name.span.end;
     match name.value.to_ascii_lowercase().as_str() {
-        "current_date" | "current_user" | "session_user" | "current_role" | "current_catalog" | "user" => Some(Place::Behind(end, 0)),
-        "current_timestamp" | "current_time" | "localtime" | "localtimestamp" if list.args.is_empty() => Some(Place::Behind(end, 1)),
-        "coalesce" | "greatest" | "least" | "nullif" | "grouping" if list.args.is_empty() => Some(Place::Behind(end, 1)),
+        "current_date" | "current_user" | "session_user" | "current_role" | "current_catalog"
+        | "user" => Some(Place::Behind(end, 0)),
+        "current_timestamp" | "current_time" | "localtime" | "localtimestamp"
+            if list.args.is_empty() =>
+        {
+            Some(Place::Behind(end, 1))
+        }
+        "coalesce" | "greatest" | "least" | "nullif" | "grouping" if list.args.is_empty() => {
+            Some(Place::Behind(end, 1))
+        }
         "timestamp" | "time" => Some(Place::Behind(end, 1)),
         _ => None,
     }
@@ -152,19 +175,30 @@ fn of_statement(statement: &Statement) -> Option<Place> {
             .or(refused(update.limit.is_some(), "limit")),
         Statement::Delete(delete) => {
             let before_from = delete.tables.first().map(|table| Place::At(table.span().start));
-            before_from.or(refused(!delete.order_by.is_empty(), "order")).or(refused(delete.limit.is_some(), "limit"))
+            before_from
+                .or(refused(!delete.order_by.is_empty(), "order"))
+                .or(refused(delete.limit.is_some(), "limit"))
         }
-        Statement::Merge(merge) if merge.clauses.is_empty() => Some(Place::Behind(merge.on.span().end, 0)),
+        Statement::Merge(merge) if merge.clauses.is_empty() => {
+            Some(Place::Behind(merge.on.span().end, 0))
+        }
         Statement::Merge(merge) => refused(merge.output.is_some(), "returning"),
-        Statement::Truncate(truncate) => refused(truncate.if_exists, "exists").or(refused(truncate.partitions.is_some(), "partition")),
-        Statement::Drop { purge, table, .. } => refused(*purge, "purge").or(refused(table.is_some(), "on")),
-        Statement::CreateSchema { with, options, clone, .. } => {
-            refused(with.is_some(), "with").or(refused(options.is_some(), "options")).or(refused(clone.is_some(), "clone"))
+        Statement::Truncate(truncate) => refused(truncate.if_exists, "exists")
+            .or(refused(truncate.partitions.is_some(), "partition")),
+        Statement::Drop { purge, table, .. } => {
+            refused(*purge, "purge").or(refused(table.is_some(), "on"))
         }
-        Statement::StartTransaction { transaction, .. } => refused(matches!(transaction, Some(BeginTransactionKind::Tran)), "tran"),
+        Statement::CreateSchema { with, options, clone, .. } => refused(with.is_some(), "with")
+            .or(refused(options.is_some(), "options"))
+            .or(refused(clone.is_some(), "clone")),
+        Statement::StartTransaction { transaction, .. } => {
+            refused(matches!(transaction, Some(BeginTransactionKind::Tran)), "tran")
+        }
         Statement::CreateTable(create) => of_table(create),
         Statement::CreateIndex(create) => of_index(create),
-        Statement::CreateView(create) => refused(create.if_not_exists && !create.materialized, "not"),
+        Statement::CreateView(create) => {
+            refused(create.if_not_exists && !create.materialized, "not")
+        }
         _ => None,
     }
 }
@@ -184,20 +218,28 @@ fn of_insert(insert: &Insert) -> Option<Place> {
 }
 
 fn of_table(create: &CreateTable) -> Option<Place> {
-    let words =
-        [(create.transient, "transient"), (create.without_rowid, "rowid"), (create.strict, "strict"), (create.clone.is_some(), "clone")];
+    let words = [
+        (create.transient, "transient"),
+        (create.without_rowid, "rowid"),
+        (create.strict, "strict"),
+        (create.clone.is_some(), "clone"),
+    ];
     if let Some((_, word)) = words.into_iter().find(|(is_there, _)| *is_there) {
         return Some(Place::word(word));
     }
     for option in create.columns.iter().flat_map(|column| &column.options) {
         match &option.option {
-            ColumnOption::DialectSpecific(tokens) => return tokens.first().map(|token| Place::Word(token.to_string())),
+            ColumnOption::DialectSpecific(tokens) => {
+                return tokens.first().map(|token| Place::Word(token.to_string()));
+            }
             ColumnOption::Comment(_) => return Some(Place::word("comment")),
             _ => {}
         }
     }
     create.constraints.iter().find_map(|constraint| match constraint {
-        TableConstraint::Unique(unique) => unique.index_name.as_ref().map(|name| Place::At(name.span.start)),
+        TableConstraint::Unique(unique) => {
+            unique.index_name.as_ref().map(|name| Place::At(name.span.start))
+        }
         _ => None,
     })
 }
@@ -210,24 +252,29 @@ fn of_index(create: &CreateIndex) -> Option<Place> {
     }
     // What is neither a column nor a call stands in brackets.
     create.columns.iter().find_map(|column| match &column.column.expr {
-        Expr::BinaryOp { left: inner, .. } | Expr::Cast { kind: CastKind::DoubleColon, expr: inner, .. } => {
+        Expr::BinaryOp { left: inner, .. }
+        | Expr::Cast { kind: CastKind::DoubleColon, expr: inner, .. } => {
             Some(Place::Behind(inner.span().end, 0))
         }
         _ => None,
     })
 }
 
-/// Refuses what the parser passes over in a table's definition: `a int AUTO_INCREMENT`, `CHECK (…) NOT ENFORCED`.
+/// Refuses what the parser passes over in a table's definition: `a int AUTO_INCREMENT`,
+/// `CHECK (…) NOT ENFORCED`.
 pub(crate) fn refuse_tokens(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
     let is = |token: &TokenWithSpan, words: &[&str]| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)));
     let mut significant = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_)));
     let mut head = significant.clone().take(4);
-    if !head.next().is_some_and(|first| is(first, &["create", "alter"])) || !head.any(|word| is(word, &["table"])) {
+    if !head.next().is_some_and(|first| is(first, &["create", "alter"]))
+        || !head.any(|word| is(word, &["table"]))
+    {
         return Ok(());
     }
     let Some(mut before) = significant.next() else { return Ok(()) };
     let creates = is(before, &["create"]);
-    // ENFORCED follows a constraint, which is not inside of an expression's parentheses or in a query.
+    // ENFORCED follows a constraint, which is not inside of an expression's parentheses or in a
+    // query.
     let (mut depth, mut has_constraint) = (0_usize, false);
     for token in significant {
         match token.token {
@@ -236,12 +283,17 @@ pub(crate) fn refuse_tokens(tokens: &[TokenWithSpan], source: &str) -> Result<()
             _ => {}
         }
         let is_outside = depth == usize::from(creates);
-        has_constraint =
-            has_constraint && !(is_outside && token.token == Token::Comma) || is(token, &["check", "unique", "primary", "references"]);
-        if is_outside && has_constraint && is(token, &["enforced"]) && (before.token == Token::RParen || is(before, &["not"])) {
+        has_constraint = has_constraint && !(is_outside && token.token == Token::Comma)
+            || is(token, &["check", "unique", "primary", "references"]);
+        if is_outside
+            && has_constraint
+            && is(token, &["enforced"])
+            && (before.token == Token::RParen || is(before, &["not"]))
+        {
             return Err(near(token, source));
         }
-        let names_something = matches!(before.token, Token::LParen | Token::Comma | Token::Period) || is(before, &["constraint", "table"]);
+        let names_something = matches!(before.token, Token::LParen | Token::Comma | Token::Period)
+            || is(before, &["constraint", "table"]);
         if creates && !names_something && is(token, &["auto_increment", "autoincrement"]) {
             return Err(near(token, source));
         }

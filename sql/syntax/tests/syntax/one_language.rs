@@ -1,6 +1,10 @@
-//! An expression has the same tree wherever it appears, and after it has been printed and parsed again.
+//! An expression has the same tree wherever it appears, and after it has been printed and parsed
+//! again.
 
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, ColumnOption, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTableOperation, ColumnOption, Expr, FunctionArg, FunctionArgExpr,
+    FunctionArguments,
+};
 use sqlparser::ast::{Query, SelectItem, Statement, TableConstraint};
 use syntax::parse::{Syntax, parse_expression, parse_statements};
 use syntax::statement::alter_table::TableAction;
@@ -13,7 +17,8 @@ use syntax::statement::routine::{RoutineOption, RoutineStatement};
 use syntax::statement::statistics::StatisticsStatement;
 use syntax::statement::trigger::TriggerStatement;
 
-/// One expression for each rewrite that applies to expressions and queries, and for each form that the dialect finds by looking at all tokens.
+/// One expression for each rewrite that applies to expressions and queries, and for each form that
+/// the dialect finds by looking at all tokens.
 const FORMS: &[&str] = &[
     "a ISNULL",
     "isnull(a, 1) AND isnull(b, 2)",
@@ -45,7 +50,8 @@ const FORMS: &[&str] = &[
     "EXISTS (SELECT FROM t ORDER BY a FETCH FIRST (1 + 1) ROWS WITH TIES)",
     "(SELECT sum(a) OVER (ORDER BY a ROWS 1 PRECEDING EXCLUDE TIES) FROM t)",
     "(SELECT sum(a) OVER (ORDER BY d RANGE '1 day' PRECEDING) FROM t)",
-    "EXISTS (WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n FROM r) SEARCH DEPTH FIRST BY n SET o CYCLE n SET c USING p TABLE r)",
+    "EXISTS (WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n FROM r) SEARCH DEPTH FIRST BY n \
+     SET o CYCLE n SET c USING p TABLE r)",
 ];
 
 /// Statements with one expression, in place of `@`.
@@ -65,14 +71,17 @@ const CONTEXTS: &[&str] = &[
     "ALTER POLICY p ON t WITH CHECK ((@))",
     "CREATE STATISTICS s ON (@), a FROM t",
     "CALL p((@))",
-    "CREATE FUNCTION f(a int[] = ARRAY[1, 2], b numeric(3, 1) DEFAULT (@)) RETURNS TABLE (c int) AS ''",
+    "CREATE FUNCTION f(a int[] = ARRAY[1, 2], b numeric(3, 1) DEFAULT (@)) RETURNS TABLE (c int) \
+     AS ''",
     "CREATE FUNCTION f() RETURNS int RETURN (@)",
     "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT (@); END",
     "COPY t FROM STDIN WHERE (@)",
 ];
 
 fn first_output(query: &Query) -> Expr {
-    let SelectItem::UnnamedExpr(expr) = &query.body.as_select().unwrap().projection[0] else { panic!("{query}") };
+    let SelectItem::UnnamedExpr(expr) = &query.body.as_select().unwrap().projection[0] else {
+        panic!("{query}")
+    };
     expr.clone()
 }
 
@@ -99,12 +108,14 @@ fn in_statement(statement: &Statement) -> Expr {
         Statement::Query(query) => first_output(query),
         Statement::CreateView(view) => first_output(&view.query),
         Statement::CreateIndex(index) => index.columns[0].column.expr.clone(),
-        Statement::CreateTable(table) => match (&table.query, table.columns.first().map(|column| &column.options[0].option)) {
-            (Some(query), _) => first_output(query),
-            (_, Some(ColumnOption::Default(expr))) => expr.clone(),
-            (_, Some(ColumnOption::Check(check))) => *check.expr.clone(),
-            _ => panic!("{statement}"),
-        },
+        Statement::CreateTable(table) => {
+            match (&table.query, table.columns.first().map(|column| &column.options[0].option)) {
+                (Some(query), _) => first_output(query),
+                (_, Some(ColumnOption::Default(expr))) => expr.clone(),
+                (_, Some(ColumnOption::Check(check))) => *check.expr.clone(),
+                _ => panic!("{statement}"),
+            }
+        }
         _ => panic!("{statement}"),
     }
 }
@@ -114,16 +125,28 @@ fn in_object(statement: &ObjectStatement) -> Expr {
         ObjectStatement::AlterTable(alter) => match &alter.actions[0] {
             TableAction::SetType { using, .. } => using.clone().unwrap(),
             TableAction::Plain(operation) => match operation.as_ref() {
-                AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(check), .. } => *check.expr.clone(),
-                AlterTableOperation::AlterColumn { op: AlterColumnOperation::SetDefault { value }, .. } => value.clone(),
+                AlterTableOperation::AddConstraint {
+                    constraint: TableConstraint::Check(check),
+                    ..
+                } => *check.expr.clone(),
+                AlterTableOperation::AlterColumn {
+                    op: AlterColumnOperation::SetDefault { value },
+                    ..
+                } => value.clone(),
                 other => panic!("{other}"),
             },
             other => panic!("{other:?}"),
         },
-        ObjectStatement::Trigger(TriggerStatement::Create(create)) => create.condition.clone().unwrap(),
+        ObjectStatement::Trigger(TriggerStatement::Create(create)) => {
+            create.condition.clone().unwrap()
+        }
         ObjectStatement::Role(role) => match role.as_ref() {
-            RoleStatement::Policy(PolicyStatement::Create { clauses, .. }) => *clauses.using.clone().unwrap(),
-            RoleStatement::Policy(PolicyStatement::Alter { clauses, .. }) => *clauses.check.clone().unwrap(),
+            RoleStatement::Policy(PolicyStatement::Create { clauses, .. }) => {
+                *clauses.using.clone().unwrap()
+            }
+            RoleStatement::Policy(PolicyStatement::Alter { clauses, .. }) => {
+                *clauses.check.clone().unwrap()
+            }
             other => panic!("{other:?}"),
         },
         ObjectStatement::Statistics(statistics) => match statistics.as_ref() {
@@ -143,11 +166,13 @@ fn in_routine(statement: &RoutineStatement) -> Expr {
             },
             other => panic!("{other}"),
         },
-        RoutineStatement::Create(create) => match (create.arguments.last(), create.options.last()) {
-            (Some(argument), _) => argument.default.clone().unwrap(),
-            (None, Some(RoutineOption::Body(body))) => expression_in(body),
-            _ => panic!("{create:?}"),
-        },
+        RoutineStatement::Create(create) => {
+            match (create.arguments.last(), create.options.last()) {
+                (Some(argument), _) => argument.default.clone().unwrap(),
+                (None, Some(RoutineOption::Body(body))) => expression_in(body),
+                _ => panic!("{create:?}"),
+            }
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -178,9 +203,16 @@ fn a_stored_expression_keeps_its_tree() {
 #[test]
 fn the_syntax_of_other_databases_is_rejected_in_every_statement() {
     // Bodies and the condition of COPY are kept as text, and parsed when they are bound.
-    for context in CONTEXTS.iter().filter(|context| !context.contains("RETURNS int") && !context.starts_with("COPY")) {
+    for context in CONTEXTS
+        .iter()
+        .filter(|context| !context.contains("RETURNS int") && !context.starts_with("COPY"))
+    {
         let text = context.replace('@', "current_date()");
-        assert_eq!(parse_statements(&text).unwrap_err().message, "syntax error at or near \"(\"", "{text}");
+        assert_eq!(
+            parse_statements(&text).unwrap_err().message,
+            "syntax error at or near \"(\"",
+            "{text}"
+        );
     }
 }
 
@@ -198,24 +230,36 @@ fn words_outside_expressions_are_not_rewritten() {
 
 #[test]
 fn a_return_body_is_the_text_as_written() {
-    let parsed = parse_statements("SELECT 'é'; CREATE FUNCTION f(t t) RETURNS bool RETURN\n t.* IS NULL -- why\n; SELECT 2").unwrap();
+    let parsed = parse_statements(
+        "SELECT 'é'; CREATE FUNCTION f(t t) RETURNS bool RETURN\n t.* IS NULL -- why\n; SELECT 2",
+    )
+    .unwrap();
     let Syntax::Routine(statement) = &parsed[1].syntax else { panic!("{:?}", parsed[1]) };
     let RoutineStatement::Create(create) = statement.as_ref() else { panic!("{statement:?}") };
     assert_eq!(create.options, [RoutineOption::Body("SELECT t.* IS NULL".to_owned())]);
-    let error = parse_statements("CREATE FUNCTION f() RETURNS int RETURN 1 LANGUAGE sql").unwrap_err();
+    let error =
+        parse_statements("CREATE FUNCTION f() RETURNS int RETURN 1 LANGUAGE sql").unwrap_err();
     assert_eq!(error.message, "syntax error at or near \"LANGUAGE\"");
 }
 
 #[test]
 fn split_values_in_a_storage_parameter_are_expressions() {
     let splits = parse_splits("(1_000, 1 ISNULL)").unwrap();
-    assert_eq!(splits[0].iter().map(|split| split.value.to_string()).collect::<Vec<_>>(), ["1000", "1 IS NULL"]);
+    assert_eq!(
+        splits[0].iter().map(|split| split.value.to_string()).collect::<Vec<_>>(),
+        ["1000", "1 IS NULL"]
+    );
 }
 
 /// The statements of a function's body are parsed again from their own texts.
 #[test]
 fn the_text_of_a_statement_includes_a_final_unicode_string() {
-    for text in ["SELECT U&'\\0061'", "SELECT U&'!0061' UESCAPE '!'", "SELECT U&'a'\n'b'", "SELECT 1 AS U&\"a\""] {
+    for text in [
+        "SELECT U&'\\0061'",
+        "SELECT U&'!0061' UESCAPE '!'",
+        "SELECT U&'a'\n'b'",
+        "SELECT 1 AS U&\"a\"",
+    ] {
         assert_eq!(parse_statements(text).unwrap()[0].text(), text);
     }
 }

@@ -10,10 +10,12 @@ use super::*;
 
 const ROWS: u32 = 130;
 
-/// The files of a directory after each of three rounds. Each has a checkpoint, and then rows that are only in the log.
+/// The files of a directory after each of three rounds. Each has a checkpoint, and then rows that
+/// are only in the log.
 fn history() -> Vec<Files> {
     let dir = tempfile::tempdir().unwrap();
-    let engine = Engine::open(EngineOptions { segment_bytes: 8 << 10, ..options(dir.path()) }).unwrap();
+    let engine =
+        Engine::open(EngineOptions { segment_bytes: 8 << 10, ..options(dir.path()) }).unwrap();
     let mut from = 0;
     let round = |to: u32| {
         insert(&engine, TABLE, std::mem::replace(&mut from, to)..to - 30).unwrap();
@@ -27,7 +29,8 @@ fn history() -> Vec<Files> {
 
 fn names(error: &StorageError, path: &Path) -> bool {
     let name = path.file_name().unwrap().to_str().unwrap();
-    error.to_string().contains(name) && (error.sqlstate() == SqlState::DATA_CORRUPTED || name == "FORMAT")
+    error.to_string().contains(name)
+        && (error.sqlstate() == SqlState::DATA_CORRUPTED || name == "FORMAT")
 }
 
 /// Returns whether the engine has noticed the change in `path`. If so, `check` has too.
@@ -37,12 +40,20 @@ fn is_noticed(files: &Files, path: &Path) -> bool {
     assert!(read_files(dir.path()) == *files, "check has changed a file");
     match open(dir.path()).and_then(|engine| rows(&engine, TABLE)) {
         Ok(rows) => {
-            assert!(rows.into_iter().eq(0..ROWS), "rows are missing after a change of {}", path.display());
+            assert!(
+                rows.into_iter().eq(0..ROWS),
+                "rows are missing after a change of {}",
+                path.display()
+            );
             false
         }
         Err(error) => {
             assert!(names(&error, path), "{}: {error}", path.display());
-            assert!(problems.iter().any(|problem| names(problem, path)), "{}: {error}; check found {problems:?}", path.display());
+            assert!(
+                problems.iter().any(|problem| names(problem, path)),
+                "{}: {error}; check found {problems:?}",
+                path.display()
+            );
             true
         }
     }
@@ -60,12 +71,16 @@ fn a_flipped_bit_is_harmless_or_an_error() {
     assert_intact(directory_with(&files).path());
     let mut below = random(1);
     for (path, bytes) in &files {
-        let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0 && bytes[*at] != b'.').collect();
+        let used: Vec<_> =
+            (0..bytes.len()).filter(|at| bytes[*at] != 0 && bytes[*at] != b'.').collect();
         let flip = |_| {
             let (at, bit) = (used[below(used.len())], below(8));
             is_noticed(&changed(&files, path, |bytes| bytes[at] ^= 1 << bit), path)
         };
-        let noticed = (0..if path.starts_with("base") { 30 } else { 5 }).map(flip).filter(|noticed| *noticed).count();
+        let noticed = (0..if path.starts_with("base") { 30 } else { 5 })
+            .map(flip)
+            .filter(|noticed| *noticed)
+            .count();
         assert!(noticed > 0 || path == Path::new("SYNCED"), "{}", path.display());
     }
 }
@@ -78,7 +93,10 @@ fn one_damaged_copy_of_a_header_rolls_nothing_back_and_is_found_by_check() {
         let damaged = changed(&files, Path::new(path), |bytes| bytes[at] ^= 1);
         assert!(!is_noticed(&damaged, Path::new(path)));
         let problems = storage::check(directory_with(&damaged).path()).unwrap();
-        assert!(matches!(&problems[..], [problem] if names(problem, Path::new(path))), "{problems:?}");
+        assert!(
+            matches!(&problems[..], [problem] if names(problem, Path::new(path))),
+            "{problems:?}"
+        );
     }
 }
 
@@ -89,16 +107,24 @@ fn a_missing_truncated_or_foreign_file_stops_the_start() {
         let mut without = files.clone();
         without.remove(path);
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-        let cuts = [0, used / 2, used].map(|len| changed(&files, path, |bytes| bytes.truncate(len)));
+        let cuts =
+            [0, used / 2, used].map(|len| changed(&files, path, |bytes| bytes.truncate(len)));
         let foreign = changed(&files, path, |bytes| bytes.clone_from(&other[path]));
         for (case, files) in cuts.iter().chain([&without, &foreign]).enumerate() {
-            assert!(open(directory_with(files).path()).is_err(), "{} in case {case}", path.display());
+            assert!(
+                open(directory_with(files).path()).is_err(),
+                "{} in case {case}",
+                path.display()
+            );
             assert!(is_noticed(files, path));
         }
     }
     let (first, second) = (Path::new("base/0.redb"), Path::new("base/1.redb"));
-    let swapped =
-        changed(&changed(&files, first, |bytes| bytes.clone_from(&files[second])), second, |bytes| bytes.clone_from(&files[first]));
+    let swapped = changed(
+        &changed(&files, first, |bytes| bytes.clone_from(&files[second])),
+        second,
+        |bytes| bytes.clone_from(&files[first]),
+    );
     assert!(is_noticed(&swapped, first));
 }
 
@@ -108,7 +134,9 @@ fn an_old_copy_of_a_file_stops_the_start() {
     let (oldest, files) = (&history[0], &history[2]);
     for path in ["base/0.redb", "base/1.redb", "CHECKPOINT", "SYNCED"].map(Path::new) {
         let outdated = changed(files, path, |bytes| bytes.clone_from(&oldest[path]));
-        assert!(matches!(open(directory_with(&outdated).path()), Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path)));
+        assert!(
+            matches!(open(directory_with(&outdated).path()), Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path))
+        );
         assert!(is_noticed(&outdated, path));
     }
     // A segment as it was before its last frame: the frames are intact, and zeros follow them.
@@ -121,26 +149,45 @@ fn an_old_copy_of_a_file_stops_the_start() {
 #[test]
 fn a_page_in_the_wrong_place_is_an_error() {
     let (files, path) = (history().pop().unwrap(), Path::new("base/0.redb"));
-    let page_of = |row| files[path].windows(VALUE_BYTES).position(|bytes| *bytes == value(row)).unwrap() / 4_096 * 4_096;
+    let page_of = |row| {
+        files[path].windows(VALUE_BYTES).position(|bytes| *bytes == value(row)).unwrap() / 4_096
+            * 4_096
+    };
     let (from, to) = (page_of(70), page_of(90));
-    assert!(is_noticed(&changed(&files, path, |bytes| bytes.copy_within(from..from + 4_096, to)), path));
+    assert!(is_noticed(
+        &changed(&files, path, |bytes| bytes.copy_within(from..from + 4_096, to)),
+        path
+    ));
 }
 
 #[test]
 fn a_damaged_page_fails_only_what_needs_it_and_its_table_can_be_dropped() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = open_on(&FaultDisk::new(), EngineOptions { base_cache_bytes: 0, ..options(dir.path()) }).unwrap();
+    let engine =
+        open_on(&FaultDisk::new(), EngineOptions { base_cache_bytes: 0, ..options(dir.path()) })
+            .unwrap();
     insert(&engine, TABLE, 0..400).unwrap();
     insert(&engine, OTHER, 1_000..1_400).unwrap();
     engine.checkpoint().unwrap();
     let path = dir.path().join("base/0.redb");
-    let at = fs::read(&path).unwrap().windows(VALUE_BYTES).position(|bytes| *bytes == value(200)).unwrap();
+    let at = fs::read(&path)
+        .unwrap()
+        .windows(VALUE_BYTES)
+        .position(|bytes| *bytes == value(200))
+        .unwrap();
     fs::File::options().write(true).open(&path).unwrap().write_all_at(b"R", at as u64).unwrap();
 
-    let get = |row: u32| engine.view(SHARDS[0]).get(TABLE, &row.to_be_bytes(), Timestamp::MAX, None);
+    let get =
+        |row: u32| engine.view(SHARDS[0]).get(TABLE, &row.to_be_bytes(), Timestamp::MAX, None);
     for _ in 0..2 {
-        assert!(names(&get(200).unwrap_err(), &path) && names(&rows(&engine, TABLE).unwrap_err(), &path));
-        assert_eq!(get(300).unwrap(), ReadOutcome::Row { version: Timestamp(10), value: value(300) });
+        assert!(
+            names(&get(200).unwrap_err(), &path)
+                && names(&rows(&engine, TABLE).unwrap_err(), &path)
+        );
+        assert_eq!(
+            get(300).unwrap(),
+            ReadOutcome::Row { version: Timestamp(10), value: value(300) }
+        );
         assert!(has(&engine, OTHER, 1_000..1_400));
     }
     insert(&engine, OTHER, 1_400..1_500).unwrap();

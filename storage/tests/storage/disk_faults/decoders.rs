@@ -1,4 +1,5 @@
-//! No input makes a decoder panic: seeded random bytes, and seeded changes of what the engine has written.
+//! No input makes a decoder panic: seeded random bytes, and seeded changes of what the engine has
+//! written.
 
 use common::ids::{GroupId, TransactionId};
 use storage::fuzzing;
@@ -10,8 +11,14 @@ const CASES: usize = 5_000;
 /// The files of a directory that has every kind of record and of transaction.
 fn samples() -> Files {
     let dir = tempfile::tempdir().unwrap();
-    let engine = Engine::open(EngineOptions { segment_bytes: 1 << 10, ..options(dir.path()) }).unwrap();
-    let changes = vec![Change { relation: TABLE, key: Bytes::from("k"), value: Some(Bytes::from("v")), before: Some(Bytes::from("b")) }];
+    let engine =
+        Engine::open(EngineOptions { segment_bytes: 1 << 10, ..options(dir.path()) }).unwrap();
+    let changes = vec![Change {
+        relation: TABLE,
+        key: Bytes::from("k"),
+        value: Some(Bytes::from("v")),
+        before: Some(Bytes::from("b")),
+    }];
     let (at, participants) = (Timestamp(300), vec![GroupId(1), GroupId(2)]);
     let records = [
         Record::Write { at, changes: changes.clone() },
@@ -32,7 +39,8 @@ fn samples() -> Files {
 fn feed(decode: fn(&[u8]), samples: &[&[u8]]) {
     let mut below = random(3);
     for case in 0..CASES {
-        let mut bytes = samples.get(case % (samples.len() + 1)).map_or_else(Vec::new, |sample| sample.to_vec());
+        let mut bytes =
+            samples.get(case % (samples.len() + 1)).map_or_else(Vec::new, |sample| sample.to_vec());
         for _ in 0..if bytes.is_empty() { below(40) } else { below(4) } {
             let at = below(bytes.len() + 1);
             match below(8) {
@@ -62,6 +70,10 @@ fn checkpoints() {
 #[test]
 fn file_headers() {
     let files = samples();
-    let [format, witness, base] = ["FORMAT", "SYNCED", "base/0.redb"].map(|path| &files[Path::new(path)]);
-    feed(fuzzing::file_headers, &[format, &witness[..56], &witness[8..56], &base[..368], &base[8..368]]);
+    let [format, witness, base] =
+        ["FORMAT", "SYNCED", "base/0.redb"].map(|path| &files[Path::new(path)]);
+    feed(
+        fuzzing::file_headers,
+        &[format, &witness[..56], &witness[8..56], &base[..368], &base[8..368]],
+    );
 }

@@ -1,4 +1,5 @@
-//! The migration from format 1. The directories are made by converting current ones back, by the documented layouts.
+//! The migration from format 1. The directories are made by converting current ones back, by the
+//! documented layouts.
 
 use common::ids::{GroupId, TransactionId};
 use storage::disk::FaultPoint;
@@ -14,7 +15,8 @@ fn number(bytes: &[u8], at: usize) -> usize {
 
 /// redb's pages, without headers and checksums.
 fn plain_base(file: &[u8]) -> Vec<u8> {
-    let header = (0..4).map(|block| &file[block * PAGE..]).max_by_key(|header| number(header, 24)).unwrap();
+    let header =
+        (0..4).map(|block| &file[block * PAGE..]).max_by_key(|header| number(header, 24)).unwrap();
     let mut plain = vec![0; number(header, 32)];
     for (page, out) in plain.chunks_mut(PAGE).enumerate().skip(1) {
         let at = (4 + page / 1_024 + 1 + page) * PAGE;
@@ -38,17 +40,25 @@ fn plain_segment(mut bytes: Vec<u8>) -> Vec<u8> {
 
 /// Without identity, number, and the list of two bases: seven varints.
 fn plain_checkpoint(bytes: &[u8]) -> Vec<u8> {
-    let body: Vec<u8> = bytes[8..].split_inclusive(|byte| *byte < 0x80).skip(7).flatten().copied().collect();
+    let body: Vec<u8> =
+        bytes[8..].split_inclusive(|byte| *byte < 0x80).skip(7).flatten().copied().collect();
     [b"PCP\x03", &crc32fast::hash(&body).to_le_bytes(), &body[..]].concat()
 }
 
-/// A directory of format 1 with rows and a prepared transaction in the bases; if it was killed, with more rows in the log. Also the end of its log.
+/// A directory of format 1 with rows and a prepared transaction in the bases; if it was killed,
+/// with more rows in the log. Also the end of its log.
 fn format_1(is_killed: bool) -> (Files, LogPosition) {
     let dir = tempfile::tempdir().unwrap();
-    let engine = Engine::open(EngineOptions { segment_bytes: 16 << 10, ..options(dir.path()) }).unwrap();
+    let engine =
+        Engine::open(EngineOptions { segment_bytes: 16 << 10, ..options(dir.path()) }).unwrap();
     insert(&engine, TABLE, 0..20).unwrap();
     let (transaction, at) = (TransactionId(11), Timestamp(12));
-    let changes = vec![Change { relation: OTHER, key: Bytes::from("k"), value: Some(value(0)), before: None }];
+    let changes = vec![Change {
+        relation: OTHER,
+        key: Bytes::from("k"),
+        value: Some(value(0)),
+        before: None,
+    }];
     let records = [
         Record::Metadata { key: Bytes::from("id"), value: Some(Bytes::from("1")) },
         Record::Provisional { transaction, at, changes },
@@ -75,11 +85,18 @@ fn format_1(is_killed: bool) -> (Files, LogPosition) {
 
 /// Everything is there, and old and new frames are read from one log.
 fn assert_whole(dir: &Path, log_end: LogPosition) {
-    let reopen = || Engine::open(EngineOptions { disk: Arc::new(FaultDisk::new()), ..options(dir) }).unwrap();
+    let reopen = || {
+        Engine::open(EngineOptions { disk: Arc::new(FaultDisk::new()), ..options(dir) }).unwrap()
+    };
     let engine = reopen();
     assert!(has(&engine, TABLE, 0..ROWS));
-    assert_eq!((engine.log_end(), engine.metadata(SHARDS[0], b"id")), (log_end, Some(Bytes::from("1"))));
-    assert!(matches!(&engine.recovered().unwrap()[..], [prepared] if prepared.keys == [(SHARDS[0], OTHER, Bytes::from("k"))]));
+    assert_eq!(
+        (engine.log_end(), engine.metadata(SHARDS[0], b"id")),
+        (log_end, Some(Bytes::from("1")))
+    );
+    assert!(
+        matches!(&engine.recovered().unwrap()[..], [prepared] if prepared.keys == [(SHARDS[0], OTHER, Bytes::from("k"))])
+    );
     insert(&engine, TABLE, ROWS..ROWS + 2).unwrap();
     drop(engine);
     let engine = reopen();
@@ -141,6 +158,8 @@ fn a_file_of_format_1_that_is_put_back_stops_the_start() {
     for path in ["FORMAT", "CHECKPOINT", "base/0.redb"].map(Path::new) {
         let mut files = read_files(dir.path());
         files.insert(path.to_path_buf(), old[path].clone());
-        assert!(matches!(open(directory_with(&files).path()), Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path)));
+        assert!(
+            matches!(open(directory_with(&files).path()), Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path))
+        );
     }
 }

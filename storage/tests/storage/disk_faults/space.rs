@@ -20,9 +20,16 @@ fn fill_up(disk: &FaultDisk, dir: &Path) {
     disk.set_capacity(dir, FaultDisk::used(dir));
 }
 
-/// Inserts from a row on until that is refused with `expected`. Returns the end of what was inserted.
-fn insert_until_refused(engine: &Engine, relation: RelationId, from: u32, expected: SqlState) -> u32 {
-    let refusal = |row: u32| insert(engine, relation, row..row + BATCH).err().map(|error| (row, error));
+/// Inserts from a row on until that is refused with `expected`. Returns the end of what was
+/// inserted.
+fn insert_until_refused(
+    engine: &Engine,
+    relation: RelationId,
+    from: u32,
+    expected: SqlState,
+) -> u32 {
+    let refusal =
+        |row: u32| insert(engine, relation, row..row + BATCH).err().map(|error| (row, error));
     let (end, error) = (from..100_000).step_by(BATCH as usize).find_map(refusal).unwrap();
     assert_eq!(error.sqlstate(), expected, "{error}");
     end
@@ -43,9 +50,12 @@ fn reads_go_on_on_a_full_disk_also_after_a_restart_and_writes_resume() {
     assert!(has(&engine, TABLE, 0..end));
     drop(engine);
 
-    // Someone else has taken the reserve too, and recovery finds more than its memtables should hold.
+    // Someone else has taken the reserve too, and recovery finds more than its memtables should
+    // hold.
     fill_up(&disk, dir.path());
-    let engine = open_on(&disk, EngineOptions { memtable_bytes_max: 100 << 10, ..options(dir.path()) }).unwrap();
+    let engine =
+        open_on(&disk, EngineOptions { memtable_bytes_max: 100 << 10, ..options(dir.path()) })
+            .unwrap();
     assert!(has(&engine, TABLE, 0..end));
     assert_eq!(insert(&engine, TABLE, end..end + 1).unwrap_err().sqlstate(), SqlState::DISK_FULL);
     disk.set_capacity(dir.path(), 4 * CAPACITY);
@@ -60,7 +70,8 @@ fn reads_go_on_on_a_full_disk_also_after_a_restart_and_writes_resume() {
 fn a_drop_makes_room_on_a_disk_that_the_engine_has_filled() {
     let (dir, _disk, engine) = small_disk();
     // Too much for a copy of a base to fit into the reserve.
-    (0..40).for_each(|batch| _ = insert(&engine, TABLE, batch * BATCH..(batch + 1) * BATCH).unwrap());
+    (0..40)
+        .for_each(|batch| _ = insert(&engine, TABLE, batch * BATCH..(batch + 1) * BATCH).unwrap());
     let end = insert_until_refused(&engine, OTHER, 0, SqlState::DISK_FULL);
     assert!(end > 6_000, "the log has taken the room of the bases: {end} rows");
     assert!(has(&engine, OTHER, 0..end));
@@ -96,7 +107,9 @@ fn free_pages_are_returned_when_no_copy_fits() {
     engine.checkpoint().unwrap();
     insert(&engine, OTHER, 0..2_000).unwrap();
     engine.checkpoint().unwrap();
-    let inode = || std::os::unix::fs::MetadataExt::ino(&fs::metadata(dir.path().join("base/0.redb")).unwrap());
+    let inode = || {
+        std::os::unix::fs::MetadataExt::ino(&fs::metadata(dir.path().join("base/0.redb")).unwrap())
+    };
     let (full, file) = (used_without_reserve(dir.path()), inode());
     fill_up(&disk, dir.path());
     drop_table(&engine, OTHER);
@@ -125,7 +138,15 @@ fn deletions_make_room() {
 #[test]
 fn without_descriptors_writes_go_on_until_memory_is_full_and_then_resume() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let engine = open_on(&disk, EngineOptions { memtable_bytes_max: 200 << 10, segment_bytes: 100 << 10, ..options(dir.path()) }).unwrap();
+    let engine = open_on(
+        &disk,
+        EngineOptions {
+            memtable_bytes_max: 200 << 10,
+            segment_bytes: 100 << 10,
+            ..options(dir.path())
+        },
+    )
+    .unwrap();
     disk.set_out_of_descriptors(true);
     let end = insert_until_refused(&engine, TABLE, 0, SqlState::INSUFFICIENT_RESOURCES);
     assert!(end > 2 * BATCH && has(&engine, TABLE, 0..end));
@@ -147,7 +168,10 @@ fn a_drop_gives_space_back_by_itself_while_an_earlier_view_is_read() {
     drop_table(&engine, OTHER);
     wait_until("the space is back", || used_without_reserve(dir.path()) < full / 8);
     assert!(view.may_have_versions(TABLE) && !engine.view(SHARDS[0]).may_have_versions(OTHER));
-    assert!(matches!(view.get(TABLE, &2u32.to_be_bytes(), Timestamp::MAX, None), Ok(storage::ReadOutcome::Row { .. })));
+    assert!(matches!(
+        view.get(TABLE, &2u32.to_be_bytes(), Timestamp::MAX, None),
+        Ok(storage::ReadOutcome::Row { .. })
+    ));
     assert!(has(&engine, TABLE, 0..BATCH));
 }
 
@@ -160,7 +184,10 @@ fn compaction_shrinks_the_files_as_far_as_snapshots_allow_while_rows_are_written
     let full = FaultDisk::used(&dir.path().join("base"));
     delete(&engine, TABLE, BATCH..4_000);
     engine.compact().unwrap();
-    assert!(matches!(engine.view(SHARDS[0]).get(TABLE, &500u32.to_be_bytes(), Timestamp(15), None), Ok(storage::ReadOutcome::Row { .. })));
+    assert!(matches!(
+        engine.view(SHARDS[0]).get(TABLE, &500u32.to_be_bytes(), Timestamp(15), None),
+        Ok(storage::ReadOutcome::Row { .. })
+    ));
     engine.set_oldest_snapshot(Timestamp(20));
     std::thread::scope(|scope| {
         scope.spawn(|| engine.compact().unwrap());

@@ -13,12 +13,23 @@ use common::row::encode_row;
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
 use storage::{
-    Change, Engine, Frame, Piece, Progress, ReadOutcome, Record, RowColumn, RowLayout, ScanEnd, ScanRange, StorageError, TransactionState,
+    Change, Engine, Frame, Piece, Progress, ReadOutcome, Record, RowColumn, RowLayout, ScanEnd,
+    ScanRange, StorageError, TransactionState,
 };
 
 /// Few bytes, so that keys collide and are prefixes of each other.
-const KEYS: [&[u8]; 10] =
-    [b"", b"\0", b"\0\0", b"\0\xff", b"a", b"a\0", b"a\0\0\0\0\0\0\0\0", b"a\xff\xff\xff\xff\xff\xff\xff\xff", b"b", b"\xff"];
+const KEYS: [&[u8]; 10] = [
+    b"",
+    b"\0",
+    b"\0\0",
+    b"\0\xff",
+    b"a",
+    b"a\0",
+    b"a\0\0\0\0\0\0\0\0",
+    b"a\xff\xff\xff\xff\xff\xff\xff\xff",
+    b"b",
+    b"\xff",
+];
 pub(crate) const SHARDS: u32 = 2;
 const RELATIONS: [RelationId; 2] = [RelationId(3), RelationId(u32::MAX)];
 /// How many transactions run at a time.
@@ -104,16 +115,24 @@ impl Model {
 
     /// Who has written a key and is undecided.
     fn lock(&self, place: Place) -> Option<u64> {
-        let undecided = |id: &u64| matches!(self.transactions.get(id), Some(Transaction::Open | Transaction::Prepared(_)));
+        let undecided = |id: &u64| {
+            matches!(self.transactions.get(id), Some(Transaction::Open | Transaction::Prepared(_)))
+        };
         self.rows.get(&place)?.iter().filter_map(|version| version.tag).find(undecided)
     }
 
     /// Puts versions on the rows that `writer` may write. Returns the changes by shard.
-    fn put(&mut self, rows: &[(u8, u8, bool)], at: u64, tag: Option<u64>) -> BTreeMap<ShardId, Vec<Change>> {
+    fn put(
+        &mut self,
+        rows: &[(u8, u8, bool)],
+        at: u64,
+        tag: Option<u64>,
+    ) -> BTreeMap<ShardId, Vec<Change>> {
         let mut changes: BTreeMap<ShardId, Vec<Change>> = BTreeMap::new();
         for (which, value, deleted) in rows {
             let which = usize::from(*which);
-            let (shard, relation) = (ShardId(which as u32 % SHARDS), RELATIONS[which / 2 % RELATIONS.len()]);
+            let (shard, relation) =
+                (ShardId(which as u32 % SHARDS), RELATIONS[which / 2 % RELATIONS.len()]);
             let key = KEYS[which / 4 % KEYS.len()];
             let place = (shard, relation, key);
             if self.lock(place).is_some_and(|owner| Some(owner) != tag) {
@@ -123,18 +142,26 @@ impl Model {
             let versions = self.rows.entry(place).or_default();
             versions.retain(|version| version.written != at);
             versions.push(Version { written: at, tag, value: value.clone() });
-            changes.entry(shard).or_default().push(Change { relation, key: Bytes::from_static(key), value, before: None });
+            changes.entry(shard).or_default().push(Change {
+                relation,
+                key: Bytes::from_static(key),
+                value,
+                before: None,
+            });
         }
         changes
     }
 
-    /// Takes the step here and returns the frame that takes it in an engine, with whether it is to be synced.
+    /// Takes the step here and returns the frame that takes it in an engine, with whether it is to
+    /// be synced.
     pub(crate) fn take(&mut self, step: &Step) -> Option<(Frame, bool)> {
         match step {
             Step::Write { rows } => {
                 let at = self.tick();
                 let changes = self.put(rows, at, None);
-                let frame = changes.into_iter().map(|(shard, changes)| (shard, Record::Write { at: Timestamp(at), changes }));
+                let frame = changes
+                    .into_iter()
+                    .map(|(shard, changes)| (shard, Record::Write { at: Timestamp(at), changes }));
                 Some((frame.collect(), true))
             }
             Step::Provisional { slot, rows, buffered } => {
@@ -146,15 +173,32 @@ impl Model {
                 self.transactions.insert(id, Transaction::Open);
                 let mut changes = self.put(rows, at, Some(id));
                 changes.entry(ShardId(0)).or_default();
-                let record = |changes| Record::Provisional { transaction: TransactionId(id), at: Timestamp(at), changes };
-                Some((changes.into_iter().map(|(shard, changes)| (shard, record(changes))).collect(), !buffered))
+                let record = |changes| Record::Provisional {
+                    transaction: TransactionId(id),
+                    at: Timestamp(at),
+                    changes,
+                };
+                Some((
+                    changes.into_iter().map(|(shard, changes)| (shard, record(changes))).collect(),
+                    !buffered,
+                ))
             }
             Step::Prepare { slot } => {
                 let id = self.slots[*slot]?;
                 let at = self.tick();
                 self.transactions.insert(id, Transaction::Prepared(at));
                 let participants = vec![GroupId(7)];
-                Some((vec![(ShardId(1), Record::Prepare { transaction: TransactionId(id), at: Timestamp(at), participants })], true))
+                Some((
+                    vec![(
+                        ShardId(1),
+                        Record::Prepare {
+                            transaction: TransactionId(id),
+                            at: Timestamp(at),
+                            participants,
+                        },
+                    )],
+                    true,
+                ))
             }
             Step::Undo { slot, back } => {
                 let id = self.slots[*slot]?;
@@ -166,33 +210,65 @@ impl Model {
                 for versions in self.rows.values_mut() {
                     versions.retain(|version| version.tag != Some(id) || version.written <= after);
                 }
-                let record = Record::Undo { transaction: TransactionId(id), after: Timestamp(after), at: Timestamp(at) };
+                let record = Record::Undo {
+                    transaction: TransactionId(id),
+                    after: Timestamp(after),
+                    at: Timestamp(at),
+                };
                 Some((vec![(ShardId(0), record)], false))
             }
             Step::Decide { slot, commit } => {
                 let id = self.slots[*slot].take()?;
                 let at = self.tick();
-                self.transactions.insert(id, if *commit { Transaction::Committed(at) } else { Transaction::Aborted });
+                self.transactions.insert(
+                    id,
+                    if *commit { Transaction::Committed(at) } else { Transaction::Aborted },
+                );
                 let outcome = commit.then_some(Timestamp(at));
-                Some((vec![(ShardId(0), Record::Decide { transaction: TransactionId(id), outcome })], true))
+                Some((
+                    vec![(ShardId(0), Record::Decide { transaction: TransactionId(id), outcome })],
+                    true,
+                ))
             }
             Step::Forbid => {
                 let id = self.tick();
                 self.transactions.insert(id, Transaction::Aborted);
-                Some((vec![(ShardId(1), Record::Decide { transaction: TransactionId(id), outcome: None })], true))
+                Some((
+                    vec![(
+                        ShardId(1),
+                        Record::Decide { transaction: TransactionId(id), outcome: None },
+                    )],
+                    true,
+                ))
             }
             Step::Metadata { shard } => {
                 let at = self.tick();
                 self.metadata.insert(ShardId(*shard), at);
                 let value = Some(Bytes::from(at.to_string()));
-                Some((vec![(ShardId(*shard), Record::Metadata { key: Bytes::from("m"), value })], true))
+                Some((
+                    vec![(ShardId(*shard), Record::Metadata { key: Bytes::from("m"), value })],
+                    true,
+                ))
             }
             Step::DropRange { shard, relation, lo, hi } => {
-                let (shard, relation, lo, hi) = (ShardId(*shard), RELATIONS[*relation], KEYS[*lo], hi.map(|hi| KEYS[hi]));
+                let (shard, relation, lo, hi) =
+                    (ShardId(*shard), RELATIONS[*relation], KEYS[*lo], hi.map(|hi| KEYS[hi]));
                 self.rows.retain(|(at_shard, at_relation, key), _| {
-                    (*at_shard, *at_relation) != (shard, relation) || *key < lo || hi.is_some_and(|hi| *key >= hi)
+                    (*at_shard, *at_relation) != (shard, relation)
+                        || *key < lo
+                        || hi.is_some_and(|hi| *key >= hi)
                 });
-                Some((vec![(shard, Record::DropRange { relation, lo: Bytes::from(lo), hi: hi.map(Bytes::from) })], true))
+                Some((
+                    vec![(
+                        shard,
+                        Record::DropRange {
+                            relation,
+                            lo: Bytes::from(lo),
+                            hi: hi.map(Bytes::from),
+                        },
+                    )],
+                    true,
+                ))
             }
             Step::Oldest { back } => {
                 self.oldest = self.oldest.max(self.clock.saturating_sub(*back));
@@ -205,7 +281,8 @@ impl Model {
     /// What a reader sees of a key.
     fn read(&self, place: Place, at: u64, own: Option<u64>) -> ReadOutcome {
         let Some(versions) = self.rows.get(&place) else { return ReadOutcome::Missing };
-        let mut versions: Vec<_> = versions.iter().filter(|version| version.written <= at).collect();
+        let mut versions: Vec<_> =
+            versions.iter().filter(|version| version.written <= at).collect();
         versions.sort_by_key(|version| std::cmp::Reverse(version.written));
         for version in versions {
             let version_at = match version.tag {
@@ -213,11 +290,16 @@ impl Model {
                 Some(id) if Some(id) == own => u64::MAX,
                 Some(id) => match self.transactions[&id] {
                     Transaction::Committed(commit) if commit <= at => commit,
-                    Transaction::Prepared(prepared) if prepared <= at => return ReadOutcome::Undecided(TransactionId(id)),
+                    Transaction::Prepared(prepared) if prepared <= at => {
+                        return ReadOutcome::Undecided(TransactionId(id));
+                    }
                     _ => continue,
                 },
             };
-            let row = |value: &Bytes| ReadOutcome::Row { version: Timestamp(version_at), value: value.clone() };
+            let row = |value: &Bytes| ReadOutcome::Row {
+                version: Timestamp(version_at),
+                value: value.clone(),
+            };
             return version.value.as_ref().map_or(ReadOutcome::Missing, row);
         }
         ReadOutcome::Missing
@@ -228,7 +310,10 @@ impl Model {
         for (id, expected) in &self.transactions {
             let expected = match expected {
                 Transaction::Open => TransactionState::Open,
-                Transaction::Prepared(at) => TransactionState::Prepared { at: Timestamp(*at), participants: vec![GroupId(7)] },
+                Transaction::Prepared(at) => TransactionState::Prepared {
+                    at: Timestamp(*at),
+                    participants: vec![GroupId(7)],
+                },
                 Transaction::Committed(at) => TransactionState::Committed(Timestamp(*at)),
                 Transaction::Aborted => TransactionState::Aborted,
             };
@@ -240,11 +325,19 @@ impl Model {
         for shard in (0..SHARDS).map(ShardId) {
             let expected = self.metadata.get(&shard).map(|at| Bytes::from(at.to_string()));
             if engine.metadata(shard, b"m") != expected {
-                return Err(format!("metadata of {shard}: {:?} instead of {expected:?}", engine.metadata(shard, b"m")));
+                return Err(format!(
+                    "metadata of {shard}: {:?} instead of {expected:?}",
+                    engine.metadata(shard, b"m")
+                ));
             }
         }
-        let snapshots =
-            [self.oldest, (self.oldest + self.clock) / 2, self.clock.saturating_sub(1).max(self.oldest), self.clock, self.clock + 5];
+        let snapshots = [
+            self.oldest,
+            (self.oldest + self.clock) / 2,
+            self.clock.saturating_sub(1).max(self.oldest),
+            self.clock,
+            self.clock + 5,
+        ];
         for at in snapshots {
             for own in self.slots.iter().copied().filter(Option::is_some).chain([None]) {
                 self.check_snapshot(engine, at, own)?;
@@ -255,23 +348,34 @@ impl Model {
 
     fn check_snapshot(&self, engine: &Engine, at: u64, own: Option<u64>) -> Result<(), String> {
         let (time, transaction) = (Timestamp(at), own.map(|id| own_writes(id, at)));
-        for (shard, relation) in (0..SHARDS).flat_map(|shard| RELATIONS.map(|relation| (ShardId(shard), relation))) {
+        for (shard, relation) in
+            (0..SHARDS).flat_map(|shard| RELATIONS.map(|relation| (ShardId(shard), relation)))
+        {
             let view = engine.view(shard);
             for key in KEYS {
                 let expected = self.read((shard, relation, key), at, own);
                 let found = view.get(relation, key, time, transaction).unwrap();
                 if found != expected {
-                    return Err(format!("{shard}/{relation}/{key:?} at {at} for {own:?}: {found:?} instead of {expected:?}"));
+                    return Err(format!(
+                        "{shard}/{relation}/{key:?} at {at} for {own:?}: {found:?} instead of \
+                         {expected:?}"
+                    ));
                 }
             }
-            for (lo, hi, reverse) in
-                [(KEYS[0], None, false), (KEYS[0], None, true), (KEYS[2], Some(KEYS[8]), false), (KEYS[5], Some(KEYS[9]), true)]
-            {
+            for (lo, hi, reverse) in [
+                (KEYS[0], None, false),
+                (KEYS[0], None, true),
+                (KEYS[2], Some(KEYS[8]), false),
+                (KEYS[5], Some(KEYS[9]), true),
+            ] {
                 let range = ScanRange { relation, lo, hi, reverse };
                 let expected = self.expected_scan(shard, range, at, own);
                 let found = found_scan(engine, shard, range, at, own).unwrap();
                 if found != expected {
-                    return Err(format!("scan {range:?} of {shard} at {at} for {own:?}: {found:?} instead of {expected:?}"));
+                    return Err(format!(
+                        "scan {range:?} of {shard} at {at} for {own:?}: {found:?} instead of \
+                         {expected:?}"
+                    ));
                 }
                 if !reverse {
                     self.check_columns(engine, shard, range, (at, own), &expected)?;
@@ -291,18 +395,33 @@ impl Model {
         expected: &[String],
     ) -> Result<(), String> {
         let all = [RowColumn::Key, RowColumn::Version, RowColumn::Stored(0), RowColumn::Stored(1)];
-        let rows: Vec<String> = expected.iter().map(|row| if row.starts_with('?') { row.clone() } else { String::new() }).collect();
+        let rows: Vec<String> = expected
+            .iter()
+            .map(|row| if row.starts_with('?') { row.clone() } else { String::new() })
+            .collect();
         for (columns, pieces) in [(&all[3..], 100), (&all[..], 1)] {
             let found = found_columns(engine, shard, range, snapshot, columns, pieces).unwrap();
             if found != if columns.len() == 4 { expected } else { &rows } {
-                return Err(format!("columns {columns:?} of {range:?} of {shard} at {snapshot:?}: {found:?} instead of {expected:?}"));
+                return Err(format!(
+                    "columns {columns:?} of {range:?} of {shard} at {snapshot:?}: {found:?} \
+                     instead of {expected:?}"
+                ));
             }
         }
         Ok(())
     }
 
-    fn expected_scan(&self, shard: ShardId, range: ScanRange<'_>, at: u64, own: Option<u64>) -> Vec<String> {
-        let mut keys: Vec<_> = KEYS.into_iter().filter(|key| *key >= range.lo && range.hi.is_none_or(|hi| *key < hi)).collect();
+    fn expected_scan(
+        &self,
+        shard: ShardId,
+        range: ScanRange<'_>,
+        at: u64,
+        own: Option<u64>,
+    ) -> Vec<String> {
+        let mut keys: Vec<_> = KEYS
+            .into_iter()
+            .filter(|key| *key >= range.lo && range.hi.is_none_or(|hi| *key < hi))
+            .collect();
         keys.sort_unstable();
         if range.reverse {
             keys.reverse();
@@ -311,7 +430,9 @@ impl Model {
         for key in keys {
             match self.read((shard, range.relation, key), at, own) {
                 ReadOutcome::Missing => {}
-                ReadOutcome::Row { version, value } => out.push(format!("{key:?}@{version}={value:?}")),
+                ReadOutcome::Row { version, value } => {
+                    out.push(format!("{key:?}@{version}={value:?}"))
+                }
                 ReadOutcome::Undecided(id) => {
                     out.push(format!("?{id}"));
                     break;
@@ -343,7 +464,8 @@ fn encoded(values: &[Datum]) -> Bytes {
     out.into()
 }
 
-/// As [`found_scan`], by columns, from call to call of the storage: `pieces` of them are taken at each.
+/// As [`found_scan`], by columns, from call to call of the storage: `pieces` of them are taken at
+/// each.
 fn found_columns(
     engine: &Engine,
     shard: ShardId,
@@ -360,30 +482,46 @@ fn found_columns(
         let mut taken = 0;
         let position = lo.clone();
         let snapshot = (Timestamp(at), own.map(|id| own_writes(id, at)));
-        let end = view.scan_columns(ScanRange { lo: &position, ..range }, snapshot, &layout, &mut progress, &mut |piece| {
-            match piece {
-                Piece::Row { key, version, value } => {
-                    out.push(if whole { format!("{key:?}@{version}={:?}", Bytes::copy_from_slice(value)) } else { String::new() });
-                    lo = [key, &[0]].concat();
-                }
-                Piece::Columns { columns, rows, next } => {
-                    for at in 0..rows {
-                        let value = |column: usize, ty: Scalar| cell(&columns[column], at, ty.into()).unwrap();
-                        let text = || match (value(0, Scalar::Bytea), columns[1].as_primitive::<UInt64Type>().value(at)) {
-                            (Datum::Bytea(key), version) => {
-                                let row = encoded(&[value(2, Scalar::Int8), value(3, Scalar::Text)]);
-                                format!("{:?}@{}={row:?}", &*key, Timestamp(version))
-                            }
-                            other => panic!("{other:?}"),
-                        };
-                        out.push(if whole { text() } else { String::new() });
+        let end = view.scan_columns(
+            ScanRange { lo: &position, ..range },
+            snapshot,
+            &layout,
+            &mut progress,
+            &mut |piece| {
+                match piece {
+                    Piece::Row { key, version, value } => {
+                        out.push(if whole {
+                            format!("{key:?}@{version}={:?}", Bytes::copy_from_slice(value))
+                        } else {
+                            String::new()
+                        });
+                        lo = [key, &[0]].concat();
                     }
-                    lo = next.to_vec();
+                    Piece::Columns { columns, rows, next } => {
+                        for at in 0..rows {
+                            let value = |column: usize, ty: Scalar| {
+                                cell(&columns[column], at, ty.into()).unwrap()
+                            };
+                            let text = || match (
+                                value(0, Scalar::Bytea),
+                                columns[1].as_primitive::<UInt64Type>().value(at),
+                            ) {
+                                (Datum::Bytea(key), version) => {
+                                    let row =
+                                        encoded(&[value(2, Scalar::Int8), value(3, Scalar::Text)]);
+                                    format!("{:?}@{}={row:?}", &*key, Timestamp(version))
+                                }
+                                other => panic!("{other:?}"),
+                            };
+                            out.push(if whole { text() } else { String::new() });
+                        }
+                        lo = next.to_vec();
+                    }
                 }
-            }
-            taken += 1;
-            if taken < pieces { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
+                taken += 1;
+                if taken < pieces { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            },
+        )?;
         match end {
             ScanEnd::Stopped => {}
             ScanEnd::Done => return Ok(out),
@@ -395,12 +533,23 @@ fn found_columns(
     }
 }
 
-fn found_scan(engine: &Engine, shard: ShardId, range: ScanRange<'_>, at: u64, own: Option<u64>) -> Result<Vec<String>, StorageError> {
+fn found_scan(
+    engine: &Engine,
+    shard: ShardId,
+    range: ScanRange<'_>,
+    at: u64,
+    own: Option<u64>,
+) -> Result<Vec<String>, StorageError> {
     let mut out = Vec::new();
-    let end = engine.view(shard).scan(range, Timestamp(at), own.map(|id| own_writes(id, at)), &mut |key, version, value| {
-        out.push(format!("{key:?}@{version}={:?}", Bytes::copy_from_slice(value)));
-        ControlFlow::Continue(())
-    })?;
+    let end = engine.view(shard).scan(
+        range,
+        Timestamp(at),
+        own.map(|id| own_writes(id, at)),
+        &mut |key, version, value| {
+            out.push(format!("{key:?}@{version}={:?}", Bytes::copy_from_slice(value)));
+            ControlFlow::Continue(())
+        },
+    )?;
     if let ScanEnd::Undecided(id) = end {
         out.push(format!("?{id}"));
     }
@@ -408,7 +557,12 @@ fn found_scan(engine: &Engine, shard: ShardId, range: ScanRange<'_>, at: u64, ow
 }
 
 /// Takes a step in an engine that is not a reopening.
-pub(crate) fn apply(engine: &Engine, model: &Model, step: &Step, frame: Option<(Frame, bool)>) -> Result<(), StorageError> {
+pub(crate) fn apply(
+    engine: &Engine,
+    model: &Model,
+    step: &Step,
+    frame: Option<(Frame, bool)>,
+) -> Result<(), StorageError> {
     match (step, frame) {
         (Step::Oldest { .. }, _) => engine.set_oldest_snapshot(Timestamp(model.oldest)),
         (Step::Checkpoint, _) => engine.checkpoint()?,

@@ -1,4 +1,5 @@
-//! Each cast between types, in each position: written, assigned, implied by a common type or by an operator; type modifiers; texts that are no values.
+//! Each cast between types, in each position: written, assigned, implied by a common type or by an
+//! operator; type modifiers; texts that are no values.
 
 use super::Source;
 use crate::differential::argument::Draft;
@@ -47,7 +48,8 @@ const MODIFIERS: [(&str, &str); 27] = [
 
 /// The table that takes assigned values.
 pub fn tables(values: &Values) -> Vec<String> {
-    let columns: Vec<String> = values.types().into_iter().map(|ty| format!("{} {}", column(ty), sql_name(ty))).collect();
+    let columns: Vec<String> =
+        values.types().into_iter().map(|ty| format!("{} {}", column(ty), sql_name(ty))).collect();
     vec![format!("CREATE TABLE assigned ({})", columns.join(", "))]
 }
 
@@ -84,9 +86,14 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
 
 fn written(values: &Values, from: &str, to: &str, random: &mut Random) -> Statement {
     let mut draft = Draft::new(values);
-    let value = if random.percent(50) { draft.typed(from, random) } else { draft.argument(from, random) };
+    let value =
+        if random.percent(50) { draft.typed(from, random) } else { draft.argument(from, random) };
     let to = sql_name(to);
-    let cast = if random.percent(50) { format!("({value})::{to}") } else { format!("CAST({value} AS {to})") };
+    let cast = if random.percent(50) {
+        format!("({value})::{to}")
+    } else {
+        format!("CAST({value} AS {to})")
+    };
     let sql = format!("SELECT {cast}{}", draft.from());
     Statement::new("casts, written", sql, draft.parameters, random)
 }
@@ -95,7 +102,10 @@ fn assigned(values: &Values, from: &str, to: &str, random: &mut Random) -> State
     let mut draft = Draft::new(values);
     let value = draft.argument(from, random);
     let column = column(to);
-    let sql = format!("INSERT INTO assigned ({column}) SELECT {value}{} RETURNING {column}", draft.from());
+    let sql = format!(
+        "INSERT INTO assigned ({column}) SELECT {value}{} RETURNING {column}",
+        draft.from()
+    );
     let sql = if draft.from().is_empty() && random.percent(60) {
         format!("INSERT INTO assigned ({column}) VALUES ({value}) RETURNING {column}")
     } else {
@@ -142,7 +152,8 @@ fn read(values: &Values, to: &str, types: &[&str], random: &mut Random) -> State
 /// A text with a character more, less or other.
 fn spoiled(text: &str, random: &mut Random) -> String {
     let mut characters: Vec<char> = text.chars().collect();
-    let other = *random.pick(&[' ', '-', '0', '9', 'a', ',', '.', '"', '}', ':', '\\', '\u{e9}', '\t']);
+    let other =
+        *random.pick(&[' ', '-', '0', '9', 'a', ',', '.', '"', '}', ':', '\\', '\u{e9}', '\t']);
     let at = random.below(characters.len() + 1);
     match random.below(4) {
         0 => characters.insert(at, other),

@@ -26,7 +26,8 @@ const TYPES: [&str; 14] = [
 ];
 
 /// Functions whose cost or result grows with the number that they get.
-const UNBOUNDED: [&str; 9] = ["repeat", "lpad", "rpad", "factorial", "power", "pow", "exp", "array_fill", "to_ascii"];
+const UNBOUNDED: [&str; 9] =
+    ["repeat", "lpad", "rpad", "factorial", "power", "pow", "exp", "array_fill", "to_ascii"];
 
 /// All of them.
 pub fn statements(source: &Source<'_>) -> Vec<Statement> {
@@ -42,17 +43,38 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
     statements
 }
 
-fn expression(source: &Source<'_>, ty: &str, depth: usize, draft: &mut Draft<'_>, random: &mut Random) -> String {
+fn expression(
+    source: &Source<'_>,
+    ty: &str,
+    depth: usize,
+    draft: &mut Draft<'_>,
+    random: &mut Random,
+) -> String {
     if depth == 0 || random.percent(20) {
         return draft.argument(ty, random);
     }
-    let mut below = |ty: &str, random: &mut Random| expression(source, ty, depth - 1, draft, random);
+    let mut below =
+        |ty: &str, random: &mut Random| expression(source, ty, depth - 1, draft, random);
     match random.below(12) {
         0 => format!("coalesce({}, {})", below(ty, random), below(ty, random)),
-        1 => format!("CASE WHEN {} THEN {} ELSE {} END", below("bool", random), below(ty, random), below(ty, random)),
+        1 => format!(
+            "CASE WHEN {} THEN {} ELSE {} END",
+            below("bool", random),
+            below(ty, random),
+            below(ty, random)
+        ),
         2 => format!("nullif({}, {})", below(ty, random), below(ty, random)),
-        3 if ty == "bool" => format!("({} IS {}NULL)", below(random_type(random), random), random.pick(&["", "NOT "])),
-        4 if ty == "bool" => format!("({} {} {})", below("bool", random), random.pick(&["AND", "OR"]), below("bool", random)),
+        3 if ty == "bool" => format!(
+            "({} IS {}NULL)",
+            below(random_type(random), random),
+            random.pick(&["", "NOT "])
+        ),
+        4 if ty == "bool" => format!(
+            "({} {} {})",
+            below("bool", random),
+            random.pick(&["AND", "OR"]),
+            below("bool", random)
+        ),
         5 if ty == "bool" => format!("(NOT {})", below("bool", random)),
         _ => call(source, ty, depth, draft, random).unwrap_or_else(|| draft.argument(ty, random)),
     }
@@ -63,17 +85,34 @@ fn random_type(random: &mut Random) -> &'static str {
 }
 
 /// A call whose result has the type.
-fn call(source: &Source<'_>, ty: &str, depth: usize, draft: &mut Draft<'_>, random: &mut Random) -> Option<String> {
+fn call(
+    source: &Source<'_>,
+    ty: &str,
+    depth: usize,
+    draft: &mut Draft<'_>,
+    random: &mut Random,
+) -> Option<String> {
     let fits = |s: &&Signature| {
-        let plain = !s.returns_set && !s.variadic && s.result == ty && s.args.iter().all(|arg| source.values.has(arg));
-        plain && matches!(s.kind, Kind::Function | Kind::Operator) && !UNBOUNDED.contains(&s.name.as_str()) && s.name != "^"
+        let plain = !s.returns_set
+            && !s.variadic
+            && s.result == ty
+            && s.args.iter().all(|arg| source.values.has(arg));
+        plain
+            && matches!(s.kind, Kind::Function | Kind::Operator)
+            && !UNBOUNDED.contains(&s.name.as_str())
+            && s.name != "^"
     };
-    let candidates: Vec<&Signature> = source.signatures.calls.iter().filter(fits).filter(|s| !s.args.is_empty()).collect();
+    let candidates: Vec<&Signature> =
+        source.signatures.calls.iter().filter(fits).filter(|s| !s.args.is_empty()).collect();
     if candidates.is_empty() {
         return None;
     }
     let signature = candidates[random.below(candidates.len())];
-    let arguments: Vec<String> = signature.args.iter().map(|arg| expression(source, arg, depth - 1, draft, random)).collect();
+    let arguments: Vec<String> = signature
+        .args
+        .iter()
+        .map(|arg| expression(source, arg, depth - 1, draft, random))
+        .collect();
     Some(match (signature.kind, arguments.as_slice()) {
         (Kind::Operator, [operand]) => format!("({} {operand})", signature.name),
         (Kind::Operator, [left, right]) => format!("({left} {} {right})", signature.name),

@@ -1,7 +1,9 @@
 //! Statements by a grammar: `forms.txt`.
 //!
-//! Under the heading of a feature, each line is a form. `[[int4]]` becomes a value of the type in some form, `[[a|b|c]]` one of the words, `[[name]]` one
-//! of the productions that lines `@name: …` give. A form that begins with `~` gives rows in any order; `*20` before it is how many statements it gets.
+//! Under the heading of a feature, each line is a form. `[[int4]]` becomes a value of the type in
+//! some form, `[[a|b|c]]` one of the words, `[[name]]` one of the productions that lines `@name: …`
+//! give. A form that begins with `~` gives rows in any order; `*20` before it is how many
+//! statements it gets.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,9 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
     let sections = crate::differential::sections(&text);
     let mut productions: Productions<'_> = BTreeMap::new();
     for line in sections.iter().flat_map(|(_, lines)| lines) {
-        if let Some((name, production)) = line.strip_prefix('@').and_then(|line| line.split_once(": ")) {
+        if let Some((name, production)) =
+            line.strip_prefix('@').and_then(|line| line.split_once(": "))
+        {
             productions.entry(name).or_default().push(production);
         }
     }
@@ -40,13 +44,26 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
 }
 
 fn count(line: &str) -> usize {
-    let counted = line.strip_prefix('~').unwrap_or(line).strip_prefix('*').and_then(|rest| rest.split_once(' '));
-    counted.map_or(PER_FORM, |(count, _)| count.parse().unwrap_or_else(|_| panic!("no number: {line}")))
+    let counted = line
+        .strip_prefix('~')
+        .unwrap_or(line)
+        .strip_prefix('*')
+        .and_then(|rest| rest.split_once(' '));
+    counted.map_or(PER_FORM, |(count, _)| {
+        count.parse().unwrap_or_else(|_| panic!("no number: {line}"))
+    })
 }
 
-fn statement(source: &Source<'_>, productions: &Productions<'_>, feature: &str, line: &str, random: &mut Random) -> Statement {
+fn statement(
+    source: &Source<'_>,
+    productions: &Productions<'_>,
+    feature: &str,
+    line: &str,
+    random: &mut Random,
+) -> Statement {
     let (in_any_order, rest) = line.strip_prefix('~').map_or((false, line), |rest| (true, rest));
-    let form = rest.strip_prefix('*').and_then(|rest| rest.split_once(' ')).map_or(rest, |(_, form)| form);
+    let form =
+        rest.strip_prefix('*').and_then(|rest| rest.split_once(' ')).map_or(rest, |(_, form)| form);
     let mut draft = Draft::without_columns(source.values);
     let sql = expand(form, productions, 0, &mut draft, random);
     let settings = match feature.contains("settings") {
@@ -57,7 +74,13 @@ fn statement(source: &Source<'_>, productions: &Productions<'_>, feature: &str, 
     if in_any_order { statement.in_any_order() } else { statement }
 }
 
-fn expand(form: &str, productions: &Productions<'_>, depth: usize, draft: &mut Draft<'_>, random: &mut Random) -> String {
+fn expand(
+    form: &str,
+    productions: &Productions<'_>,
+    depth: usize,
+    draft: &mut Draft<'_>,
+    random: &mut Random,
+) -> String {
     let mut out = String::new();
     let mut rest = form;
     while let Some((before, after)) = rest.split_once("[[") {

@@ -1,4 +1,5 @@
-//! Statements with one wrong word: left out, said twice, or another one. `misspellings.txt` has the right ones.
+//! Statements with one wrong word: left out, said twice, or another one. `misspellings.txt` has the
+//! right ones.
 
 use super::Source;
 use crate::differential::statement::Statement;
@@ -9,8 +10,12 @@ const STRAY: [&str; 10] = ["1", "x", "'s'", ",", "(", ")", ".", "*", "as", "not"
 
 /// All of them.
 pub fn statements(source: &Source<'_>) -> Vec<Statement> {
-    let (text, mut random) = (crate::differential::data("misspellings.txt"), source.random(FEATURE));
-    let lines = text.lines().filter(|line| !line.starts_with('#')).flat_map(|line| std::iter::repeat_n(line, PER_LINE));
+    let (text, mut random) =
+        (crate::differential::data("misspellings.txt"), source.random(FEATURE));
+    let lines = text
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .flat_map(|line| std::iter::repeat_n(line, PER_LINE));
     let misspelt = |line: &str| {
         let mut words: Vec<&str> = line.split(' ').collect();
         let at = 1 + random.below(words.len() - 1);

@@ -1,7 +1,9 @@
-//! Queries of any shape: joins, subqueries, groups, windows and set operations inside of each other, with references across all levels.
+//! Queries of any shape: joins, subqueries, groups, windows and set operations inside of each
+//! other, with references across all levels.
 //!
-//! Every relation has the whole-number columns `x`, `y` and `z`, so that any part fits any place. Nothing here can fail or depends on the order in
-//! which rows are read: a difference is a fault of binding or planning.
+//! Every relation has the whole-number columns `x`, `y` and `z`, so that any part fits any place.
+//! Nothing here can fail or depends on the order in which rows are read: a difference is a fault of
+//! binding or planning.
 
 use super::Source;
 use crate::differential::random::Random;
@@ -12,7 +14,8 @@ const STATEMENTS: usize = 6_000;
 /// How many subqueries, joins and the like one statement has at most.
 const PARTS_MAX: usize = 6;
 /// Of `tables.sql`.
-const TABLES: [&str; 8] = ["hashed", "hashed", "ranged", "ranged", "heap", "heap", "mixed", "vacant"];
+const TABLES: [&str; 8] =
+    ["hashed", "hashed", "ranged", "ranged", "heap", "heap", "mixed", "vacant"];
 /// Frames that take equal rows alike.
 const FRAMES: [&str; 6] = [
     "",
@@ -31,7 +34,12 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
         (writer.names, writer.parts_left) = (0, 1 + number % PARTS_MAX);
         let query = writer.query(3, &[]);
         match writer.random.percent(30) {
-            true => Statement::new(FEATURE, format!("SELECT * FROM ({query}) o ORDER BY y, x DESC, z"), Vec::new(), &mut writer.random),
+            true => Statement::new(
+                FEATURE,
+                format!("SELECT * FROM ({query}) o ORDER BY y, x DESC, z"),
+                Vec::new(),
+                &mut writer.random,
+            ),
             false => Statement::new(FEATURE, query, Vec::new(), &mut writer.random).in_any_order(),
         }
     };
@@ -65,13 +73,29 @@ impl Writer {
     fn query(&mut self, width: usize, seen: &[String]) -> String {
         let mut query = self.select(width, seen);
         if self.grows(12) {
-            let operator = self.random.word(&["UNION", "UNION ALL", "UNION ALL", "INTERSECT", "INTERSECT ALL", "EXCEPT", "EXCEPT ALL"]);
+            let operator = self.random.word(&[
+                "UNION",
+                "UNION ALL",
+                "UNION ALL",
+                "INTERSECT",
+                "INTERSECT ALL",
+                "EXCEPT",
+                "EXCEPT ALL",
+            ]);
             query = format!("({query}) {operator} ({})", self.query(width, seen));
         }
         if self.random.percent(15) {
-            let key = |at| format!("{at}{}", self.random.word(&["", "", " DESC", " NULLS FIRST", " DESC NULLS LAST"]));
+            let key = |at| {
+                format!(
+                    "{at}{}",
+                    self.random.word(&["", "", " DESC", " NULLS FIRST", " DESC NULLS LAST"])
+                )
+            };
             let order = (1..=width).map(key).collect::<Vec<_>>().join(", ");
-            query = format!("{query} ORDER BY {order} {}", self.random.word(&["LIMIT 1", "LIMIT 3", "OFFSET 2", "LIMIT 2 OFFSET 1"]));
+            query = format!(
+                "{query} ORDER BY {order} {}",
+                self.random.word(&["LIMIT 1", "LIMIT 3", "OFFSET 2", "LIMIT 2 OFFSET 1"])
+            );
         }
         query
     }
@@ -87,7 +111,8 @@ impl Writer {
         }
         let has_sets = self.random.percent(7);
         if has_sets {
-            // Without a fence, PostgreSQL 15 takes columns that are equal or constant before grouping sets to be so behind them.
+            // Without a fence, PostgreSQL 15 takes columns that are equal or constant before
+            // grouping sets to be so behind them.
             let name = self.name();
             rest = format!("(SELECT {} FROM {rest} OFFSET 0) {name}", self.outputs(3, &seen));
             own = columns_of(&name);
@@ -98,7 +123,11 @@ impl Writer {
         if has_sets || self.random.percent(22) {
             seen = outer.to_vec();
             if has_sets || self.random.percent(65) {
-                let kind = if has_sets { self.random.word(&["ROLLUP", "CUBE", "GROUPING SETS"]) } else { "" };
+                let kind = if has_sets {
+                    self.random.word(&["ROLLUP", "CUBE", "GROUPING SETS"])
+                } else {
+                    ""
+                };
                 rest = format!("{rest} GROUP BY {kind} ({first}, {second})");
                 seen.extend([first, second]);
             }
@@ -111,10 +140,18 @@ impl Writer {
             }
         } else if self.random.percent(10) {
             let last = if self.random.percent(30) { self.window(&own) } else { second };
-            let outputs = [format!("{} AS x", self.window(&own)), format!("{first} AS y"), format!("{last} AS z")];
+            let outputs = [
+                format!("{} AS x", self.window(&own)),
+                format!("{first} AS y"),
+                format!("{last} AS z"),
+            ];
             return format!("SELECT {} FROM {rest}", outputs[..width].join(", "));
         }
-        format!("SELECT {}{} FROM {rest}", if self.random.percent(10) { "DISTINCT " } else { "" }, self.outputs(width, &seen))
+        format!(
+            "SELECT {}{} FROM {rest}",
+            if self.random.percent(10) { "DISTINCT " } else { "" },
+            self.outputs(width, &seen)
+        )
     }
 
     fn window(&mut self, own: &[String]) -> String {
@@ -122,8 +159,16 @@ impl Writer {
             .random
             .word(&["rank()", "dense_rank()", "count(*)", "sum(_)", "min(_)", "max(_)"])
             .replace('_', self.random.pick(own).as_str());
-        let parts = if self.random.percent(70) { format!("PARTITION BY {} ", self.random.pick(own)) } else { String::new() };
-        format!("{call} OVER ({parts}ORDER BY {}{})", self.random.pick(own), self.random.word(&FRAMES))
+        let parts = if self.random.percent(70) {
+            format!("PARTITION BY {} ", self.random.pick(own))
+        } else {
+            String::new()
+        };
+        format!(
+            "{call} OVER ({parts}ORDER BY {}{})",
+            self.random.pick(own),
+            self.random.word(&FRAMES)
+        )
     }
 
     fn outputs(&mut self, width: usize, seen: &[String]) -> String {
@@ -137,17 +182,36 @@ impl Writer {
 
     /// An aggregate of the query whose columns are `own`.
     fn aggregate(&mut self, own: &[String], seen: &[String]) -> String {
-        let call = format!("{}{})", self.random.word(&["count(", "count(DISTINCT ", "sum(", "min(", "max("]), self.random.pick(own));
-        if self.random.percent(15) { format!("{call} FILTER (WHERE {} > 1)", self.leaf(seen)) } else { call }
+        let call = format!(
+            "{}{})",
+            self.random.word(&["count(", "count(DISTINCT ", "sum(", "min(", "max("]),
+            self.random.pick(own)
+        );
+        if self.random.percent(15) {
+            format!("{call} FILTER (WHERE {} > 1)", self.leaf(seen))
+        } else {
+            call
+        }
     }
 
     /// What stands behind FROM, and its columns.
     fn joined(&mut self, outer: &[String]) -> (String, Vec<String>) {
         let (mut text, mut own) = self.item("", outer);
         while self.grows(35) {
-            let kind = self.random.word(&["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
+            let kind = self.random.word(&[
+                "JOIN",
+                "JOIN",
+                "LEFT JOIN",
+                "LEFT JOIN",
+                "RIGHT JOIN",
+                "FULL JOIN",
+            ]);
             let is_lateral = matches!(kind, "JOIN" | "LEFT JOIN") && self.random.percent(40);
-            let (right, columns) = if is_lateral { self.item("LATERAL ", &[outer, &own].concat()) } else { self.item("", outer) };
+            let (right, columns) = if is_lateral {
+                self.item("LATERAL ", &[outer, &own].concat())
+            } else {
+                self.item("", outer)
+            };
             let equal = format!("{} = {}", self.random.pick(&own), self.random.pick(&columns));
             own.extend(columns);
             let seen = [outer, &own].concat();
@@ -175,16 +239,37 @@ impl Writer {
                     self.leaf(seen),
                     self.leaf(seen)
                 ),
-                1 => format!("unnest(ARRAY[{}, 2], ARRAY[{}]) WITH ORDINALITY {name} (x, y, z)", self.value(seen), self.leaf(seen)),
-                2 => format!("{lateral}(WITH w AS ({}) SELECT a.x, b.y, z FROM w a FULL JOIN w b USING (z)) {name}", self.query(3, seen)),
+                1 => format!(
+                    "unnest(ARRAY[{}, 2], ARRAY[{}]) WITH ORDINALITY {name} (x, y, z)",
+                    self.value(seen),
+                    self.leaf(seen)
+                ),
+                2 => format!(
+                    "{lateral}(WITH w AS ({}) SELECT a.x, b.y, z FROM w a FULL JOIN w b USING \
+                     (z)) {name}",
+                    self.query(3, seen)
+                ),
                 3 => {
                     let limit = self.random.word(&["", "LIMIT 2", "OFFSET 1", "LIMIT 2 OFFSET 2"]);
-                    format!("{lateral}(SELECT x, y, z FROM ({}) s ORDER BY z - y, x, y, z {limit}) {name}", self.query(3, seen))
+                    format!(
+                        "{lateral}(SELECT x, y, z FROM ({}) s ORDER BY z - y, x, y, z {limit}) \
+                         {name}",
+                        self.query(3, seen)
+                    )
                 }
-                4 => format!("{lateral}(SELECT DISTINCT ON (y) * FROM ({}) s ORDER BY y, x DESC, z) {name}", self.query(3, seen)),
+                4 => format!(
+                    "{lateral}(SELECT DISTINCT ON (y) * FROM ({}) s ORDER BY y, x DESC, z) {name}",
+                    self.query(3, seen)
+                ),
                 5 => {
-                    let step = format!("SELECT s.x::int, r.x::int, s.y::int FROM r JOIN {} s ON r.y = s.z", self.random.word(&TABLES));
-                    format!("{lateral}(WITH RECURSIVE r AS (({}) UNION {step}) TABLE r) {name}", self.query(3, seen))
+                    let step = format!(
+                        "SELECT s.x::int, r.x::int, s.y::int FROM r JOIN {} s ON r.y = s.z",
+                        self.random.word(&TABLES)
+                    );
+                    format!(
+                        "{lateral}(WITH RECURSIVE r AS (({}) UNION {step}) TABLE r) {name}",
+                        self.query(3, seen)
+                    )
                 }
                 _ => format!("{lateral}({}) {name}", self.query(3, seen)),
             }
@@ -204,12 +289,20 @@ impl Writer {
             let name = self.name();
             let own = columns_of(&name);
             let (inside, table) = ([seen, &own].concat(), self.random.word(&TABLES));
-            let from = format!("FROM {table} {name} WHERE {} = {}", self.random.pick(&own), self.leaf(seen));
+            let from = format!(
+                "FROM {table} {name} WHERE {} = {}",
+                self.random.pick(&own),
+                self.leaf(seen)
+            );
             return match self.random.below(5) {
                 0 => format!("(SELECT x FROM ({}) {name} ORDER BY 1 LIMIT 1)", self.query(1, seen)),
                 1 => format!("cardinality(ARRAY({}))", self.query(1, seen)),
                 2 => format!("(SELECT coalesce({}, 2) + 1 {from})", self.aggregate(&own, &inside)),
-                3 => format!("(SELECT {} {from} AND {})", self.aggregate(&own, &inside), self.condition(&inside)),
+                3 => format!(
+                    "(SELECT {} {from} AND {})",
+                    self.aggregate(&own, &inside),
+                    self.condition(&inside)
+                ),
                 _ => format!("(SELECT {} {from})", self.aggregate(&own, &inside)),
             };
         }
@@ -217,7 +310,12 @@ impl Writer {
             0 => format!("({} + {})", self.value(seen), self.leaf(seen)),
             1 => format!("coalesce({}, {})", self.leaf(seen), self.value(seen)),
             2 => format!("nullif({}, {})", self.value(seen), self.leaf(seen)),
-            3 => format!("CASE WHEN {} THEN {} ELSE {} END", self.condition(seen), self.value(seen), self.leaf(seen)),
+            3 => format!(
+                "CASE WHEN {} THEN {} ELSE {} END",
+                self.condition(seen),
+                self.value(seen),
+                self.leaf(seen)
+            ),
             4 | 5 => format!("({})::int", self.condition(seen)),
             _ => self.leaf(seen),
         }
@@ -229,8 +327,18 @@ impl Writer {
             return match self.random.below(7) {
                 0 | 1 => format!("{not}EXISTS ({})", self.query(1, seen)),
                 2..=4 => format!("{} {not}IN ({})", self.value(seen), self.query(1, seen)),
-                5 => format!("({}, {}) {not}IN ({})", self.leaf(seen), self.leaf(seen), self.query(2, seen)),
-                _ => format!("{} {comparison} {} ({})", self.value(seen), self.random.word(&["ANY", "ALL"]), self.query(1, seen)),
+                5 => format!(
+                    "({}, {}) {not}IN ({})",
+                    self.leaf(seen),
+                    self.leaf(seen),
+                    self.query(2, seen)
+                ),
+                _ => format!(
+                    "{} {comparison} {} ({})",
+                    self.value(seen),
+                    self.random.word(&["ANY", "ALL"]),
+                    self.query(1, seen)
+                ),
             };
         }
         match self.random.below(12) {
@@ -238,7 +346,9 @@ impl Writer {
             1 | 2 => format!("{not}({} OR {})", self.condition(seen), self.condition(seen)),
             3 => format!("{} IS {not}NULL", self.value(seen)),
             4 => format!("{} IS {not}DISTINCT FROM {}", self.leaf(seen), self.value(seen)),
-            5 => format!("{} {not}IN (1, {}, {})", self.leaf(seen), self.leaf(&[]), self.leaf(seen)),
+            5 => {
+                format!("{} {not}IN (1, {}, {})", self.leaf(seen), self.leaf(&[]), self.leaf(seen))
+            }
             _ => format!("{} {comparison} {}", self.leaf(seen), self.value(seen)),
         }
     }

@@ -1,4 +1,5 @@
-//! Templates of to_char and its relatives, texts of dates and times, paths in documents, regular expressions: put together out of pieces.
+//! Templates of to_char and its relatives, texts of dates and times, paths in documents, regular
+//! expressions: put together out of pieces.
 
 use super::Source;
 use crate::differential::argument::Draft;
@@ -88,7 +89,8 @@ const DATE_PIECES: [&str; 72] = [
     "SP",
     "FMYYYYth",
 ];
-const BETWEEN: [&str; 12] = [" ", "-", "/", ":", ".", ", ", "", "T", "\"at\" ", "\"a\\\"b\"", "  ", "_"];
+const BETWEEN: [&str; 12] =
+    [" ", "-", "/", ":", ".", ", ", "", "T", "\"at\" ", "\"a\\\"b\"", "  ", "_"];
 const NUMBER_TEMPLATES: [&str; 48] = [
     "9",
     "99",
@@ -140,8 +142,8 @@ const NUMBER_TEMPLATES: [&str; 48] = [
     "FM0000.0",
 ];
 const NUMBERS_SHOWN: [&str; 20] = [
-    "0", "1", "-1", "12", "-12.34", "0.5", "-0.05", "123.456", "999.995", "1234.5", "-9999", "12345678", "3999", "4000", "1e10", "NaN",
-    "Infinity", "-0.4", "99.99", "100",
+    "0", "1", "-1", "12", "-12.34", "0.5", "-0.05", "123.456", "999.995", "1234.5", "-9999",
+    "12345678", "3999", "4000", "1e10", "NaN", "Infinity", "-0.4", "99.99", "100",
 ];
 const DOCUMENTS: [&str; 10] = [
     r#"{"a": 1, "b": [1, 2.5, "x", null, true], "c": {"d": "2024-01-15", "e": []}}"#,
@@ -241,18 +243,36 @@ const PIECES: [&str; 48] = [
     "*",
     "(",
 ];
-const SUBJECTS: [&str; 10] = ["abab", "aabbb", "", "A b\nab", "xaby 12", "日本é", "ab.ab", "aaa\nbbb", "The quick", "foo bar  baz"];
+const SUBJECTS: [&str; 10] = [
+    "abab",
+    "aabbb",
+    "",
+    "A b\nab",
+    "xaby 12",
+    "日本é",
+    "ab.ab",
+    "aaa\nbbb",
+    "The quick",
+    "foo bar  baz",
+];
 
 /// All of them.
 pub fn statements(source: &Source<'_>) -> Vec<Statement> {
     let mut random = source.random("templates");
     let mut statements = Vec::new();
-    let mut add = |count: usize, feature: &str, write: fn(&mut Draft<'_>, &mut Random) -> String| {
+    let mut add = |count: usize,
+                   feature: &str,
+                   write: fn(&mut Draft<'_>, &mut Random) -> String| {
         for _ in 0..count {
             let mut draft = Draft::without_columns(source.values);
             let sql = write(&mut draft, &mut random);
-            let settings = if feature.contains("texts") { *random.pick(&Settings::ALL) } else { Settings::Default };
-            statements.push(Statement::new(feature, sql, draft.parameters, &mut random).with(settings));
+            let settings = if feature.contains("texts") {
+                *random.pick(&Settings::ALL)
+            } else {
+                Settings::Default
+            };
+            statements
+                .push(Statement::new(feature, sql, draft.parameters, &mut random).with(settings));
         }
     };
     add(DATES, "9.8 templates of to_char", shown_date);
@@ -283,7 +303,11 @@ fn shown_date(draft: &mut Draft<'_>, random: &mut Random) -> String {
 fn shown_number(_: &mut Draft<'_>, random: &mut Random) -> String {
     let number = *random.pick(&NUMBERS_SHOWN);
     let whole = !number.contains(['.', 'e', 'N', 'I']);
-    let ty = if whole { *random.pick(&["int4", "int8", "numeric", "float8"]) } else { *random.pick(&["numeric", "float8", "float4"]) };
+    let ty = if whole {
+        *random.pick(&["int4", "int8", "numeric", "float8"])
+    } else {
+        *random.pick(&["numeric", "float8", "float4"])
+    };
     format!("SELECT to_char({}::{ty}, {})", quote(number), quote(random.word(&NUMBER_TEMPLATES)))
 }
 
@@ -337,8 +361,8 @@ fn read_date(_: &mut Draft<'_>, random: &mut Random) -> String {
 
 fn read_number(_: &mut Draft<'_>, random: &mut Random) -> String {
     let text = *random.pick(&[
-        "12", "-12", "12.5", "1,234.56", "-1 234", "$12", "12-", "+7", "<12>", "abc", "", " 12", "12abc", "1e3", ".5", "1.2.3", "XIV",
-        "0012", "12th",
+        "12", "-12", "12.5", "1,234.56", "-1 234", "$12", "12-", "+7", "<12>", "abc", "", " 12",
+        "12abc", "1e3", ".5", "1.2.3", "XIV", "0012", "12th",
     ]);
     format!("SELECT to_number({}, {})", quote(text), quote(random.word(&NUMBER_TEMPLATES)))
 }
@@ -352,8 +376,22 @@ fn input(draft: &mut Draft<'_>, random: &mut Random) -> String {
         }
         text.push_str(&input_part(random));
     }
-    let ty = *random.pick(&["date", "timestamp", "timestamptz", "time", "timetz", "interval", "interval", "timestamp(2)", "interval(1)"]);
-    if random.percent(30) { format!("SELECT {}::{ty}", draft.parameter(Some(text))) } else { format!("SELECT {}::{ty}", quote(&text)) }
+    let ty = *random.pick(&[
+        "date",
+        "timestamp",
+        "timestamptz",
+        "time",
+        "timetz",
+        "interval",
+        "interval",
+        "timestamp(2)",
+        "interval(1)",
+    ]);
+    if random.percent(30) {
+        format!("SELECT {}::{ty}", draft.parameter(Some(text)))
+    } else {
+        format!("SELECT {}::{ty}", quote(&text))
+    }
 }
 
 /// Parts of texts of dates, times and intervals.
@@ -445,7 +483,15 @@ fn path(draft: &mut Draft<'_>, random: &mut Random) -> String {
         path.push_str(random.word(&STEPS));
     }
     match random.below(10) {
-        0 => path.push_str(random.word(&[" + 1", " * 2", " == 1", " > 2 && $.a == 1", " / 0", " % 2", " - 0.5"])),
+        0 => path.push_str(random.word(&[
+            " + 1",
+            " * 2",
+            " == 1",
+            " > 2 && $.a == 1",
+            " / 0",
+            " % 2",
+            " - 0.5",
+        ])),
         1 => path = format!("-{}", path.trim_start_matches("strict ").trim_start_matches("lax ")),
         2 => path.push_str(" ? (@ > $v)"),
         _ => {}
@@ -460,7 +506,10 @@ fn path(draft: &mut Draft<'_>, random: &mut Random) -> String {
         4 => format!("SELECT jsonb_path_query_first({document}, {path}{more})"),
         5 => format!("SELECT jsonb_path_exists({document}, {path}{more})"),
         6 => format!("SELECT jsonb_path_match({document}, {path}{more})"),
-        _ => format!("SELECT {}::jsonpath", draft.parameter(Some(path[1..path.len() - 1].to_owned()))),
+        _ => format!(
+            "SELECT {}::jsonpath",
+            draft.parameter(Some(path[1..path.len() - 1].to_owned()))
+        ),
     }
 }
 
@@ -475,11 +524,17 @@ fn regular_expression(_: &mut Draft<'_>, random: &mut Random) -> String {
         0 => format!("SELECT {subject} {} {pattern}", random.pick(&["~", "~*", "!~", "!~*"])),
         1 => format!("SELECT regexp_match({subject}, {pattern}{flags})"),
         2 => format!("SELECT regexp_matches({subject}, {pattern}{flags})"),
-        3 => format!("SELECT regexp_replace({subject}, {pattern}, {}{flags})", quote(random.word(&["<\\&>", "\\1-\\2", "X", ""]))),
+        3 => format!(
+            "SELECT regexp_replace({subject}, {pattern}, {}{flags})",
+            quote(random.word(&["<\\&>", "\\1-\\2", "X", ""]))
+        ),
         4 => format!("SELECT regexp_split_to_array({subject}, {pattern}{flags})"),
         5 => format!("SELECT substring({subject} from {pattern})"),
         6 => format!("SELECT regexp_count({subject}, {pattern})"),
         7 => format!("SELECT regexp_instr({subject}, {pattern}, 1, {})", random.pick(&["1", "2"])),
-        _ => format!("SELECT {subject} {} {pattern}", random.pick(&["LIKE", "ILIKE", "NOT LIKE", "SIMILAR TO", "NOT SIMILAR TO"])),
+        _ => format!(
+            "SELECT {subject} {} {pattern}",
+            random.pick(&["LIKE", "ILIKE", "NOT LIKE", "SIMILAR TO", "NOT SIMILAR TO"])
+        ),
     }
 }

@@ -8,15 +8,29 @@ use rand::{Rng, SeedableRng};
 use super::super::{Operation, Outcome, Transaction};
 use super::*;
 
-/// `"w1:5 r2:1,2"`: appends 5 to list 1, reads list 2. Times follow from the place: each begins after the one before has ended, unless `together`.
+/// `"w1:5 r2:1,2"`: appends 5 to list 1, reads list 2. Times follow from the place: each begins
+/// after the one before has ended, unless `together`.
 fn transaction(at: u64, together: bool, outcome: Outcome, text: &str) -> Transaction {
     let operations = text.split_whitespace().map(|word| {
         let (list, rest) = word[1..].split_once(':').unwrap();
-        let (list, values) = (list.parse().unwrap(), rest.split(',').filter_map(|value| value.parse().ok()).collect::<Vec<u64>>());
-        if word.starts_with('w') { Operation::Append { list, value: values[0] } } else { Operation::Read { list, values } }
+        let (list, values) = (
+            list.parse().unwrap(),
+            rest.split(',').filter_map(|value| value.parse().ok()).collect::<Vec<u64>>(),
+        );
+        if word.starts_with('w') {
+            Operation::Append { list, value: values[0] }
+        } else {
+            Operation::Read { list, values }
+        }
     });
     let (began, ended) = if together { (10, 1_000) } else { (at * 10, at * 10 + 5) };
-    Transaction { client: usize::try_from(at).unwrap(), began, ended, outcome, operations: operations.collect() }
+    Transaction {
+        client: usize::try_from(at).unwrap(),
+        began,
+        ended,
+        outcome,
+        operations: operations.collect(),
+    }
 }
 
 fn history(level: Level, together: bool, texts: &[&str]) -> History {
@@ -86,12 +100,18 @@ fn a_lost_update_is_found_where_snapshots_are_kept() {
 #[test]
 fn a_long_fork_breaks_snapshots_although_it_has_two_anti_dependencies() {
     let single = vec![Kind::GSingle];
-    assert_eq!(found(&["w1:1", "w2:2", "r1:1 r2:", "r1: r2:2", "r1:1 r2:2"]), [vec![], single.clone(), single]);
+    assert_eq!(
+        found(&["w1:1", "w2:2", "r1:1 r2:", "r1: r2:2", "r1:1 r2:2"]),
+        [vec![], single.clone(), single]
+    );
 }
 
 #[test]
 fn write_skew_is_found_where_transactions_are_serializable() {
-    assert_eq!(found(&["r1: r2: w1:1", "r1: r2: w2:2", "r1:1 r2:2"]), [vec![], vec![], vec![Kind::G2]]);
+    assert_eq!(
+        found(&["r1: r2: w1:1", "r1: r2: w2:2", "r1:1 r2:2"]),
+        [vec![], vec![], vec![Kind::G2]]
+    );
 }
 
 #[test]
@@ -99,7 +119,8 @@ fn an_answer_that_is_out_of_date_is_found_at_every_level() {
     for level in Level::ALL {
         let anomalies = check(&history(level, false, &["w1:1", "r1:", "r1:1"]));
         let expected = if level == Level::ReadCommitted { Vec::new() } else { vec![Kind::GSingle] };
-        let cycles: Vec<Kind> = anomalies.iter().map(|a| a.kind).filter(|kind| *kind != Kind::Stale).collect();
+        let cycles: Vec<Kind> =
+            anomalies.iter().map(|a| a.kind).filter(|kind| *kind != Kind::Stale).collect();
         assert_eq!(cycles, expected);
         assert!(anomalies.iter().any(|anomaly| anomaly.kind == Kind::Stale));
         // At the same time, it is no anomaly.
@@ -110,7 +131,10 @@ fn an_answer_that_is_out_of_date_is_found_at_every_level() {
 #[test]
 fn a_commit_that_is_visible_in_part_is_found_at_every_level() {
     for level in Level::ALL {
-        assert!(kinds(&history(level, true, &["w1:1 w2:2", "r1:1 r2:", "r2:2"])).contains(&Kind::VisibleInPart));
+        assert!(
+            kinds(&history(level, true, &["w1:1 w2:2", "r1:1 r2:", "r2:2"]))
+                .contains(&Kind::VisibleInPart)
+        );
         // By two readers, one after the other, while the commit is not acknowledged yet.
         let mut apart = history(level, false, &["w1:1 w2:2", "r1:1", "r2:", "r2:2"]);
         apart.transactions[0].ended = 1_000;
@@ -121,7 +145,8 @@ fn a_commit_that_is_visible_in_part_is_found_at_every_level() {
     }
 }
 
-/// Effects before their causes: who sees the second commit must see the first, which was acknowledged before the second began.
+/// Effects before their causes: who sees the second commit must see the first, which was
+/// acknowledged before the second began.
 #[test]
 fn a_causal_reverse_is_found() {
     let mut reverse = history(Level::ReadCommitted, false, &["w1:1", "w2:2", "r1: r2:2", "r1:1"]);
@@ -139,7 +164,8 @@ fn what_is_lost_doubled_torn_or_made_up_is_found() {
     assert_eq!(alone(&["w1:1", "w1:2", "r1:2"]), [Kind::Stale]);
     assert_eq!(alone(&["w1:1", "r1:1,1"]), [Kind::DuplicateElement]);
     assert_eq!(alone(&["w1:1", "r1:1,9"]), [Kind::GarbageRead]);
-    let forks = history(Level::ReadCommitted, true, &["w1:1", "w1:2", "w1:3", "r1:1,2", "r1:1,3,2"]);
+    let forks =
+        history(Level::ReadCommitted, true, &["w1:1", "w1:2", "w1:3", "r1:1,2", "r1:1,3,2"]);
     assert_eq!(kinds(&forks), [Kind::IncompatibleOrder]);
     let mut bank = history(Level::ReadCommitted, true, &["w1:1"]);
     bank.total = Some(100);
@@ -185,7 +211,8 @@ struct Running {
     is_running: bool,
 }
 
-/// A database in which transactions run at the same time, one step after another. The state is the sequence of commits.
+/// A database in which transactions run at the same time, one step after another. The state is the
+/// sequence of commits.
 struct Database {
     level: Level,
     fault: Fault,
@@ -197,38 +224,62 @@ struct Database {
 
 impl Database {
     fn list(&self, list: u32, up_to: usize) -> Vec<u64> {
-        self.commits[..up_to].iter().flatten().filter(|(of, _)| *of == list).map(|(_, value)| *value).collect()
+        self.commits[..up_to]
+            .iter()
+            .flatten()
+            .filter(|(of, _)| *of == list)
+            .map(|(_, value)| *value)
+            .collect()
     }
 
     fn step(&mut self, clients: &mut [Running], at: usize, random: &mut StdRng) {
         const LISTS: u32 = 3;
         self.now += 1;
         if !clients[at].is_running {
-            let back = if self.fault == Fault::OldSnapshots { random.random_range(0..3) } else { 0 };
+            let back =
+                if self.fault == Fault::OldSnapshots { random.random_range(0..3) } else { 0 };
             let snapshot = self.commits.len().saturating_sub(back);
-            clients[at] = Running { snapshot, began: self.now, is_running: true, ..Running::default() };
+            clients[at] =
+                Running { snapshot, began: self.now, is_running: true, ..Running::default() };
             return;
         }
         let list = random.random_range(0..LISTS);
         match random.random_range(0..10) {
             0..4 => {
-                let up_to = if self.level == Level::ReadCommitted { self.commits.len() } else { clients[at].snapshot };
+                let up_to = if self.level == Level::ReadCommitted {
+                    self.commits.len()
+                } else {
+                    clients[at].snapshot
+                };
                 let mut values = self.list(list, up_to);
                 if self.fault == Fault::DirtyReads {
-                    let others = clients.iter().enumerate().filter(|(other, client)| *other != at && client.is_running);
-                    values.extend(others.flat_map(|(_, client)| &client.writes).filter(|write| write.0 == list).map(|write| write.1));
+                    let others = clients
+                        .iter()
+                        .enumerate()
+                        .filter(|(other, client)| *other != at && client.is_running);
+                    values.extend(
+                        others
+                            .flat_map(|(_, client)| &client.writes)
+                            .filter(|write| write.0 == list)
+                            .map(|write| write.1),
+                    );
                 }
-                values.extend(clients[at].writes.iter().filter(|write| write.0 == list).map(|write| write.1));
+                values.extend(
+                    clients[at].writes.iter().filter(|write| write.0 == list).map(|write| write.1),
+                );
                 clients[at].operations.push(Operation::Read { list, values });
             }
             4..7 => {
-                // A row that somebody else has locked, or has changed since the snapshot, ends the transaction.
-                let is_locked = clients
-                    .iter()
-                    .enumerate()
-                    .any(|(other, client)| other != at && client.is_running && client.writes.iter().any(|write| write.0 == list));
+                // A row that somebody else has locked, or has changed since the snapshot, ends the
+                // transaction.
+                let is_locked = clients.iter().enumerate().any(|(other, client)| {
+                    other != at
+                        && client.is_running
+                        && client.writes.iter().any(|write| write.0 == list)
+                });
                 let keeps = self.level > Level::ReadCommitted && self.fault != Fault::LostUpdates;
-                let is_newer = keeps && self.list(list, clients[at].snapshot) != self.list(list, self.commits.len());
+                let is_newer = keeps
+                    && self.list(list, clients[at].snapshot) != self.list(list, self.commits.len());
                 if is_locked || is_newer {
                     return self.end(&mut clients[at], Outcome::Aborted);
                 }
@@ -239,7 +290,10 @@ impl Database {
             7..8 if self.fault != Fault::None => self.end(&mut clients[at], Outcome::Aborted),
             _ => {
                 let holds = |operation: &Operation| match operation {
-                    Operation::Read { list, .. } => self.list(*list, clients[at].snapshot) == self.list(*list, self.commits.len()),
+                    Operation::Read { list, .. } => {
+                        self.list(*list, clients[at].snapshot)
+                            == self.list(*list, self.commits.len())
+                    }
                     _ => true,
                 };
                 let is_valid = self.level < Level::Serializable
@@ -259,7 +313,9 @@ impl Database {
     fn end(&mut self, client: &mut Running, outcome: Outcome) {
         let Running { began, operations, mut writes, .. } = std::mem::take(client);
         // Half of those without an answer have committed.
-        if outcome == Outcome::Committed || outcome == Outcome::Unknown && self.now.is_multiple_of(2) {
+        if outcome == Outcome::Committed
+            || outcome == Outcome::Unknown && self.now.is_multiple_of(2)
+        {
             if self.fault == Fault::TornCommits && writes.len() > 1 && self.now.is_multiple_of(3) {
                 writes.pop();
             }
@@ -273,7 +329,8 @@ impl Database {
 fn simulated(seed: u64, level: Level, fault: Fault) -> History {
     let mut random = StdRng::seed_from_u64(seed);
     let mut clients: Vec<Running> = (0..4).map(|_| Running::default()).collect();
-    let mut database = Database { level, fault, commits: Vec::new(), now: 0, next: 0, done: Vec::new() };
+    let mut database =
+        Database { level, fault, commits: Vec::new(), now: 0, next: 0, done: Vec::new() };
     for _ in 0..300 {
         let at = random.random_range(0..clients.len());
         database.step(&mut clients, at, &mut random);
@@ -281,9 +338,17 @@ fn simulated(seed: u64, level: Level, fault: Fault) -> History {
     for client in clients.iter_mut().filter(|client| client.is_running) {
         database.end(client, Outcome::Aborted);
     }
-    let lists: BTreeMap<u32, Vec<u64>> = (0..3).map(|list| (list, database.list(list, database.commits.len()))).collect();
-    let operations = lists.into_iter().map(|(list, values)| Operation::Read { list, values }).collect();
-    let last = Transaction { client: 9, began: database.now + 1, ended: database.now + 2, outcome: Outcome::Committed, operations };
+    let lists: BTreeMap<u32, Vec<u64>> =
+        (0..3).map(|list| (list, database.list(list, database.commits.len()))).collect();
+    let operations =
+        lists.into_iter().map(|(list, values)| Operation::Read { list, values }).collect();
+    let last = Transaction {
+        client: 9,
+        began: database.now + 1,
+        ended: database.now + 2,
+        outcome: Outcome::Committed,
+        operations,
+    };
     database.done.push(last);
     History { level, transactions: database.done, total: None }
 }
@@ -325,7 +390,11 @@ fn a_wrong_database_is_found_out() {
         (Level::RepeatableRead, Fault::OldSnapshots, Kind::Stale),
         (Level::ReadCommitted, Fault::TornCommits, Kind::Stale),
     ] {
-        let found = (0..SEEDS).filter(|seed| check(&simulated(*seed, level, fault)).iter().any(|anomaly| anomaly.kind == kind)).count();
+        let found = (0..SEEDS)
+            .filter(|seed| {
+                check(&simulated(*seed, level, fault)).iter().any(|anomaly| anomaly.kind == kind)
+            })
+            .count();
         assert!(found > 20, "{fault:?} at {level:?} was found in {found} of {SEEDS} histories");
     }
 }

@@ -1,7 +1,9 @@
-//! Random queries over keys and indexes of every kind, on PostgreSQL and on Partita with each executor and with access paths switched off.
+//! Random queries over keys and indexes of every kind, on PostgreSQL and on Partita with each
+//! executor and with access paths switched off.
 //!
-//! The same rows lie in tables of several layouts. Values are constants or parameters of several types. The second half of the queries runs in a
-//! transaction that has changed rows. `PARTITA_ACCESS_SEED` and `PARTITA_ACCESS_QUERIES` choose other and more queries.
+//! The same rows lie in tables of several layouts. Values are constants or parameters of several
+//! types. The second half of the queries runs in a transaction that has changed rows.
+//! `PARTITA_ACCESS_SEED` and `PARTITA_ACCESS_QUERIES` choose other and more queries.
 
 use tests::client::Client;
 use tests::differential::random::Random;
@@ -21,15 +23,19 @@ const SETTINGS: [&str; 6] = [
     "SET partita.executor = row; SET enable_indexonlyscan = off; SET enable_hashjoin = off",
     "SET partita.executor = row; SET enable_indexscan = off",
 ];
-const RESET: &str = "RESET enable_indexonlyscan; RESET enable_hashjoin; RESET enable_indexscan; RESET partita.large_join_rows";
+const RESET: &str = "RESET enable_indexonlyscan; RESET enable_hashjoin; RESET enable_indexscan; \
+                     RESET partita.large_join_rows";
 
-const COLUMNS: &str = "id int, g smallint NOT NULL, a int, b bigint, n numeric(6,2), m numeric, f float8, r real, s text, c char(4), d date, \
-                       at timestamp, tz timestamptz, done bool";
-const ROWS: &str = "SELECT i, i % 5, nullif(i * 7 % 23, 3), nullif(i * 11 % 60 - 20, 5), nullif(i % 31, 4) / 4.0, nullif(i % 17 - 5, 2) * 0.5, \
-                    nullif(i % 13 - 4, 1) / 2.0, i % 7 / 10.0, nullif((ARRAY['', 'a', 'ab', 'ab%', 'abc', 'b', 'Ab', 'é', 'x'])[i % 9 + 1], 'x'), \
-                    (ARRAY['a', 'a b', 'ab', NULL])[i % 4 + 1], date '2024-03-25' + nullif(i % 11, 2), \
-                    timestamp '2024-03-30 22:00' + nullif(i % 19, 7) * interval '30 minutes', \
-                    timestamptz '2024-03-30 22:00+00' + i % 29 * interval '1 hour', nullif(i % 9, 1) > 2 FROM generate_series(1, 150) i";
+const COLUMNS: &str = "id int, g smallint NOT NULL, a int, b bigint, n numeric(6,2), m numeric, f \
+                       float8, r real, s text, c char(4), d date, at timestamp, tz timestamptz, \
+                       done bool";
+const ROWS: &str = "SELECT i, i % 5, nullif(i * 7 % 23, 3), nullif(i * 11 % 60 - 20, 5), nullif(i \
+                    % 31, 4) / 4.0, nullif(i % 17 - 5, 2) * 0.5, nullif(i % 13 - 4, 1) / 2.0, i % \
+                    7 / 10.0, nullif((ARRAY['', 'a', 'ab', 'ab%', 'abc', 'b', 'Ab', 'é', 'x'])[i \
+                    % 9 + 1], 'x'), (ARRAY['a', 'a b', 'ab', NULL])[i % 4 + 1], date '2024-03-25' \
+                    + nullif(i % 11, 2), timestamp '2024-03-30 22:00' + nullif(i % 19, 7) * \
+                    interval '30 minutes', timestamptz '2024-03-30 22:00+00' + i % 29 * interval \
+                    '1 hour', nullif(i % 9, 1) > 2 FROM generate_series(1, 150) i";
 const INDEXES: [&str; 16] = [
     "(a)",
     "(a, b DESC)",
@@ -53,8 +59,18 @@ const LAYOUTS: [(&str, &str, &str, &str); 6] = [
     ("plain", "id", "", ""),
     ("hashed", "id", "PARTITION BY HASH (id) WITH (partitions = 4)", ""),
     ("tenants", "g, id", "PARTITION BY HASH (g) WITH (partitions = 3)", ""),
-    ("ranged", "id", "PARTITION BY RANGE (id) SPLIT AT VALUES ((40), (90))", "WITH (scope = global, partitions = 2)"),
-    ("lagging", "id", "PARTITION BY HASH (id) WITH (partitions = 2)", "WITH (scope = global, maintenance = async)"),
+    (
+        "ranged",
+        "id",
+        "PARTITION BY RANGE (id) SPLIT AT VALUES ((40), (90))",
+        "WITH (scope = global, partitions = 2)",
+    ),
+    (
+        "lagging",
+        "id",
+        "PARTITION BY HASH (id) WITH (partitions = 2)",
+        "WITH (scope = global, maintenance = async)",
+    ),
     ("bare", "id, g", "", "none"),
 ];
 
@@ -111,8 +127,16 @@ const TIMES: &[&str] = &[
     "timestamptz 'infinity'",
     "NULL::timestamp",
 ];
-const PATTERNS: &[&str] =
-    &["'a%'::text", "'ab%'::text", "'ab\\%%'::text", "'a_'::text", "'%b'::text", "'ab'::text", "''::text", "'é%'::text"];
+const PATTERNS: &[&str] = &[
+    "'a%'::text",
+    "'ab%'::text",
+    "'ab\\%%'::text",
+    "'a_'::text",
+    "'%b'::text",
+    "'ab'::text",
+    "''::text",
+    "'é%'::text",
+];
 const SUBJECTS: [(&[&str], &[&str]); 3] = [
     (&["@id", "@id", "@g", "@a", "@a", "@b", "@n", "@m", "@f", "@r", "(@a + @g)"], NUMBERS),
     (&["@s", "lower(@s)", "@c"], TEXTS),
@@ -139,22 +163,41 @@ impl Maker<'_> {
 
     fn test(&mut self) -> String {
         let (subjects, values) = SUBJECTS[[0, 0, 0, 1, 2][self.random.below(5)]];
-        let (subject, op) = (self.random.word(subjects), self.random.word(&["=", "=", "<", "<=", ">", ">="]));
+        let (subject, op) =
+            (self.random.word(subjects), self.random.word(&["=", "=", "<", "<=", ">", ">="]));
         match self.random.below(14) {
             0 => format!("{subject} IS {}NULL", self.random.word(&["", "NOT "])),
-            1 if subject != "@r" => format!("{subject} IN ({}, {}, {})", self.value(values), self.value(values), self.value(values)),
+            1 if subject != "@r" => format!(
+                "{subject} IN ({}, {}, {})",
+                self.value(values),
+                self.value(values),
+                self.value(values)
+            ),
             2 => format!("{subject} = ANY (ARRAY[{}, {}])", self.value(values), self.value(values)),
             3 => format!("{subject} BETWEEN {} AND {}", self.value(values), self.value(values)),
-            4 => format!("{} LIKE {}", self.random.word(&["@s", "lower(@s)", "@c"]), self.value(PATTERNS)),
+            4 => format!(
+                "{} LIKE {}",
+                self.random.word(&["@s", "lower(@s)", "@c"]),
+                self.value(PATTERNS)
+            ),
             5 => format!(
                 "({}) {op} ({}, {})",
                 self.random.word(&["@a, @b", "@g, @id", "@a, @id", "@f, @r"]),
                 self.value(NUMBERS),
                 self.value(NUMBERS)
             ),
-            6 => {
-                self.random.word(&["@done", "NOT @done", "@done = false", "@a > 15", "@a >= 16", "@g = 2 AND @b > 0", "@g = 1"]).to_owned()
-            }
+            6 => self
+                .random
+                .word(&[
+                    "@done",
+                    "NOT @done",
+                    "@done = false",
+                    "@a > 15",
+                    "@a >= 16",
+                    "@g = 2 AND @b > 0",
+                    "@g = 1",
+                ])
+                .to_owned(),
             7 => format!("{} {op} {subject}", self.value(values)),
             _ => format!("{subject} {op} {}", self.value(values)),
         }
@@ -166,7 +209,13 @@ impl Maker<'_> {
             0 => "true".to_owned(),
             1 | 2 => format!("{} AND {}", self.test(), self.test()),
             3 => format!("({} OR {})", self.test(), self.test()),
-            4 => format!("{} AND ({} OR {} AND {})", self.test(), self.test(), self.test(), self.test()),
+            4 => format!(
+                "{} AND ({} OR {} AND {})",
+                self.test(),
+                self.test(),
+                self.test(),
+                self.test()
+            ),
             _ => self.test(),
         };
         condition.replace('@', &format!("{alias}."))
@@ -174,50 +223,83 @@ impl Maker<'_> {
 
     /// An order without ties, and a limit.
     fn page(&mut self, alias: &str, last: &str) -> String {
-        let direction = self.random.word(&["", "", " DESC", " DESC", " NULLS FIRST", " DESC NULLS LAST"]);
-        let mut keys: Vec<String> = (0..self.random.below(3)).map(|_| format!("{alias}.{}{direction}", self.random.word(SORTED))).collect();
+        let direction =
+            self.random.word(&["", "", " DESC", " DESC", " NULLS FIRST", " DESC NULLS LAST"]);
+        let mut keys: Vec<String> = (0..self.random.below(3))
+            .map(|_| format!("{alias}.{}{direction}", self.random.word(SORTED)))
+            .collect();
         keys.push(format!("{alias}.id{}{last}", self.random.word(&["", " DESC", direction])));
-        let offset = if self.random.percent(25) { format!(" OFFSET {}", self.value(&["1", "4"])) } else { String::new() };
-        format!("ORDER BY {} LIMIT {}{offset}", keys.join(", "), self.value(&["0", "1", "3", "3", "10", "NULL::int"]))
+        let offset = if self.random.percent(25) {
+            format!(" OFFSET {}", self.value(&["1", "4"]))
+        } else {
+            String::new()
+        };
+        format!(
+            "ORDER BY {} LIMIT {}{offset}",
+            keys.join(", "),
+            self.value(&["0", "1", "3", "3", "10", "NULL::int"])
+        )
     }
 
     fn query(&mut self) -> String {
         let (x, y) = (self.random.pick(&LAYOUTS).0, self.random.pick(&LAYOUTS).0);
-        let (left, right, column) = (self.random.word(JOINED), self.random.word(JOINED), self.random.word(SORTED));
+        let (left, right, column) =
+            (self.random.word(JOINED), self.random.word(JOINED), self.random.word(SORTED));
         let (on, outer) = (format!("y.{right} = x.{left}"), self.condition("x"));
         let not = self.random.word(&["", "", "NOT "]);
         match self.random.below(14) {
             0 => format!("SELECT * FROM {x} x WHERE {outer}"),
             1 => format!("SELECT count(*), count(x.{column}), sum(x.id) FROM {x} x WHERE {outer}"),
-            2 => format!("SELECT min(x.{column}), max(x.{column}), max(x.id) FROM {x} x WHERE {outer}"),
-            3 | 4 => format!("SELECT x.id, x.{column} FROM {x} x WHERE {outer} {}", self.page("x", "")),
+            2 => format!(
+                "SELECT min(x.{column}), max(x.{column}), max(x.id) FROM {x} x WHERE {outer}"
+            ),
+            3 | 4 => {
+                format!("SELECT x.id, x.{column} FROM {x} x WHERE {outer} {}", self.page("x", ""))
+            }
             5 => format!("SELECT x.* FROM {x} x WHERE {outer} {}", self.page("x", "")),
-            6 => format!("SELECT x.id, y.id FROM {x} x JOIN {y} y ON {on} WHERE {outer} AND {}", self.condition("y")),
+            6 => format!(
+                "SELECT x.id, y.id FROM {x} x JOIN {y} y ON {on} WHERE {outer} AND {}",
+                self.condition("y")
+            ),
             7 => {
                 let (inner, page) = (self.condition("y"), self.page("x", ", y.id"));
-                format!("SELECT x.id, y.id, y.s FROM {x} x LEFT JOIN {y} y ON {on} AND {inner} WHERE {outer} {page}")
+                format!(
+                    "SELECT x.id, y.id, y.s FROM {x} x LEFT JOIN {y} y ON {on} AND {inner} WHERE \
+                     {outer} {page}"
+                )
             }
-            8 => format!("SELECT x.id FROM {x} x WHERE {outer} AND {not}EXISTS (SELECT FROM {y} y WHERE {on} AND {})", self.condition("y")),
+            8 => format!(
+                "SELECT x.id FROM {x} x WHERE {outer} AND {not}EXISTS (SELECT FROM {y} y WHERE \
+                 {on} AND {})",
+                self.condition("y")
+            ),
             9 => format!(
-                "SELECT x.id FROM {x} x WHERE {outer} AND x.{left} {not}IN (SELECT y.{right} FROM {y} y WHERE {})",
+                "SELECT x.id FROM {x} x WHERE {outer} AND x.{left} {not}IN (SELECT y.{right} FROM \
+                 {y} y WHERE {})",
                 self.condition("y")
             ),
             10 => {
                 let (inner, page) = (self.condition("y"), self.page("y", ""));
                 format!(
-                    "SELECT x.id, z.* FROM {x} x LEFT JOIN LATERAL (SELECT y.id, 1 FROM {y} y WHERE {on} AND {inner} {page}) z ON true WHERE {outer}"
+                    "SELECT x.id, z.* FROM {x} x LEFT JOIN LATERAL (SELECT y.id, 1 FROM {y} y \
+                     WHERE {on} AND {inner} {page}) z ON true WHERE {outer}"
                 )
             }
             11 => {
                 let (inner, page) = (self.condition("y"), self.page("x", ""));
-                format!("SELECT x.id, (SELECT count(*) FROM {y} y WHERE {on} AND {inner}) FROM {x} x WHERE {outer} {page}")
+                format!(
+                    "SELECT x.id, (SELECT count(*) FROM {y} y WHERE {on} AND {inner}) FROM {x} x \
+                     WHERE {outer} {page}"
+                )
             }
             12 => format!(
-                "SELECT x.id, z.n FROM {x} x LEFT JOIN (SELECT y.{right} k, count(*) n FROM {y} y WHERE {} GROUP BY 1) z ON z.k = x.{left} WHERE {outer}",
+                "SELECT x.id, z.n FROM {x} x LEFT JOIN (SELECT y.{right} k, count(*) n FROM {y} y \
+                 WHERE {} GROUP BY 1) z ON z.k = x.{left} WHERE {outer}",
                 self.condition("y")
             ),
             _ => format!(
-                "WITH RECURSIVE w AS (SELECT x.id, x.a FROM {x} x WHERE {outer} UNION SELECT y.id, y.a FROM w JOIN {y} y ON y.id = w.a) SELECT id FROM w"
+                "WITH RECURSIVE w AS (SELECT x.id, x.a FROM {x} x WHERE {outer} UNION SELECT \
+                 y.id, y.a FROM w JOIN {y} y ON y.id = w.a) SELECT id FROM w"
             ),
         }
     }
@@ -230,9 +312,17 @@ fn statement(random: &mut Random, postgres: &mut Client) -> String {
     if maker.parameters.is_empty() {
         return query;
     }
-    let types = maker.parameters.iter().map(|value| postgres.value(&format!("SELECT pg_typeof({value})")).unwrap().unwrap());
-    let types: Vec<String> = types.map(|ty| if ty == "character" { "bpchar".to_owned() } else { ty }).collect();
-    format!("DEALLOCATE ALL; PREPARE q({}) AS {query}; EXECUTE q({})", types.join(", "), maker.parameters.join(", "))
+    let types = maker
+        .parameters
+        .iter()
+        .map(|value| postgres.value(&format!("SELECT pg_typeof({value})")).unwrap().unwrap());
+    let types: Vec<String> =
+        types.map(|ty| if ty == "character" { "bpchar".to_owned() } else { ty }).collect();
+    format!(
+        "DEALLOCATE ALL; PREPARE q({}) AS {query}; EXECUTE q({})",
+        types.join(", "),
+        maker.parameters.join(", ")
+    )
 }
 
 fn schema() -> Vec<String> {
@@ -251,8 +341,10 @@ fn schema() -> Vec<String> {
 fn changes() -> Vec<String> {
     let of_table = |name| {
         format!(
-            "UPDATE {name} SET a = a + 1, s = s || 'b', done = NOT done WHERE b BETWEEN 0 AND 9; DELETE FROM {name} WHERE a IN (2, 16) OR n = 1; \
-             UPDATE {name} x SET id = x.id + 200 FROM plain y WHERE y.id = x.id AND y.m = 1; INSERT INTO {name} (id, g, a) VALUES (0, 2, 17)"
+            "UPDATE {name} SET a = a + 1, s = s || 'b', done = NOT done WHERE b BETWEEN 0 AND 9; \
+             DELETE FROM {name} WHERE a IN (2, 16) OR n = 1; UPDATE {name} x SET id = x.id + 200 \
+             FROM plain y WHERE y.id = x.id AND y.m = 1; INSERT INTO {name} (id, g, a) VALUES (0, \
+             2, 17)"
         )
     };
     std::iter::once("BEGIN".to_owned()).chain(LAYOUTS.map(|layout| of_table(layout.0))).collect()
@@ -268,12 +360,19 @@ fn rows(client: &mut Client, sql: &str) -> Vec<Vec<Option<String>>> {
 
 #[test]
 fn every_access_path_gives_postgresqls_rows() {
-    let (seed, count) = (number_from_environment("PARTITA_ACCESS_SEED", 1), number_from_environment("PARTITA_ACCESS_QUERIES", QUERIES));
-    let (postgres, directory) = (Postgres::start(), tempfile::Builder::new().prefix("partita-tests-").tempdir().unwrap());
+    let (seed, count) = (
+        number_from_environment("PARTITA_ACCESS_SEED", 1),
+        number_from_environment("PARTITA_ACCESS_QUERIES", QUERIES),
+    );
+    let (postgres, directory) =
+        (Postgres::start(), tempfile::Builder::new().prefix("partita-tests-").tempdir().unwrap());
     let partita = Partita::start(directory.path(), 3).unwrap();
-    let (mut expected, mut found) =
-        (Client::connect(&postgres.create_database("paths")).unwrap(), Client::connect(partita.address()).unwrap());
-    let (mut random, mut differences, mut answered) = (Random::new(seed, "access paths"), Vec::new(), 0);
+    let (mut expected, mut found) = (
+        Client::connect(&postgres.create_database("paths")).unwrap(),
+        Client::connect(partita.address()).unwrap(),
+    );
+    let (mut random, mut differences, mut answered) =
+        (Random::new(seed, "access paths"), Vec::new(), 0);
     for setup in [schema(), changes()] {
         for sql in setup {
             expected
@@ -289,12 +388,19 @@ fn every_access_path_gives_postgresqls_rows() {
                 found.execute(&format!("{RESET}; {settings}")).unwrap();
                 let given = rows(&mut found, &sql);
                 if given != wanted {
-                    differences.push(format!("{settings}; {sql}\n  postgresql: {wanted:?}\n  partita:    {given:?}"));
+                    differences.push(format!(
+                        "{settings}; {sql}\n  postgresql: {wanted:?}\n  partita:    {given:?}"
+                    ));
                 }
             }
         }
     }
-    assert!(differences.is_empty(), "{} differences:\n{}", differences.len(), differences[..differences.len().min(SHOWN_MAX)].join("\n"));
+    assert!(
+        differences.is_empty(),
+        "{} differences:\n{}",
+        differences.len(),
+        differences[..differences.len().min(SHOWN_MAX)].join("\n")
+    );
     assert!(answered > count / 3, "only {answered} of {count} queries have rows");
     partita.stop();
 }

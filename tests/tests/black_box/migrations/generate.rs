@@ -1,13 +1,17 @@
-//! The statements of a random migration, over the tables `t` and `u`. Both keep their column `id`; all values are small numbers, whatever the type, so that
-//! they collide and convert.
+//! The statements of a random migration, over the tables `t` and `u`. Both keep their column `id`;
+//! all values are small numbers, whatever the type, so that they collide and convert.
 
 use tests::differential::random::Random;
 
 const TABLES: [&str; 2] = ["t", "u"];
 const TYPES: [&str; 4] = ["int", "bigint", "text", "numeric"];
 const VALUES: usize = 8;
-const LAYOUTS: [&str; 4] =
-    ["", " WITH (partitions = 4)", " PARTITION BY HASH (id) WITH (partitions = 3)", " PARTITION BY RANGE (id) SPLIT AT VALUES ((4), (9))"];
+const LAYOUTS: [&str; 4] = [
+    "",
+    " WITH (partitions = 4)",
+    " PARTITION BY HASH (id) WITH (partitions = 3)",
+    " PARTITION BY RANGE (id) SPLIT AT VALUES ((4), (9))",
+];
 
 /// What exists, as pairs of a table and a name.
 pub(crate) struct Schema {
@@ -21,11 +25,22 @@ impl Schema {
     /// Reads it from PostgreSQL's catalogs.
     pub(crate) fn read(mut rows: impl FnMut(&str) -> Vec<Vec<String>>) -> Self {
         let mut names = |table: &str, name: &str, from: &str| {
-            rows(&format!("SELECT {table}::regclass, {name} FROM {from} AND {table} IN ('t'::regclass, 'u'::regclass) ORDER BY 2"))
+            rows(&format!(
+                "SELECT {table}::regclass, {name} FROM {from} AND {table} IN ('t'::regclass, \
+                 'u'::regclass) ORDER BY 2"
+            ))
         };
         Self {
-            columns: names("attrelid", "attname", "pg_attribute WHERE attnum > 1 AND NOT attisdropped"),
-            indexes: names("indrelid", "indexrelid::regclass::text", "pg_index WHERE NOT indisprimary"),
+            columns: names(
+                "attrelid",
+                "attname",
+                "pg_attribute WHERE attnum > 1 AND NOT attisdropped",
+            ),
+            indexes: names(
+                "indrelid",
+                "indexrelid::regclass::text",
+                "pg_index WHERE NOT indisprimary",
+            ),
             constraints: names("conrelid", "conname", "pg_constraint WHERE true"),
         }
     }
@@ -48,7 +63,12 @@ pub(crate) struct Generator {
 
 impl Generator {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { random: Random::new(seed, "migrations"), names: 0, keys: 12, recent: ("t", "a".to_owned()) }
+        Self {
+            random: Random::new(seed, "migrations"),
+            names: 0,
+            keys: 12,
+            recent: ("t", "a".to_owned()),
+        }
     }
 
     /// Creates the tables with their rows, and some indexes.
@@ -58,9 +78,19 @@ impl Generator {
             let layout = self.random.word(&LAYOUTS);
             let key = if self.random.percent(85) { " PRIMARY KEY" } else { "" };
             statements.push(format!("CREATE TABLE {table} (id int{key}, a int, b text){layout}"));
-            statements.push(format!("INSERT INTO {table} SELECT g, g, nullif(g % 4, 0) FROM generate_series(1, 12) g"));
-            let index = self.random.word(&["INDEX {} (b)", "UNIQUE INDEX {} (a)", "UNIQUE INDEX {} (id, b)", "INDEX {} ((100 / a))"]);
-            statements.push(format!("CREATE {}", index.replace("{}", &format!("{} ON {table}", self.name("i")))));
+            statements.push(format!(
+                "INSERT INTO {table} SELECT g, g, nullif(g % 4, 0) FROM generate_series(1, 12) g"
+            ));
+            let index = self.random.word(&[
+                "INDEX {} (b)",
+                "UNIQUE INDEX {} (a)",
+                "UNIQUE INDEX {} (id, b)",
+                "INDEX {} ((100 / a))",
+            ]);
+            statements.push(format!(
+                "CREATE {}",
+                index.replace("{}", &format!("{} ON {table}", self.name("i")))
+            ));
         }
         statements
     }
@@ -83,7 +113,10 @@ impl Generator {
                     _ => format!("{column} IS NULL"),
                 };
                 reads.push(format!("SELECT * FROM {table} WHERE {condition}"));
-                reads.push(format!("SELECT id, {column} FROM {table} WHERE {column} IN ('0', '1', '2', '3', '4', '5', '6', '7')"));
+                reads.push(format!(
+                    "SELECT id, {column} FROM {table} WHERE {column} IN ('0', '1', '2', '3', '4', \
+                     '5', '6', '7')"
+                ));
             }
         }
         reads
@@ -97,8 +130,11 @@ impl Generator {
         if columns.is_empty() {
             return self.add_column(table);
         }
-        let column =
-            if stays && columns.contains(&self.recent.1.as_str()) { self.recent.1.clone() } else { self.random.word(&columns).to_owned() };
+        let column = if stays && columns.contains(&self.recent.1.as_str()) {
+            self.recent.1.clone()
+        } else {
+            self.random.word(&columns).to_owned()
+        };
         self.recent = (table, column.clone());
         match self.random.below(100) {
             0..14 => self.add_column(table),
@@ -185,7 +221,12 @@ impl Generator {
             3 => format!("UNIQUE (id, {column})"),
             4 => "PRIMARY KEY (id)".to_owned(),
             _ => {
-                let action = self.random.word(&["", " ON DELETE CASCADE", " ON DELETE SET NULL", " ON UPDATE CASCADE"]);
+                let action = self.random.word(&[
+                    "",
+                    " ON DELETE CASCADE",
+                    " ON DELETE SET NULL",
+                    " ON UPDATE CASCADE",
+                ]);
                 format!("FOREIGN KEY ({column}) REFERENCES u (id){action}{validity}")
             }
         };
@@ -194,11 +235,15 @@ impl Generator {
 
     /// Something about an index or a constraint that is there.
     fn change_existing(&mut self, table: &str, schema: &Schema) -> String {
-        let (indexes, constraints) = (of_table(&schema.indexes, table), of_table(&schema.constraints, table));
+        let (indexes, constraints) =
+            (of_table(&schema.indexes, table), of_table(&schema.constraints, table));
         match self.random.below(8) {
             0..3 if !indexes.is_empty() => format!("DROP INDEX {}", self.random.word(&indexes)),
             3 if !indexes.is_empty() => format!("REINDEX INDEX {}", self.random.word(&indexes)),
-            4..7 if !constraints.is_empty() => format!("ALTER TABLE {table} DROP CONSTRAINT {} CASCADE", self.random.word(&constraints)),
+            4..7 if !constraints.is_empty() => format!(
+                "ALTER TABLE {table} DROP CONSTRAINT {} CASCADE",
+                self.random.word(&constraints)
+            ),
             _ => format!("REINDEX TABLE {table}"),
         }
     }
@@ -208,7 +253,9 @@ impl Generator {
         self.keys += 1;
         match self.random.below(11) {
             0..3 => format!("INSERT INTO {table} (id, {column}) VALUES ({}, {value})", self.keys),
-            3 => format!("INSERT INTO {table} (id, {column}) VALUES ({row}, {value}) ON CONFLICT DO NOTHING"),
+            3 => format!(
+                "INSERT INTO {table} (id, {column}) VALUES ({row}, {value}) ON CONFLICT DO NOTHING"
+            ),
             4..6 => format!("UPDATE {table} SET {column} = {value} WHERE id = {row}"),
             6 => format!("UPDATE {table} SET {column} = {value} WHERE id % 3 = 0"),
             7 => format!("UPDATE {table} SET {column} = id WHERE {column} IS NULL AND id < 8"),

@@ -33,22 +33,38 @@ fn a_browser_finds_the_hot_key_and_approves_a_plan() {
     run(&mut client, "CREATE ROLE operator LOGIN SUPERUSER PASSWORD 'secret'");
     run(
         &mut client,
-        &format!("CREATE TABLE {MARKUP} (k text, n int, v int, PRIMARY KEY (k, n)) PARTITION BY HASH (k) WITH (partitions = 8)"),
+        &format!(
+            "CREATE TABLE {MARKUP} (k text, n int, v int, PRIMARY KEY (k, n)) PARTITION BY HASH \
+             (k) WITH (partitions = 8)"
+        ),
     );
-    run(&mut client, &format!("CREATE INDEX lagging ON {MARKUP} (v) WITH (scope = global, maintenance = async)"));
     run(
         &mut client,
-        &format!("INSERT INTO {MARKUP} SELECT '<b>' || g % 100, g / 100, g FROM generate_series(0, 1999) g; SELECT count(*) FROM {MARKUP}"),
+        &format!("CREATE INDEX lagging ON {MARKUP} (v) WITH (scope = global, maintenance = async)"),
+    );
+    run(
+        &mut client,
+        &format!(
+            "INSERT INTO {MARKUP} SELECT '<b>' || g % 100, g / 100, g FROM generate_series(0, \
+             1999) g; SELECT count(*) FROM {MARKUP}"
+        ),
     );
     nodes.add(Role::Node, &[]);
     let read = |client: &mut Client, _| {
-        let (key, row) = (if rand::random_bool(0.7) { 42 } else { rand::random_range(0..100) }, rand::random_range(0..20));
-        let read = client.execute(&format!("SELECT v FROM {MARKUP} WHERE k = '<b>{key}' AND n = {row}")).map(drop);
+        let (key, row) = (
+            if rand::random_bool(0.7) { 42 } else { rand::random_range(0..100) },
+            rand::random_range(0..20),
+        );
+        let read = client
+            .execute(&format!("SELECT v FROM {MARKUP} WHERE k = '<b>{key}' AND n = {row}"))
+            .map(drop);
         read.or_else(|error| if is_serialization_failure(&error) { Ok(()) } else { Err(error) })
     };
     let tallies = under_load(vec![nodes.client(0), nodes.client(0)], read, |_| {
         let mut browser = Command::new(tests::cache().join("venv/bin/python"));
-        browser.arg(tests::crate_directory().join("browser/console.py")).arg(format!("http://127.0.0.1:{port}/"));
+        browser
+            .arg(tests::crate_directory().join("browser/console.py"))
+            .arg(format!("http://127.0.0.1:{port}/"));
         outcome(&mut browser).unwrap_or_else(|printed| panic!("{printed}"));
     });
     assert!(tallies.iter().all(|tally| tally.error.is_none()), "{tallies:?}");
@@ -58,7 +74,8 @@ fn a_browser_finds_the_hot_key_and_approves_a_plan() {
 /// A configuration file in which this rule comes before one that trusts everybody else.
 fn rules(folder: &std::path::Path, first: &str) -> String {
     let path = folder.join("partita.toml");
-    std::fs::write(&path, format!("hba = [\"{first}\", \"host all all 127.0.0.1/32 trust\"]\n")).unwrap();
+    std::fs::write(&path, format!("hba = [\"{first}\", \"host all all 127.0.0.1/32 trust\"]\n"))
+        .unwrap();
     path.to_str().unwrap().to_owned()
 }
 
@@ -67,25 +84,57 @@ fn it_uses_tls_and_the_rights_of_the_role_and_refuses_other_sites() {
     let (folder, port) = (directory(), client_port());
     let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     outcome(&mut command(&["certs", &file(""), "127.0.0.1"])).unwrap();
-    let (certificate, key, rules) =
-        (file("node.crt"), file("node.key"), rules(folder.path(), "hostssl all plain 127.0.0.1/32 scram-sha-256"));
-    let arguments =
-        ["--http", &port.to_string(), "--http-hosts", "db.example.org", "--tls-cert", &certificate, "--tls-key", &key, "--config", &rules];
+    let (certificate, key, rules) = (
+        file("node.crt"),
+        file("node.key"),
+        rules(folder.path(), "hostssl all plain 127.0.0.1/32 scram-sha-256"),
+    );
+    let arguments = [
+        "--http",
+        &port.to_string(),
+        "--http-hosts",
+        "db.example.org",
+        "--tls-cert",
+        &certificate,
+        "--tls-key",
+        &key,
+        "--config",
+        &rules,
+    ];
     let partita = Partita::start_with(folder.path(), &arguments, &[]).unwrap();
     let mut client = Client::connect(partita.address()).unwrap();
     run(
         &mut client,
-        "CREATE ROLE plain LOGIN PASSWORD 'secret'; CREATE TABLE secrets (k text PRIMARY KEY); INSERT INTO secrets VALUES ('classified')",
+        "CREATE ROLE plain LOGIN PASSWORD 'secret'; CREATE TABLE secrets (k text PRIMARY KEY); \
+         INSERT INTO secrets VALUES ('classified')",
     );
-    let request =
-        |path: &str, more: &[&str]| curl(&format!("https://127.0.0.1:{port}/{path}"), &[&["--cacert", &file("ca.crt")], more].concat());
-    let post = |path: &str, token: &str, body: &str| request(&format!("api/{path}"), &["--json", body, "--oauth2-bearer", token]);
+    let request = |path: &str, more: &[&str]| {
+        curl(
+            &format!("https://127.0.0.1:{port}/{path}"),
+            &[&["--cacert", &file("ca.crt")], more].concat(),
+        )
+    };
+    let post = |path: &str, token: &str, body: &str| {
+        request(&format!("api/{path}"), &["--json", body, "--oauth2-bearer", token])
+    };
     let log_in = |user: &str, password: &str| {
-        post("login", "none", &format!(r#"{{"user": "{user}", "password": "{password}", "database": "postgres"}}"#))
+        post(
+            "login",
+            "none",
+            &format!(r#"{{"user": "{user}", "password": "{password}", "database": "postgres"}}"#),
+        )
     };
 
-    assert_eq!(["", "metrics", "ready"].map(|path| curl(&format!("http://127.0.0.1:{port}/{path}"), &[]).0), [403, 403, 200]);
-    assert_eq!(curl(&format!("http://127.0.0.2:{port}/health"), &[]).0, 0, "it listens on 127.0.0.1 alone");
+    assert_eq!(
+        ["", "metrics", "ready"]
+            .map(|path| curl(&format!("http://127.0.0.1:{port}/{path}"), &[]).0),
+        [403, 403, 200]
+    );
+    assert_eq!(
+        curl(&format!("http://127.0.0.2:{port}/health"), &[]).0,
+        0,
+        "it listens on 127.0.0.1 alone"
+    );
     let own_origin = format!("Origin: https://127.0.0.1:{port}");
     let headers = [
         "Host: db.example.org",
@@ -95,17 +144,37 @@ fn it_uses_tls_and_the_rights_of_the_role_and_refuses_other_sites() {
         "Origin: https://127.0.0.1:1",
         "Origin: null",
     ];
-    assert_eq!(headers.map(|header| request("", &["--header", header]).0), [200, 200, 403, 403, 403, 403]);
-    assert_eq!([log_in("plain", "wrong").0, log_in("plain", "").0, post("query", "0", r#"{"name": "nodes"}"#).0], [401; 3]);
+    assert_eq!(
+        headers.map(|header| request("", &["--header", header]).0),
+        [200, 200, 403, 403, 403, 403]
+    );
+    assert_eq!(
+        [
+            log_in("plain", "wrong").0,
+            log_in("plain", "").0,
+            post("query", "0", r#"{"name": "nodes"}"#).0
+        ],
+        [401; 3]
+    );
 
     let ((_, plain), (_, superuser)) = (log_in("plain", "secret"), log_in("postgres", ""));
-    let heat = format!(r#"{{"name": "heat", "of": {}}}"#, run(&mut client, "SELECT 'secrets'::regclass::oid"));
-    await_rows(&mut client, "SELECT count(*) > 0 FROM partita.load_history, secrets WHERE k = 'classified'", "t");
+    let heat = format!(
+        r#"{{"name": "heat", "of": {}}}"#,
+        run(&mut client, "SELECT 'secrets'::regclass::oid")
+    );
+    await_rows(
+        &mut client,
+        "SELECT count(*) > 0 FROM partita.load_history, secrets WHERE k = 'classified'",
+        "t",
+    );
     assert!(post("query", &superuser, &heat).1.contains("classified"));
     assert_eq!(post("query", &plain, &heat), (200, "[]".to_owned()));
     assert!(!post("query", &plain, r#"{"name": "slowest"}"#).1.contains("secrets"));
     assert!(post("query", &plain, r#"{"name": "propose"}"#).1.contains("must be superuser"));
-    assert_eq!([post("query", &plain, r#"{"name": "SELECT 1"}"#).0, post("query", &plain, "{").0], [404, 400]);
+    assert_eq!(
+        [post("query", &plain, r#"{"name": "SELECT 1"}"#).0, post("query", &plain, "{").0],
+        [404, 400]
+    );
     post("logout", &plain, "{}");
     assert_eq!(post("query", &plain, &heat).0, 401);
 }
@@ -113,17 +182,38 @@ fn it_uses_tls_and_the_rights_of_the_role_and_refuses_other_sites() {
 #[test]
 fn the_demo_adds_stops_and_drains_nodes_and_leaves_nothing() {
     let folder = directory();
-    let mut demo = command(&["demo"]).env("TMPDIR", folder.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut input, mut output) = (demo.stdin.take().unwrap(), BufReader::new(demo.stdout.take().unwrap()).lines().map(Result::unwrap));
-    let mut line_with = |text: &str| output.find(|line| line.contains(text)).unwrap_or_else(|| panic!("the demo has not printed {text}"));
+    let mut demo = command(&["demo"])
+        .env("TMPDIR", folder.path())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let (mut input, mut output) = (
+        demo.stdin.take().unwrap(),
+        BufReader::new(demo.stdout.take().unwrap()).lines().map(Result::unwrap),
+    );
+    let mut line_with = |text: &str| {
+        output
+            .find(|line| line.contains(text))
+            .unwrap_or_else(|| panic!("the demo has not printed {text}"))
+    };
     let first = line_with("Node 1: psql");
     line_with("Commands:");
     let script = "add\nstop 2\nstop 7\nstart 2\ndrain 3\nstatus\n";
     input.write_all(script.as_bytes()).unwrap();
-    let lines = ["Node 4: psql", "Node 2 is stopped", "There is no node 7", "Node 2: psql", "Node 3 is stopped"];
+    let lines = [
+        "Node 4: psql",
+        "Node 2 is stopped",
+        "There is no node 7",
+        "Node 2: psql",
+        "Node 3 is stopped",
+    ];
     lines.into_iter().for_each(|text| drop(line_with(text)));
     line_with("requests/s");
-    let cars = run(&mut Client::connect(&client_address(&first)).unwrap(), "SELECT count(*), (SELECT count(*) > 0 FROM sales) FROM cars");
+    let cars = run(
+        &mut Client::connect(&client_address(&first)).unwrap(),
+        "SELECT count(*), (SELECT count(*) > 0 FROM sales) FROM cars",
+    );
     let page = curl(first.rsplit(' ').next().unwrap(), &[]);
     input.write_all(b"quit\n").unwrap();
     assert!(demo.wait().unwrap().success());

@@ -10,13 +10,17 @@ use super::{curl, operator, outcome};
 use crate::replication::{SOON, await_rows, directory, refusal, run};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int, w int) WITH (partitions = 6); \
-    CREATE INDEX by_v ON t (v) WITH (scope = global, maintenance = async); CREATE INDEX by_w ON t (w)";
+                     CREATE INDEX by_v ON t (v) WITH (scope = global, maintenance = async); \
+                     CREATE INDEX by_w ON t (w)";
 
 /// The sum of the series that begin so.
 fn metric(port: u16, series: &str) -> f64 {
     let (status, text) = curl(&format!("http://127.0.0.1:{port}/metrics"), &[]);
     assert!(status == 200 && text.ends_with("# EOF\n"), "{status} {text}");
-    text.lines().filter(|line| line.starts_with(series)).map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    text.lines()
+        .filter(|line| line.starts_with(series))
+        .map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
+        .sum()
 }
 
 #[test]
@@ -29,16 +33,25 @@ fn three_nodes_show_their_work_and_their_troubles() {
     run(&mut clients[0], "ALTER SYSTEM SET partita.rebalance = manual");
     run(&mut clients[0], TABLE);
     run(&mut clients[0], "INSERT INTO t SELECT g, g, g FROM generate_series(1, 600) g");
-    (1..=10).for_each(|id| _ = run(&mut clients[id % 2], &format!("SELECT v FROM t WHERE id = {id}")));
-    (1..=4).for_each(|least| _ = run(&mut clients[least % 2], &format!("SELECT sum(v) FROM t WHERE v + w > {least}")));
+    (1..=10)
+        .for_each(|id| _ = run(&mut clients[id % 2], &format!("SELECT v FROM t WHERE id = {id}")));
+    (1..=4).for_each(|least| {
+        _ = run(&mut clients[least % 2], &format!("SELECT sum(v) FROM t WHERE v + w > {least}"))
+    });
     refusal(&mut clients[0], "INSERT INTO t VALUES (1)");
     run(
         &mut clients[0],
-        "SELECT partita.wait_plan(partita.move_partition(partition_id, worker % 3 + 1)) FROM partita.partitions WHERE relation = 't'::regclass LIMIT 1",
+        "SELECT partita.wait_plan(partita.move_partition(partition_id, worker % 3 + 1)) FROM \
+         partita.partitions WHERE relation = 't'::regclass LIMIT 1",
     );
-    let calls = "SELECT calls, rows, mean_partitions, plan LIKE 'Route: %' FROM pg_stat_statements WHERE query LIKE 'SELECT %v% FROM t WHERE %$1' ORDER BY 1";
+    let calls = "SELECT calls, rows, mean_partitions, plan LIKE 'Route: %' FROM \
+                 pg_stat_statements WHERE query LIKE 'SELECT %v% FROM t WHERE %$1' ORDER BY 1";
     assert_eq!(run(&mut nodes.client(2), calls), "4|4|6|t 10|10|1|t");
-    await_rows(&mut clients[1], "SELECT count(DISTINCT coordinator), sum(statements_per_s) > 0 FROM partita.throughput", "3|t");
+    await_rows(
+        &mut clients[1],
+        "SELECT count(DISTINCT coordinator), sum(statements_per_s) > 0 FROM partita.throughput",
+        "3|t",
+    );
 
     assert_eq!(metric(ports[1], "partita_statement_seconds_count{route=\"single\"}"), 5.0);
     assert_eq!(metric(ports[0], "partita_errors_total{class=\"23\"}"), 1.0);
@@ -50,24 +63,44 @@ fn three_nodes_show_their_work_and_their_troubles() {
         "resident_memory",
         "disk_available",
     ] {
-        assert!(ports.iter().map(|port| metric(*port, &format!("partita_{counted}"))).sum::<f64>() > 0.0, "{counted}");
+        assert!(
+            ports.iter().map(|port| metric(*port, &format!("partita_{counted}"))).sum::<f64>()
+                > 0.0,
+            "{counted}"
+        );
     }
     assert_eq!(metric(ports[2], "partita_raft_replicas"), 4.0);
-    let printed = wait::until(SOON, || outcome(&mut operator(nodes.address(0), &["status"])).ok()).unwrap();
-    assert!(printed.contains(nodes.rpc_address(2)) && printed.contains("The cluster is healthy"), "{printed}");
+    let printed =
+        wait::until(SOON, || outcome(&mut operator(nodes.address(0), &["status"])).ok()).unwrap();
+    assert!(
+        printed.contains(nodes.rpc_address(2)) && printed.contains("The cluster is healthy"),
+        "{printed}"
+    );
 
     let probe = |path: &str| curl(&format!("http://127.0.0.1:{}/{path}", ports[0]), &[]).0;
     nodes.kill(2);
-    wait::until(SOON, || (probe("ready") == 200 && metric(ports[0], "partita_health_problems{kind=\"worker_down\"}") == 1.0).then_some(()))
-        .unwrap();
+    wait::until(SOON, || {
+        (probe("ready") == 200
+            && metric(ports[0], "partita_health_problems{kind=\"worker_down\"}") == 1.0)
+            .then_some(())
+    })
+    .unwrap();
     let output = operator(nodes.address(0), &["status"]).output().unwrap();
-    assert!(output.status.code() == Some(2) && String::from_utf8_lossy(&output.stdout).contains("worker_down"), "{output:?}");
+    assert!(
+        output.status.code() == Some(2)
+            && String::from_utf8_lossy(&output.stdout).contains("worker_down"),
+        "{output:?}"
+    );
     // Every series that the manual names is served.
     let (manual, served) = (
         std::fs::read_to_string(tests::workspace_directory().join("docs/monitoring.md")).unwrap(),
         curl(&format!("http://127.0.0.1:{}/metrics", ports[0]), &[]).1,
     );
-    for name in Regex::new(r"partita_(\w+?)(_total|_bucket|_count)?\b").unwrap().captures_iter(&manual).map(|found| found[1].to_owned()) {
+    for name in Regex::new(r"partita_(\w+?)(_total|_bucket|_count)?\b")
+        .unwrap()
+        .captures_iter(&manual)
+        .map(|found| found[1].to_owned())
+    {
         assert!(served.contains(&format!("# TYPE partita_{name} ")), "{name}");
     }
     nodes.kill(1);
@@ -80,8 +113,15 @@ fn uses_of_tables_and_indexes_are_counted() {
     let folder = directory();
     let partita = Partita::start(folder.path(), 2).unwrap();
     let mut client = Client::connect(partita.address()).unwrap();
-    run(&mut client, &format!("{TABLE}; INSERT INTO t SELECT g, g, g % 1000 FROM generate_series(1, 3000) g; CREATE ROLE plain"));
-    let tables = "SELECT seq_scan, seq_tup_read, idx_scan, idx_tup_fetch, n_tup_ins, n_tup_upd, n_tup_del FROM pg_stat_user_tables";
+    run(
+        &mut client,
+        &format!(
+            "{TABLE}; INSERT INTO t SELECT g, g, g % 1000 FROM generate_series(1, 3000) g; CREATE \
+             ROLE plain"
+        ),
+    );
+    let tables = "SELECT seq_scan, seq_tup_read, idx_scan, idx_tup_fetch, n_tup_ins, n_tup_upd, \
+                  n_tup_del FROM pg_stat_user_tables";
     assert_eq!(run(&mut client, tables), "0|0|0|0|3000|0|0");
     for sql in [
         "SELECT * FROM t WHERE id = 1",
@@ -94,20 +134,32 @@ fn uses_of_tables_and_indexes_are_counted() {
     }
     assert_eq!(run(&mut client, tables), "1|2999|4|6|3000|1|1");
     assert_eq!(
-        run(&mut client, "SELECT indexrelname, idx_scan, idx_tup_read FROM pg_stat_user_indexes ORDER BY 1"),
+        run(
+            &mut client,
+            "SELECT indexrelname, idx_scan, idx_tup_read FROM pg_stat_user_indexes ORDER BY 1"
+        ),
         "by_v|0|0 by_w|1|3 t_pkey|3|3"
     );
 
-    run(&mut client, "CREATE EXTENSION pg_stat_statements; ALTER ROLE plain PASSWORD 'hidden'; SET ROLE plain");
+    run(
+        &mut client,
+        "CREATE EXTENSION pg_stat_statements; ALTER ROLE plain PASSWORD 'hidden'; SET ROLE plain",
+    );
     assert_eq!(
-        run(&mut client, "SELECT DISTINCT query, queryid, plan FROM pg_stat_statements WHERE userid = 10"),
+        run(
+            &mut client,
+            "SELECT DISTINCT query, queryid, plan FROM pg_stat_statements WHERE userid = 10"
+        ),
         "<insufficient privilege>|NULL|NULL"
     );
     for reset in ["pg_stat_reset", "pg_stat_statements_reset"] {
         assert_eq!(refusal(&mut client, &format!("SELECT {reset}()")).code, "42501");
     }
     assert_eq!(
-        run(&mut client, "RESET ROLE; SELECT query FROM pg_stat_statements WHERE query LIKE 'ALTER ROLE%'"),
+        run(
+            &mut client,
+            "RESET ROLE; SELECT query FROM pg_stat_statements WHERE query LIKE 'ALTER ROLE%'"
+        ),
         "ALTER ROLE plain PASSWORD $1"
     );
     run(&mut client, "SELECT pg_stat_reset(), pg_stat_statements_reset()");
@@ -129,7 +181,8 @@ fn slow_statements_are_logged_as_json() {
     run(&mut client, "RESET log_min_duration_statement; SELECT pg_sleep(0.3), 'again'");
     let log = std::fs::read_to_string(folder.path().join("log")).unwrap();
     let slow = format!(
-        "SELECT j->>'statement' FROM string_to_table($log${}$log$, E'\\n') line, CAST(line AS jsonb) j WHERE (j->>'duration_ms')::float8 > 0",
+        "SELECT j->>'statement' FROM string_to_table($log${}$log$, E'\\n') line, CAST(line AS \
+         jsonb) j WHERE (j->>'duration_ms')::float8 > 0",
         log.trim()
     );
     let logged = run(&mut other, &slow);

@@ -8,10 +8,18 @@ use tests::nodes::Nodes;
 use tests::process::Signal;
 
 use super::load::under_load;
-use super::{ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory, is_serialization_failure, others, refusal, run};
+use super::{
+    ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory,
+    is_serialization_failure, others, refusal, run,
+};
 
 /// Runs `meanwhile` while a node is killed or paused, and waits until the cluster is whole again.
-fn without<T>(nodes: &mut Nodes, node: usize, signal: Signal, meanwhile: impl FnOnce(&Nodes) -> T) -> T {
+fn without<T>(
+    nodes: &mut Nodes,
+    node: usize,
+    signal: Signal,
+    meanwhile: impl FnOnce(&Nodes) -> T,
+) -> T {
     if signal == Signal::Kill {
         nodes.kill(node);
     } else {
@@ -35,27 +43,40 @@ fn for_each_node(nodes: &mut Nodes, mut scenario: impl FnMut(&mut Nodes, usize))
 
 #[test]
 fn statements_outside_a_block_take_effect_exactly_once_and_give_no_error() {
-    // A client's statement, and how to count its effects: one row; rows in all groups; a row with a key from a sequence.
+    // A client's statement, and how to count its effects: one row; rows in all groups; a row with a
+    // key from a sequence.
     const KINDS: [(&str, &str); 3] = [
-        ("UPDATE counters SET n = n + 1 WHERE client = $ AND id = 1", "SELECT max(n) FROM counters WHERE client = $"),
-        ("UPDATE counters SET n = n + 1 WHERE client = $", "SELECT DISTINCT n FROM counters WHERE client = $"),
+        (
+            "UPDATE counters SET n = n + 1 WHERE client = $ AND id = 1",
+            "SELECT max(n) FROM counters WHERE client = $",
+        ),
+        (
+            "UPDATE counters SET n = n + 1 WHERE client = $",
+            "SELECT DISTINCT n FROM counters WHERE client = $",
+        ),
         ("INSERT INTO events (client) VALUES ($)", "SELECT count(*) FROM events WHERE client = $"),
     ];
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
     define(
         &nodes,
-        "CREATE TABLE counters (client int, id int, n int, PRIMARY KEY (client, id)) PARTITION BY HASH (client, id) WITH (partitions = 6); \
-         CREATE TABLE events (id serial PRIMARY KEY, client int) WITH (partitions = 6); \
-         INSERT INTO counters SELECT c, i, 0 FROM generate_series(0, 35) c, generate_series(1, 12) i",
+        "CREATE TABLE counters (client int, id int, n int, PRIMARY KEY (client, id)) PARTITION BY \
+         HASH (client, id) WITH (partitions = 6); CREATE TABLE events (id serial PRIMARY KEY, \
+         client int) WITH (partitions = 6); INSERT INTO counters SELECT c, i, 0 FROM \
+         generate_series(0, 35) c, generate_series(1, 12) i",
     );
     let mut first = 0;
     for signal in [Signal::Kill, Signal::Stop] {
         for_each_node(&mut nodes, |nodes, node| {
-            let clients: Vec<Client> = (0..6).map(|at| nodes.client(others(node)[at % 2])).collect();
+            let clients: Vec<Client> =
+                (0..6).map(|at| nodes.client(others(node)[at % 2])).collect();
             let worded = |sql: &str, at: usize| sql.replace('$', &(first + at).to_string());
-            let statement = |client: &mut Client, at: usize| client.execute(&worded(KINDS[at % 3].0, at)).map(drop);
-            let tallies = under_load(clients, statement, |load| without(nodes, node, signal, |_| load.await_progress()));
+            let statement = |client: &mut Client, at: usize| {
+                client.execute(&worded(KINDS[at % 3].0, at)).map(drop)
+            };
+            let tallies = under_load(clients, statement, |load| {
+                without(nodes, node, signal, |_| load.await_progress())
+            });
             let mut returned = nodes.client(node);
             for (at, tally) in tallies.iter().enumerate() {
                 let (statement, count) = KINDS[at % 3];
@@ -75,15 +96,29 @@ fn statements_outside_a_block_take_effect_exactly_once_and_give_no_error() {
 fn a_block_that_has_lost_its_locks_fails_with_40001_and_leaves_nothing() {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
-    for (signal, holding) in [(Signal::Kill, "UPDATE items SET v = -1"), (Signal::Stop, "SELECT id FROM items FOR UPDATE")] {
+    for (signal, holding) in [
+        (Signal::Kill, "UPDATE items SET v = -1"),
+        (Signal::Stop, "SELECT id FROM items FOR UPDATE"),
+    ] {
         let node = nodes.leader(2);
         let [mut holder, mut other] = others(node).map(|at| nodes.client(at));
         run(&mut holder, &format!("BEGIN; {holding}"));
         without(&mut nodes, node, signal, |_| {
-            let failure = ["UPDATE items SET v = -2 WHERE id = 1", "COMMIT"].into_iter().find_map(|sql| holder.execute(sql).err());
-            assert!(failure.as_ref().is_some_and(is_serialization_failure), "{signal:?} after {holding}: {failure:?}");
+            let failure = ["UPDATE items SET v = -2 WHERE id = 1", "COMMIT"]
+                .into_iter()
+                .find_map(|sql| holder.execute(sql).err());
+            assert!(
+                failure.as_ref().is_some_and(is_serialization_failure),
+                "{signal:?} after {holding}: {failure:?}"
+            );
             run(&mut holder, "ROLLBACK");
-            assert_eq!(run(&mut other, "WITH u AS (UPDATE items SET v = v RETURNING v) SELECT sum(v) FROM u"), "5050");
+            assert_eq!(
+                run(
+                    &mut other,
+                    "WITH u AS (UPDATE items SET v = v RETURNING v) SELECT sum(v) FROM u"
+                ),
+                "5050"
+            );
         });
     }
 }
@@ -94,7 +129,10 @@ fn the_locks_of_a_paused_nodes_session_do_not_keep_others_waiting() {
     let mut nodes = cluster(&directory, 3);
     // A row in a group that stays where it is, so that only the session's node is lost.
     define(&nodes, "CREATE TABLE single AS SELECT 0 AS n");
-    let group = run(&mut nodes.client(0), "SELECT group_id FROM partita.partitions WHERE relation = 'single'::regclass");
+    let group = run(
+        &mut nodes.client(0),
+        "SELECT group_id FROM partita.partitions WHERE relation = 'single'::regclass",
+    );
     let [node, staying] = others(nodes.leader(group.parse().unwrap()));
     let (mut holder, mut other) = (nodes.client(node), nodes.client(staying));
     run(&mut holder, "BEGIN; UPDATE single SET n = n + 100");
@@ -117,17 +155,27 @@ impl Sessions {
         let ([mut first, mut second], round) = (others(node).map(|at| nodes.client(at)), node);
         run(&mut first, &format!("SELECT pg_advisory_lock({round})"));
         run(&mut second, "LISTEN news");
-        run(&mut first, &format!("CREATE TABLE before_{round} (id int PRIMARY KEY REFERENCES items) WITH (partitions = 3)"));
+        run(
+            &mut first,
+            &format!(
+                "CREATE TABLE before_{round} (id int PRIMARY KEY REFERENCES items) WITH \
+                 (partitions = 3)"
+            ),
+        );
         run(&mut first, &format!("INSERT INTO before_{round} SELECT generate_series(1, 20)"));
         drawn.extend((0..3).map(|at| run(&mut nodes.client(at), "SELECT nextval('tickets')")));
         // The index has these only if its feed survives.
-        run(&mut nodes.client(node), &format!("UPDATE tagged SET tag = 'before {round}' WHERE id <= 40"));
+        run(
+            &mut nodes.client(node),
+            &format!("UPDATE tagged SET tag = 'before {round}' WHERE id <= 40"),
+        );
         Self { first, second, round }
     }
 
     fn after(mut self, drawn: &mut Vec<String>) {
         let Self { first, second, round } = &mut self;
-        let tagged = |when: &str| format!("SELECT count(*) FROM tagged WHERE tag = '{when} {round}'");
+        let tagged =
+            |when: &str| format!("SELECT count(*) FROM tagged WHERE tag = '{when} {round}'");
         assert_eq!(run(second, &tagged("before")), "40");
         run(first, &format!("UPDATE tagged SET tag = 'after {round}' WHERE id > 25"));
         assert_eq!([run(second, &tagged("before")), run(second, &tagged("after"))], ["25", "35"]);
@@ -136,14 +184,27 @@ impl Sessions {
         assert_eq!(run(first, &format!("SELECT pg_advisory_unlock({round})")), "t");
         await_rows(second, &format!("SELECT pg_try_advisory_lock({round})"), "t");
 
-        drawn.extend([run(first, "SELECT nextval('tickets')"), run(second, "SELECT nextval('tickets')")]);
+        drawn.extend([
+            run(first, "SELECT nextval('tickets')"),
+            run(second, "SELECT nextval('tickets')"),
+        ]);
 
         run(second, &format!("ALTER TABLE before_{round} ADD COLUMN note text DEFAULT 'new'"));
-        run(second, &format!("CREATE TABLE after_{round} WITH (partitions = 3) AS SELECT * FROM before_{round}"));
+        run(
+            second,
+            &format!(
+                "CREATE TABLE after_{round} WITH (partitions = 3) AS SELECT * FROM before_{round}"
+            ),
+        );
         assert_eq!(run(first, &format!("SELECT count(*), min(note) FROM after_{round}")), "20|new");
 
-        for violation in [format!("INSERT INTO before_{round} VALUES (101)"), "DELETE FROM items WHERE id = 20".to_owned()] {
-            let code = (0..ATTEMPTS).map(|_| refusal(first, &violation).code).find(|code| code != SERIALIZATION_FAILURE);
+        for violation in [
+            format!("INSERT INTO before_{round} VALUES (101)"),
+            "DELETE FROM items WHERE id = 20".to_owned(),
+        ] {
+            let code = (0..ATTEMPTS)
+                .map(|_| refusal(first, &violation).code)
+                .find(|code| code != SERIALIZATION_FAILURE);
             assert_eq!(code.as_deref(), Some("23503"), "{violation}");
         }
 
@@ -159,9 +220,16 @@ fn sequences_advisory_locks_schemas_foreign_keys_notifications_and_indexes_stay_
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
     let mut client = nodes.client(0);
-    run(&mut client, "CREATE SEQUENCE tickets; CREATE TABLE tagged (id int PRIMARY KEY, tag text) WITH (partitions = 6)");
+    run(
+        &mut client,
+        "CREATE SEQUENCE tickets; CREATE TABLE tagged (id int PRIMARY KEY, tag text) WITH \
+         (partitions = 6)",
+    );
     run(&mut client, "INSERT INTO tagged SELECT generate_series(1, 60), 'none'");
-    define(&nodes, "CREATE INDEX by_tag ON tagged (tag) WITH (scope = global, maintenance = async)");
+    define(
+        &nodes,
+        "CREATE INDEX by_tag ON tagged (tag) WITH (scope = global, maintenance = async)",
+    );
     let mut drawn = Vec::new();
     let mut signals = [Signal::Kill, Signal::Stop, Signal::Kill].into_iter();
     for_each_node(&mut nodes, |nodes, node| {
@@ -173,15 +241,21 @@ fn sequences_advisory_locks_schemas_foreign_keys_notifications_and_indexes_stay_
 
     // The index itself has caught up, and is what such a query reads.
     let mut client = nodes.client(0);
-    run(&mut client, "UPDATE tagged SET tag = 'last' WHERE id <= 30; SET partita.index_freshness = 'any'");
-    assert!(run(&mut client, "EXPLAIN SELECT id FROM tagged WHERE tag = 'last'").contains("by_tag"));
+    run(
+        &mut client,
+        "UPDATE tagged SET tag = 'last' WHERE id <= 30; SET partita.index_freshness = 'any'",
+    );
+    assert!(
+        run(&mut client, "EXPLAIN SELECT id FROM tagged WHERE tag = 'last'").contains("by_tag")
+    );
     await_rows(&mut client, "SELECT count(*) FROM tagged WHERE tag = 'last'", "30");
 }
 
 /// pgbench's TPC-B transaction, a statement at a time.
 fn transfer(client: &mut Client, total: &Mutex<i64>) -> Result<(), ClientError> {
     let mut random = rand::rng();
-    let (account, teller, delta) = (random.random_range(1..=100), random.random_range(1..=10), random.random_range(1..100));
+    let (account, teller, delta) =
+        (random.random_range(1..=100), random.random_range(1..=10), random.random_range(1..100));
     for sql in [
         "BEGIN".to_owned(),
         format!("UPDATE accounts SET balance = balance + {delta} WHERE id = {account}"),
@@ -202,9 +276,10 @@ fn a_rolling_restart_gives_no_error_to_the_clients_of_other_nodes() {
     let mut nodes = Nodes::new(directory.path()).grown_to(3);
     define(
         &nodes,
-        "CREATE TABLE accounts (id int PRIMARY KEY, balance int) WITH (partitions = 6); INSERT INTO accounts SELECT generate_series(1, 100), 0; \
-         CREATE TABLE tellers (id int PRIMARY KEY, balance int) WITH (partitions = 6); INSERT INTO tellers SELECT generate_series(1, 10), 0; \
-         CREATE TABLE history (delta int) WITH (partitions = 6)",
+        "CREATE TABLE accounts (id int PRIMARY KEY, balance int) WITH (partitions = 6); INSERT \
+         INTO accounts SELECT generate_series(1, 100), 0; CREATE TABLE tellers (id int PRIMARY \
+         KEY, balance int) WITH (partitions = 6); INSERT INTO tellers SELECT generate_series(1, \
+         10), 0; CREATE TABLE history (delta int) WITH (partitions = 6)",
     );
     let total = Mutex::new(0);
     for_each_node(&mut nodes, |nodes, node| {
@@ -220,13 +295,20 @@ fn a_rolling_restart_gives_no_error_to_the_clients_of_other_nodes() {
                     nodes.await_health();
                 },
             );
-            let errors: Vec<ClientError> = tallies.into_iter().filter_map(|tally| tally.error).collect();
+            let errors: Vec<ClientError> =
+                tallies.into_iter().filter_map(|tally| tally.error).collect();
             assert!(errors.iter().all(is_serialization_failure), "node {node}: {errors:?}");
-            errors.iter().for_each(|error| eprintln!("the restart of node {node} is repeated after {error}"));
+            errors.iter().for_each(|error| {
+                eprintln!("the restart of node {node} is repeated after {error}")
+            });
             errors.is_empty()
         };
-        assert!((0..ATTEMPTS).any(|_| restart()), "each restart of node {node} has failed a transaction");
+        assert!(
+            (0..ATTEMPTS).any(|_| restart()),
+            "each restart of node {node} has failed a transaction"
+        );
     });
-    let sums = "SELECT (SELECT sum(balance) FROM accounts), (SELECT sum(balance) FROM tellers), (SELECT sum(delta) FROM history)";
+    let sums = "SELECT (SELECT sum(balance) FROM accounts), (SELECT sum(balance) FROM tellers), \
+                (SELECT sum(delta) FROM history)";
     assert_eq!(run(&mut nodes.client(0), sums), format!("{0}|{0}|{0}", total.lock().unwrap()));
 }

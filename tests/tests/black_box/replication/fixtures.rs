@@ -1,4 +1,5 @@
-//! The directories of `tests/fixtures` in replicated clusters: those from before replication grow to three copies.
+//! The directories of `tests/fixtures` in replicated clusters: those from before replication grow
+//! to three copies.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -60,7 +61,8 @@ fn a_cluster_of_format_1_grows_to_three_copies() {
     let directory = unpack("format-1", "cluster-killed");
     let mut nodes = Nodes::new(directory.path());
     let catalog = nodes.declare(Role::Catalog, "catalog", &[]);
-    let workers = ["worker-1", "worker-2"].map(|data| nodes.declare(Role::Worker, data, &["--groups", "2"]));
+    let workers =
+        ["worker-1", "worker-2"].map(|data| nodes.declare(Role::Worker, data, &["--groups", "2"]));
     nodes.start_all(&[catalog, workers[0], workers[1]]);
     let added = [(); 2].map(|()| nodes.add(Role::Node, &[]));
     replicate(&nodes, added[0]);
@@ -71,11 +73,13 @@ fn a_cluster_of_format_1_grows_to_three_copies() {
 
 #[test]
 fn three_killed_nodes_open() {
-    let _lock = wait::until(Duration::from_secs(600), || TcpListener::bind(FIXTURE_LOCK).ok()).expect("the fixture's addresses");
+    let _lock = wait::until(Duration::from_secs(600), || TcpListener::bind(FIXTURE_LOCK).ok())
+        .expect("the fixture's addresses");
     for format in ["format-3", "format-4", "format-5"] {
         let directory = unpack(format, "nodes-killed");
         let mut nodes = Nodes::at(directory.path(), FIXTURE_SUBNET);
-        let all = ["node-1", "node-2", "node-3"].map(|data| nodes.declare(Role::Node, data, &["--groups", "1"]));
+        let all = ["node-1", "node-2", "node-3"]
+            .map(|data| nodes.declare(Role::Node, data, &["--groups", "1"]));
         all.iter().for_each(|node| assert_checks(nodes.data(*node)));
         nodes.start_all(&all);
         nodes.await_health();

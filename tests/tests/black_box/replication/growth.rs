@@ -27,16 +27,36 @@ fn copies_grow_under_load_and_follow_zones_and_settings() {
         },
     );
     assert!(tallies[0].error.is_none(), "{tallies:?}");
-    assert_eq!(run(&mut nodes.client(2), "SELECT n FROM counter"), tallies[0].acknowledged.to_string());
-    assert_eq!(run(&mut client, "SELECT group_id, count(DISTINCT worker) FROM partita.replicas GROUP BY 1 ORDER BY 1"), "0|3 1|3 2|3 3|3");
-    let described = run(&mut client, "SELECT zone, sql_address FROM partita.workers WHERE worker = 3");
+    assert_eq!(
+        run(&mut nodes.client(2), "SELECT n FROM counter"),
+        tallies[0].acknowledged.to_string()
+    );
+    assert_eq!(
+        run(
+            &mut client,
+            "SELECT group_id, count(DISTINCT worker) FROM partita.replicas GROUP BY 1 ORDER BY 1"
+        ),
+        "0|3 1|3 2|3 3|3"
+    );
+    let described =
+        run(&mut client, "SELECT zone, sql_address FROM partita.workers WHERE worker = 3");
     assert_eq!(described, format!("b|127.0.0.1:{}", nodes.address(2).port));
 
     nodes.add(Role::Node, &["--zone", "c"]);
     let copies = "partita.replicas JOIN partita.workers USING (worker)";
-    await_rows(&mut client, &format!("SELECT DISTINCT string_agg(zone, '' ORDER BY zone) FROM {copies} GROUP BY group_id"), "abc");
+    await_rows(
+        &mut client,
+        &format!(
+            "SELECT DISTINCT string_agg(zone, '' ORDER BY zone) FROM {copies} GROUP BY group_id"
+        ),
+        "abc",
+    );
     run(&mut client, "ALTER SYSTEM SET partita.preferred_zone = 'c'");
-    await_rows(&mut client, &format!("SELECT zone, count(*) FROM {copies} WHERE role = 'leader' GROUP BY 1"), "c|5");
+    await_rows(
+        &mut client,
+        &format!("SELECT zone, count(*) FROM {copies} WHERE role = 'leader' GROUP BY 1"),
+        "c|5",
+    );
     await_rows(&mut client, "SELECT DISTINCT group_id, worker FROM partita.partitions", "1|4");
     extend_items(&mut nodes.client(3), 101);
 
@@ -77,7 +97,10 @@ fn processes_with_one_role_each_survive_the_loss_of_a_catalog_and_a_worker() {
     nodes.stop(coordinator);
     nodes.start(coordinator);
     assert_eq!(
-        run(&mut nodes.client(coordinator), "SELECT count(*) FROM made_0 UNION ALL SELECT count(*) FROM made_1 ORDER BY 1"),
+        run(
+            &mut nodes.client(coordinator),
+            "SELECT count(*) FROM made_0 UNION ALL SELECT count(*) FROM made_1 ORDER BY 1"
+        ),
         "101 102"
     );
 }
@@ -90,15 +113,29 @@ fn beyond_loopback_a_node_needs_authentication_and_cluster_tls_or_insecure() {
     assert!(partita::command(&["certs", &certs, "127.0.0.1"]).output().unwrap().status.success());
     let start = |more: &[&str]| {
         _ = std::fs::remove_file(&log);
-        partita::start(&[&["node", "--data", &data, "--advertise", "127.0.0.1"], more].concat(), &[("PARTITA_PASSWORD", "")], &log)
-            .map(drop)
+        partita::start(
+            &[&["node", "--data", &data, "--advertise", "127.0.0.1"], more].concat(),
+            &[("PARTITA_PASSWORD", "")],
+            &log,
+        )
+        .map(drop)
     };
-    let (clients_open, nodes_open) = (["--listen", "0.0.0.0:0", "--rpc", "127.0.0.1:0"], ["--listen", "127.0.0.1:0", "--rpc", "0.0.0.0:0"]);
+    let (clients_open, nodes_open) = (
+        ["--listen", "0.0.0.0:0", "--rpc", "127.0.0.1:0"],
+        ["--listen", "127.0.0.1:0", "--rpc", "0.0.0.0:0"],
+    );
     let (password, tls) = (["--auth", "password"], ["--cluster-tls", &certs]);
     for (arguments, missing) in [
-        (clients_open.to_vec(), "needs authentication (--auth password, or PARTITA_PASSWORD) and --cluster-tls; --insecure"),
+        (
+            clients_open.to_vec(),
+            "needs authentication (--auth password, or PARTITA_PASSWORD) and --cluster-tls; \
+             --insecure",
+        ),
         ([&nodes_open[..], &password].concat(), "needs --cluster-tls; --insecure"),
-        ([&clients_open[..], &tls].concat(), "needs authentication (--auth password, or PARTITA_PASSWORD); --insecure"),
+        (
+            [&clients_open[..], &tls].concat(),
+            "needs authentication (--auth password, or PARTITA_PASSWORD); --insecure",
+        ),
     ] {
         let told = start(&arguments).unwrap_err();
         assert!(told.contains(missing), "{told}");

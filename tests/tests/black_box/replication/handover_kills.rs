@@ -42,10 +42,19 @@ fn a_move_survives_a_crash_at_each_stage() {
         };
         process(&mut cluster, worker).kill();
         restart(&mut cluster, worker, &[(FAIL_POINT, stage)]);
-        await_rows(&mut client, "WITH touched AS (UPDATE accounts SET tag = tag RETURNING 1) SELECT count(*) FROM touched", "400");
+        await_rows(
+            &mut client,
+            "WITH touched AS (UPDATE accounts SET tag = tag RETURNING 1) SELECT count(*) FROM \
+             touched",
+            "400",
+        );
         // The catalog may die before it has answered.
         _ = client.execute(&format!("SELECT partita.move_partition({id}, {})", from % 3 + 1));
-        assert_eq!(process(&mut cluster, worker).wait(PROCESS_LIMIT), None, "{stage} ends it by a signal");
+        assert_eq!(
+            process(&mut cluster, worker).wait(PROCESS_LIMIT),
+            None,
+            "{stage} ends it by a signal"
+        );
         restart(&mut cluster, worker, &[]);
         let done = format!("SELECT state FROM partita.rebalance_plans WHERE plan = {}", place + 1);
         await_rows(&mut client, &done, "done");

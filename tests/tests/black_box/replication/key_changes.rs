@@ -14,8 +14,14 @@ use super::{await_rows, directory, refusal, run};
 /// Asserts that each index equals its table.
 #[track_caller]
 fn check_indexes(client: &mut Client) {
-    for index in run(client, "SELECT indexname FROM pg_indexes WHERE schemaname = 'public'").split(' ') {
-        assert_eq!(run(client, &format!("SELECT * FROM partita.verify_index('{index}')")), "", "{index}");
+    for index in
+        run(client, "SELECT indexname FROM pg_indexes WHERE schemaname = 'public'").split(' ')
+    {
+        assert_eq!(
+            run(client, &format!("SELECT * FROM partita.verify_index('{index}')")),
+            "",
+            "{index}"
+        );
     }
 }
 
@@ -25,14 +31,25 @@ fn clients_get_no_error_and_no_wrong_answer() {
     let (cluster, mut operator, clients) = bank(directory.path());
     let work = |client: &mut Client, at| match at {
         0 | 1 => transfer(client, at),
-        2 => client.execute("UPDATE accounts SET tag = (tag + 1) % 5, code = -code WHERE id IN (301, 302, 303)").map(drop),
+        2 => client
+            .execute(
+                "UPDATE accounts SET tag = (tag + 1) % 5, code = -code WHERE id IN (301, 302, 303)",
+            )
+            .map(drop),
         _ => {
             let indexed = |column| {
-                format!("(SELECT count(*) FROM accounts WHERE {column} = 1) - (SELECT count(*) FROM accounts WHERE {column} + 0 = 1)")
+                format!(
+                    "(SELECT count(*) FROM accounts WHERE {column} = 1) - (SELECT count(*) FROM \
+                     accounts WHERE {column} + 0 = 1)"
+                )
             };
-            let booked = "(SELECT sum(amount) FROM entries WHERE account = 101) - (SELECT balance FROM accounts WHERE id = 101)";
-            let all =
-                format!("SELECT sum(balance) + count(*) + {} + {} + coalesce({booked}, 0) FROM accounts", indexed("color"), indexed("tag"));
+            let booked = "(SELECT sum(amount) FROM entries WHERE account = 101) - (SELECT balance \
+                          FROM accounts WHERE id = 101)";
+            let all = format!(
+                "SELECT sum(balance) + count(*) + {} + {} + coalesce({booked}, 0) FROM accounts",
+                indexed("color"),
+                indexed("tag")
+            );
             assert_eq!(client.value(&all)?.unwrap(), "400");
             Ok(())
         }
@@ -54,34 +71,63 @@ fn clients_get_no_error_and_no_wrong_answer() {
             load.await_progress();
         }
     });
-    assert!(tallies.iter().all(|tally| tally.error.is_none()), "{tallies:?}\n{}", cluster.log_end());
+    assert!(
+        tallies.iter().all(|tally| tally.error.is_none()),
+        "{tallies:?}\n{}",
+        cluster.log_end()
+    );
     check_bank(&mut operator);
     check_indexes(&mut operator);
-    assert_eq!(run(&mut operator, "SELECT count(*) FROM entries"), (2 * (tallies[0].acknowledged + tallies[1].acknowledged)).to_string());
-    assert_eq!(run(&mut operator, "SELECT count(*) FROM partita.partitions WHERE relation = 'accounts'::regclass"), "7");
+    assert_eq!(
+        run(&mut operator, "SELECT count(*) FROM entries"),
+        (2 * (tallies[0].acknowledged + tallies[1].acknowledged)).to_string()
+    );
+    assert_eq!(
+        run(
+            &mut operator,
+            "SELECT count(*) FROM partita.partitions WHERE relation = 'accounts'::regclass"
+        ),
+        "7"
+    );
 }
 
 #[test]
 fn open_transactions_keep_what_they_have() {
     let directory = directory();
     let server = Partita::start(directory.path(), 3).unwrap();
-    let [mut operator, mut reader, mut writer, mut other] = [(); 4].map(|()| Client::connect(server.address()).unwrap());
+    let [mut operator, mut reader, mut writer, mut other] =
+        [(); 4].map(|()| Client::connect(server.address()).unwrap());
     run(&mut operator, "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE INDEX ON t (v)");
     run(&mut operator, "INSERT INTO t SELECT g, g FROM generate_series(1, 20000) g");
-    run(&mut reader, "BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT id FROM t ORDER BY id; FETCH 1 FROM c");
+    run(
+        &mut reader,
+        "BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT id FROM t ORDER BY \
+         id; FETCH 1 FROM c",
+    );
 
     // A writer delays the change, and others go on meanwhile.
     run(&mut writer, "BEGIN; UPDATE t SET v = 0 WHERE id = 1; INSERT INTO t VALUES (0, 0)");
     std::thread::scope(|scope| {
-        let change = scope.spawn(|| operator.execute("ALTER TABLE t PARTITION BY HASH (id) WITH (partitions = 6)").unwrap());
+        let change = scope.spawn(|| {
+            operator.execute("ALTER TABLE t PARTITION BY HASH (id) WITH (partitions = 6)").unwrap()
+        });
         wait::pass(Duration::from_secs(1));
         run(&mut other, "UPDATE t SET v = 0 WHERE id = 2; DELETE FROM t WHERE id > 19000");
         assert!(!change.is_finished());
         writer.execute("UPDATE t SET v = 0 WHERE id = 3; COMMIT").unwrap();
     });
-    assert_eq!(run(&mut other, "SELECT count(*), (SELECT count(*) FROM t WHERE v = 0) FROM t"), "19001|4");
+    assert_eq!(
+        run(&mut other, "SELECT count(*), (SELECT count(*) FROM t WHERE v = 0) FROM t"),
+        "19001|4"
+    );
     assert_eq!(reader.execute("FETCH ALL FROM c").unwrap().rows.len(), 19_999);
-    assert_eq!(reader.value("SELECT (SELECT sum(v) FROM t) + (SELECT id FROM t WHERE v = 19500)").unwrap().unwrap(), "200029500");
+    assert_eq!(
+        reader
+            .value("SELECT (SELECT sum(v) FROM t) + (SELECT id FROM t WHERE v = 19500)")
+            .unwrap()
+            .unwrap(),
+        "200029500"
+    );
     assert_eq!(refusal(&mut reader, "UPDATE t SET v = 1 WHERE id = 9").code, "40001");
 
     // One that is cancelled leaves nothing behind.
@@ -98,12 +144,23 @@ fn open_transactions_keep_what_they_have() {
 fn a_new_global_index_has_the_rows_of_transactions_that_were_open() {
     let directory = directory();
     let server = Partita::start(directory.path(), 2).unwrap();
-    let [mut operator, mut writer, mut other] = [(); 3].map(|()| Client::connect(server.address()).unwrap());
+    let [mut operator, mut writer, mut other] =
+        [(); 3].map(|()| Client::connect(server.address()).unwrap());
     run(&mut operator, "CREATE TABLE t (id int PRIMARY KEY, v int) WITH (partitions = 4)");
     run(&mut writer, "BEGIN; INSERT INTO t VALUES (1, 7); SELECT * FROM t");
     std::thread::scope(|scope| {
-        scope.spawn(|| operator.execute("CREATE INDEX CONCURRENTLY ON t (v) WITH (scope = global, maintenance = sync)").unwrap());
-        await_rows(&mut other, "SELECT relid::regclass, command FROM pg_stat_progress_create_index", "t|CREATE INDEX CONCURRENTLY");
+        scope.spawn(|| {
+            operator
+                .execute(
+                    "CREATE INDEX CONCURRENTLY ON t (v) WITH (scope = global, maintenance = sync)",
+                )
+                .unwrap()
+        });
+        await_rows(
+            &mut other,
+            "SELECT relid::regclass, command FROM pg_stat_progress_create_index",
+            "t|CREATE INDEX CONCURRENTLY",
+        );
         run(&mut other, "INSERT INTO t VALUES (2, 7)");
         writer.execute("COMMIT").unwrap();
     });
@@ -122,14 +179,21 @@ fn a_crash_leaves_the_old_key_or_the_new_one() {
         cluster.restart_coordinator_with(0, &[("PARTITA_FAIL_POINT", stage)]).unwrap();
         let change = "ALTER TABLE accounts PARTITION BY HASH (id) WITH (partitions = 6)";
         Client::connect(cluster.address()).unwrap().execute(change).unwrap_err();
-        assert_eq!(cluster.coordinators[0].process.wait(PROCESS_LIMIT), None, "{stage} ends it by a signal");
+        assert_eq!(
+            cluster.coordinators[0].process.wait(PROCESS_LIMIT),
+            None,
+            "{stage} ends it by a signal"
+        );
         cluster.restart_coordinator(0).unwrap();
         let mut client = Client::connect(cluster.address()).unwrap();
         (0..5).for_each(|_| transfer(&mut client, 1).unwrap());
         check_indexes(&mut client);
         check_bank(&mut client);
         assert_eq!(
-            run(&mut client, "SELECT count(*) FROM partita.partitions WHERE relation = 'accounts'::regclass"),
+            run(
+                &mut client,
+                "SELECT count(*) FROM partita.partitions WHERE relation = 'accounts'::regclass"
+            ),
             partitions,
             "{stage}"
         );
@@ -139,16 +203,24 @@ fn a_crash_leaves_the_old_key_or_the_new_one() {
 #[test]
 fn a_missing_and_a_surplus_entry_are_found_and_repaired() {
     let directory = directory();
-    let server = Partita::start_with(directory.path(), &[], &[("PARTITA_FAIL_POINT", "index.entry_lost")]).unwrap();
+    let server =
+        Partita::start_with(directory.path(), &[], &[("PARTITA_FAIL_POINT", "index.entry_lost")])
+            .unwrap();
     let mut client = Client::connect(server.address()).unwrap();
     run(&mut client, "CREATE TABLE cars (id int PRIMARY KEY, color text) WITH (partitions = 4)");
-    run(&mut client, "CREATE INDEX cars_color ON cars (color) WITH (scope = global, maintenance = sync)");
+    run(
+        &mut client,
+        "CREATE INDEX cars_color ON cars (color) WITH (scope = global, maintenance = sync)",
+    );
     run(&mut client, "INSERT INTO cars SELECT g, 'red' FROM generate_series(1, 3000) g");
     run(&mut client, "UPDATE cars SET color = 'blue' WHERE id = 7");
     run(&mut client, "ALTER SYSTEM SET partita.verify_interval = '1s'");
     let damaged = "SELECT count(*) FROM partita.health WHERE kind = 'damaged_index'";
     await_rows(&mut client, damaged, "1");
-    assert_eq!(run(&mut client, "SELECT * FROM partita.verify_index('cars_color')"), "missing|(blue)|(7) surplus|(red)|(7)");
+    assert_eq!(
+        run(&mut client, "SELECT * FROM partita.verify_index('cars_color')"),
+        "missing|(blue)|(7) surplus|(red)|(7)"
+    );
     run(&mut client, "REINDEX INDEX cars_color");
     assert_eq!(run(&mut client, damaged), "0");
     assert_eq!(run(&mut client, "SELECT id FROM cars WHERE color = 'blue'"), "7");

@@ -26,11 +26,24 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Waits until each client that has not failed has had a transaction acknowledged that began after this call.
+    /// Waits until each client that has not failed has had a transaction acknowledged that began
+    /// after this call.
     pub(crate) fn await_progress(&self) {
-        let targets: Vec<u64> = self.acknowledged.iter().map(|count| count.load(Ordering::SeqCst).saturating_add(2)).collect();
-        let is_reached = || self.acknowledged.iter().zip(&targets).all(|(count, target)| count.load(Ordering::SeqCst) >= *target);
-        assert!(wait::until(SOON, || is_reached().then_some(())).is_some(), "the clients do not commit");
+        let targets: Vec<u64> = self
+            .acknowledged
+            .iter()
+            .map(|count| count.load(Ordering::SeqCst).saturating_add(2))
+            .collect();
+        let is_reached = || {
+            self.acknowledged
+                .iter()
+                .zip(&targets)
+                .all(|(count, target)| count.load(Ordering::SeqCst) >= *target)
+        };
+        assert!(
+            wait::until(SOON, || is_reached().then_some(())).is_some(),
+            "the clients do not commit"
+        );
     }
 }
 
@@ -43,13 +56,17 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Runs `transaction` on each client, with the client's place, from before `scenario` until after it.
+/// Runs `transaction` on each client, with the client's place, from before `scenario` until after
+/// it.
 pub(crate) fn under_load(
     clients: Vec<Client>,
     transaction: impl Fn(&mut Client, usize) -> Result<(), ClientError> + Sync,
     scenario: impl FnOnce(&Load),
 ) -> Vec<Tally> {
-    let load = Load { acknowledged: clients.iter().map(|_| AtomicU64::new(0)).collect(), is_over: AtomicBool::new(false) };
+    let load = Load {
+        acknowledged: clients.iter().map(|_| AtomicU64::new(0)).collect(),
+        is_over: AtomicBool::new(false),
+    };
     let repeat = |at: usize, mut client: Client| {
         let mut tally = Tally { acknowledged: 0, error: None };
         while tally.error.is_none() && !load.is_over.load(Ordering::SeqCst) {
@@ -63,7 +80,11 @@ pub(crate) fn under_load(
     };
     std::thread::scope(|scope| {
         let ending = Ending(&load);
-        let threads: Vec<_> = clients.into_iter().enumerate().map(|(at, client)| scope.spawn(move || repeat(at, client))).collect();
+        let threads: Vec<_> = clients
+            .into_iter()
+            .enumerate()
+            .map(|(at, client)| scope.spawn(move || repeat(at, client)))
+            .collect();
         load.await_progress();
         scenario(&load);
         load.await_progress();

@@ -9,7 +9,9 @@ use tests::partita::command;
 use tests::process::Signal;
 use tests::wait;
 
-use super::{SOON, await_copies, await_rows, cluster, define, directory, extend_items, refusal, run};
+use super::{
+    SOON, await_copies, await_rows, cluster, define, directory, extend_items, refusal, run,
+};
 use crate::upgrade::assert_checks;
 
 /// For what is promised within seconds, on a machine that does much else.
@@ -23,7 +25,8 @@ fn a_minority_refuses_writes_and_fresh_reads_and_serves_stale_ones() {
     let (mut fresh, mut stale) = (nodes.client(2), nodes.client(2));
     let sum = "SELECT count(*), sum(v) FROM items";
     run(&mut stale, "SET partita.read_staleness = '10min'");
-    // Until followers have a snapshot from after the last schema change, the read is fresh. A stale one misses the latest commit.
+    // Until followers have a snapshot from after the last schema change, the read is fresh. A stale
+    // one misses the latest commit.
     let is_stale = || {
         let written = run(&mut fresh, "UPDATE marker SET n = n + 1 RETURNING n");
         (run(&mut stale, "SELECT n FROM marker") != written).then_some(())
@@ -42,7 +45,11 @@ fn a_minority_refuses_writes_and_fresh_reads_and_serves_stale_ones() {
     assert!(clock.monotonic() < 2 * REFUSAL_LIMIT);
     let read = refusal(&mut fresh, "SELECT v FROM items WHERE id = 7");
     for report in [write, read] {
-        assert!(report.code == "08006" && report.message.contains("has no leader: this node reaches 1 of its 3 replicas"), "{report}");
+        assert!(
+            report.code == "08006"
+                && report.message.contains("has no leader: this node reaches 1 of its 3 replicas"),
+            "{report}"
+        );
     }
     assert_eq!(run(&mut stale, sum), "100|5050");
     assert_eq!(run(&mut stale, "SELECT v FROM items WHERE id = 7"), "7");
@@ -82,7 +89,8 @@ fn all_nodes_are_killed_or_stopped_checked_and_started_again() {
     await_rows(&mut nodes.client(0), "SELECT count(*) FROM items", "101");
     extend_items(&mut nodes.client(0), 102);
 
-    let replica = std::fs::read_dir(nodes.data(1).join("replicas")).unwrap().next().unwrap().unwrap().path();
+    let replica =
+        std::fs::read_dir(nodes.data(1).join("replicas")).unwrap().next().unwrap().unwrap().path();
     for damaged in [replica.join("CHECKPOINT"), nodes.data(1).join("journal/CHECKPOINT")] {
         let bytes = std::fs::read(&damaged).unwrap();
         std::fs::write(&damaged, bytes.iter().map(|byte| !byte).collect::<Vec<u8>>()).unwrap();
@@ -97,17 +105,30 @@ fn a_node_with_a_new_address_completes_a_majority() {
     let mut nodes = cluster(&directory, 3);
     nodes.kill(0);
     // Only the others can be elected after this, and neither knows where the founder will be.
-    await_rows(&mut nodes.client(1), "CREATE TABLE IF NOT EXISTS later (); SELECT count(*) FROM items", "100");
+    await_rows(
+        &mut nodes.client(1),
+        "CREATE TABLE IF NOT EXISTS later (); SELECT count(*) FROM items",
+        "100",
+    );
     [1, 2].into_iter().for_each(|node| nodes.kill(node));
     nodes.change_address(0);
     nodes.start_all(&[0, 2]);
-    await_rows(&mut nodes.client(0), "SELECT count(*), (SELECT count(*) FROM later) FROM items", "100|0");
+    await_rows(
+        &mut nodes.client(0),
+        "SELECT count(*), (SELECT count(*) FROM later) FROM items",
+        "100|0",
+    );
 }
 
 /// What `partita recover` prints, on either stream.
 fn recover(data: &Path, more: &[&str]) -> Result<String, String> {
-    let output = command(&[&["recover", "--data", data.to_str().unwrap()], more].concat()).output().unwrap();
-    let told = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let output =
+        command(&[&["recover", "--data", data.to_str().unwrap()], more].concat()).output().unwrap();
+    let told = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     if output.status.success() { Ok(told) } else { Err(told) }
 }
 
@@ -123,14 +144,23 @@ fn the_survivor_of_a_lost_majority_is_recovered_and_grows_again() {
     let ticket = run(&mut client, "SELECT nextval('tickets')");
     nodes.kill(1);
     let data = nodes.data(2).to_path_buf();
-    assert!(recover(&data, &["--lost", "1,2"]).unwrap_err().contains("is in use by another process"));
+    assert!(
+        recover(&data, &["--lost", "1,2"]).unwrap_err().contains("is in use by another process")
+    );
     nodes.stop(2);
 
     let listed = recover(&data, &[]).unwrap();
-    assert!(listed.contains("the catalog (voters on workers") && listed.contains("Nothing was changed"), "{listed}");
+    assert!(
+        listed.contains("the catalog (voters on workers") && listed.contains("Nothing was changed"),
+        "{listed}"
+    );
     assert!(recover(&data, &["--lost", "2,3"]).unwrap_err().contains("worker 3"));
     let told = recover(&data, &["--lost", "1,2"]).unwrap();
-    assert!(told.matches("this copy takes over").count() == 4 && told.contains("although they were acknowledged"), "{told}");
+    assert!(
+        told.matches("this copy takes over").count() == 4
+            && told.contains("although they were acknowledged"),
+        "{told}"
+    );
     assert_checks(&data);
 
     nodes.start(2);

@@ -11,9 +11,13 @@ use tests::wait;
 
 use super::{await_rows, cluster, define, directory, extend_items, refusal, run};
 
-/// The least and the most partitions of a relation that a worker leads, and how many workers lead any.
+/// The least and the most partitions of a relation that a worker leads, and how many workers lead
+/// any.
 fn spread(relation: &str) -> String {
-    let counts = format!("SELECT count(*) AS n FROM partita.partitions WHERE relation = '{relation}'::regclass GROUP BY worker");
+    let counts = format!(
+        "SELECT count(*) AS n FROM partita.partitions WHERE relation = '{relation}'::regclass \
+         GROUP BY worker"
+    );
     format!("SELECT min(n), max(n), count(*) FROM ({counts}) counts")
 }
 
@@ -21,7 +25,11 @@ fn spread(relation: &str) -> String {
 fn a_fourth_node_takes_its_share_and_gives_it_back() {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
-    define(&nodes, "CREATE TABLE tokens (id int PRIMARY KEY) WITH (policy = per_node, partitions_per_node = 2)");
+    define(
+        &nodes,
+        "CREATE TABLE tokens (id int PRIMARY KEY) WITH (policy = per_node, partitions_per_node = \
+         2)",
+    );
     let mut client = nodes.client(0);
     run(&mut client, "INSERT INTO tokens SELECT generate_series(1, 200)");
     assert_eq!(refusal(&mut client, "SELECT partita.drain_worker(3)").code, "55006");
@@ -33,8 +41,12 @@ fn a_fourth_node_takes_its_share_and_gives_it_back() {
     await_rows(&mut client, &spread("tokens"), "2|2|4");
     await_rows(&mut client, "SELECT kind FROM partita.health", "uneven");
     await_rows(&mut client, &spread("items"), "4|4|3");
-    let plan = run(&mut client, "SELECT plan FROM partita.rebalance_plans WHERE state = 'proposed'");
-    let steps = format!("SELECT count(*), min(to_worker), max(to_worker) FROM partita.rebalance_steps WHERE plan = {plan}");
+    let plan =
+        run(&mut client, "SELECT plan FROM partita.rebalance_plans WHERE state = 'proposed'");
+    let steps = format!(
+        "SELECT count(*), min(to_worker), max(to_worker) FROM partita.rebalance_steps WHERE plan \
+         = {plan}"
+    );
     assert_eq!(run(&mut client, &steps), "6|4|4");
     run(&mut client, &format!("SELECT partita.approve_plan({plan})"));
     // The next leader of the catalog goes on with it.
@@ -62,8 +74,9 @@ fn a_slow_node_loses_no_data() {
     let mut nodes = cluster(&directory, 3);
     let mut client = nodes.client(0);
     run(&mut client, "ALTER SYSTEM SET partita.rebalance = 'auto'");
-    let placement = "SELECT (SELECT array_agg((partition_id, group_id, epoch) ORDER BY partition_id) FROM partita.partitions)::text, \
-        (SELECT array_agg((group_id, worker) ORDER BY group_id, worker) FROM partita.replicas)::text";
+    let placement = "SELECT (SELECT array_agg((partition_id, group_id, epoch) ORDER BY \
+                     partition_id) FROM partita.partitions)::text, (SELECT array_agg((group_id, \
+                     worker) ORDER BY group_id, worker) FROM partita.replicas)::text";
     let before = run(&mut client, placement);
     // It stands still most of the time, and once for long enough to be marked down.
     for stop_ms in [400, 400, 400, 9_000] {
@@ -84,10 +97,21 @@ fn the_commands_drain_and_rebalance() {
     let directory = directory();
     let server = Partita::start(directory.path(), 3).unwrap();
     let mut client = Client::connect(server.address()).unwrap();
-    run(&mut client, "CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 6); INSERT INTO t SELECT generate_series(1, 600)");
+    run(
+        &mut client,
+        "CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 6); INSERT INTO t SELECT \
+         generate_series(1, 600)",
+    );
     let partita = |arguments: &[&str]| {
-        let output = command(arguments).args(["--url", &server.address().dsn()]).stdin(Stdio::null()).output().unwrap();
-        (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+        let output = command(arguments)
+            .args(["--url", &server.address().dsn()])
+            .stdin(Stdio::null())
+            .output()
+            .unwrap();
+        (
+            output.status.success(),
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+        )
     };
     let mut expect = |arguments: &[&str], end: &str, spread_after: &str| {
         let (is_success, printed) = partita(arguments);

@@ -1,4 +1,5 @@
-//! Each recipe of docs/recipes.md, as it stands there, has the property for which its system is known.
+//! Each recipe of docs/recipes.md, as it stands there, has the property for which its system is
+//! known.
 
 use tests::client::Client;
 use tests::nodes::{Nodes, Role};
@@ -8,11 +9,18 @@ use super::{await_rows, directory, refusal, run};
 
 /// Runs all recipes on three nodes.
 fn prepared(nodes: Nodes) -> Nodes {
-    let (nodes, page) = (nodes.grown_to(3), std::fs::read_to_string(workspace_directory().join("docs/recipes.md")).unwrap());
-    let blocks: Vec<&str> = page.split("```sql\n").skip(1).map(|block| block.split_once("```").unwrap().0).collect();
+    let (nodes, page) = (
+        nodes.grown_to(3),
+        std::fs::read_to_string(workspace_directory().join("docs/recipes.md")).unwrap(),
+    );
+    let blocks: Vec<&str> =
+        page.split("```sql\n").skip(1).map(|block| block.split_once("```").unwrap().0).collect();
     assert_eq!(blocks.len(), 9, "each recipe needs its check");
     let mut client = nodes.client(0);
-    blocks.iter().flat_map(|block| block.split_terminator(";\n")).for_each(|statement| _ = run(&mut client, statement));
+    blocks
+        .iter()
+        .flat_map(|block| block.split_terminator(";\n"))
+        .for_each(|statement| _ = run(&mut client, statement));
     nodes
 }
 
@@ -33,15 +41,30 @@ fn keys_and_indexes(nodes: &Nodes) {
     let newest = "SELECT posted FROM timeline WHERE author = 7 ORDER BY posted DESC LIMIT 2";
     (0..3).for_each(|node| await_rows(&mut nodes.client(node), newest, "957 907"));
     plan_has(client, newest, "(1 of 12 partitions");
-    await_rows(client, "SELECT count(*) FROM partita.workers WHERE health = 'live' AND requests_per_s IS NOT NULL", "3");
+    await_rows(
+        client,
+        "SELECT count(*) FROM partita.workers WHERE health = 'live' AND requests_per_s IS NOT NULL",
+        "3",
+    );
     // DynamoDB
-    run(client, "INSERT INTO scores SELECT g, 'game ' || g % 100, g FROM generate_series(1, 1000) g");
+    run(
+        client,
+        "INSERT INTO scores SELECT g, 'game ' || g % 100, g FROM generate_series(1, 1000) g",
+    );
     await_rows(client, "SELECT count(*), max(lag_changes) FROM partita.index_lag", "6|0");
     plan_has(client, "SELECT points FROM scores WHERE game = 'game 7'", "1 of 6, global index");
     assert_eq!(run(client, "SELECT sum(points) FROM scores WHERE game = 'game 7'"), "4570");
     // Elasticsearch
-    run(client, "INSERT INTO articles SELECT g, jsonb_build_object('topic', g % 500) FROM generate_series(1, 2000) g");
-    plan_has(client, "SELECT id FROM articles WHERE source @> '{\"topic\": 7}'", "5 of 5, local index");
+    run(
+        client,
+        "INSERT INTO articles SELECT g, jsonb_build_object('topic', g % 500) FROM \
+         generate_series(1, 2000) g",
+    );
+    plan_has(
+        client,
+        "SELECT id FROM articles WHERE source @> '{\"topic\": 7}'",
+        "5 of 5, local index",
+    );
     // RethinkDB
     run(client, "INSERT INTO heroes VALUES ('ant'), ('bat'), ('owl')");
     run(client, "ALTER TABLE heroes SPLIT AT VALUES (('b'))");
@@ -49,7 +72,11 @@ fn keys_and_indexes(nodes: &Nodes) {
     // Oracle
     run(client, "INSERT INTO invoices SELECT g, g FROM generate_series(1, 3000) g");
     assert_eq!(refusal(client, "INSERT INTO invoices VALUES (0, 1500)").code, "23505");
-    plan_has(client, "SELECT id FROM invoices WHERE number BETWEEN 1500 AND 1505", "1 of 3, global index");
+    plan_has(
+        client,
+        "SELECT id FROM invoices WHERE number BETWEEN 1500 AND 1505",
+        "1 of 3, global index",
+    );
 }
 
 fn splits(nodes: &mut Nodes) {
@@ -58,8 +85,18 @@ fn splits(nodes: &mut Nodes) {
     // MongoDB
     for table in ["hashed_documents", "ranged_documents"] {
         let before = run(client, &of(table, "count(*)"));
-        run(client, &format!("INSERT INTO {table} SELECT g, to_jsonb(repeat('x', 200)) FROM generate_series(1, 1200) g"));
-        await_rows(client, &of(table, &format!("count(*) > {before}, max(bytes) <= 65536, sum(rows)")), "t|t|1200");
+        run(
+            client,
+            &format!(
+                "INSERT INTO {table} SELECT g, to_jsonb(repeat('x', 200)) FROM generate_series(1, \
+                 1200) g"
+            ),
+        );
+        await_rows(
+            client,
+            &of(table, &format!("count(*) > {before}, max(bytes) <= 65536, sum(rows)")),
+            "t|t|1200",
+        );
     }
     // HBase and Bigtable
     assert_eq!(run(client, &of("pages", "count(DISTINCT group_id)")), "3");
@@ -81,15 +118,31 @@ fn growth(nodes: &mut Nodes) {
     nodes.await_health();
     assert_eq!(run(client, &of("bucket", "count(*), count(DISTINCT group_id)")), "1024|3");
     let plan = run(client, "SELECT partita.plan_rebalance()");
-    assert_eq!(run(client, &format!("SELECT count(*) >= 256 FROM partita.rebalance_steps WHERE plan = {plan} AND to_worker = 4")), "t");
-    run(client, "DROP TABLE bucket, scores, articles, heroes, invoices, hashed_documents, ranged_documents, pages");
+    assert_eq!(
+        run(
+            client,
+            &format!(
+                "SELECT count(*) >= 256 FROM partita.rebalance_steps WHERE plan = {plan} AND \
+                 to_worker = 4"
+            )
+        ),
+        "t"
+    );
+    run(
+        client,
+        "DROP TABLE bucket, scores, articles, heroes, invoices, hashed_documents, \
+         ranged_documents, pages",
+    );
     // Cassandra
     await_rows(client, &of("timeline", "count(*), count(DISTINCT group_id)"), "16|4");
     await_rows(client, "SELECT count(*) FROM partita.rebalance_plans WHERE state = 'running'", "0");
     // Riak
     let plan = run(client, "SELECT partita.plan_rebalance()");
     run(client, &format!("SELECT partita.approve_plan({plan}); SELECT partita.wait_plan({plan})"));
-    assert_eq!(run(client, &format!("{} GROUP BY group_id", of("objects", "count(*)"))), "16 16 16 16");
+    assert_eq!(
+        run(client, &format!("{} GROUP BY group_id", of("objects", "count(*)"))),
+        "16 16 16 16"
+    );
     await_rows(client, &ring, &before);
 }
 

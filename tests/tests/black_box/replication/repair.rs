@@ -23,7 +23,11 @@ fn each_node_in_turn_is_wiped_and_comes_back_as_a_new_worker() {
         nodes.start(node);
         assert_eq!(nodes.worker(node), lost + 3);
         let mut client = nodes.client(node);
-        await_rows(&mut client, &format!("SELECT count(*) FROM partita.replicas WHERE worker = {lost}"), "0");
+        await_rows(
+            &mut client,
+            &format!("SELECT count(*) FROM partita.replicas WHERE worker = {lost}"),
+            "0",
+        );
         await_copies(&mut client, 3);
         nodes.await_health();
         extend_items(&mut client, count);
@@ -37,11 +41,16 @@ fn the_copies_of_a_worker_that_is_removed_or_stays_dead_are_rebuilt_elsewhere() 
     let mut client = nodes.client(2);
     let await_removal = |nodes: &Nodes, worker: u32| {
         let mut client = nodes.client(2);
-        await_rows(&mut client, &format!("SELECT count(*) FROM partita.replicas WHERE worker = {worker}"), "0");
+        await_rows(
+            &mut client,
+            &format!("SELECT count(*) FROM partita.replicas WHERE worker = {worker}"),
+            "0",
+        );
         await_copies(&mut client, 3);
         nodes.await_health();
     };
-    // The new nodes have no partitions, and a proposal to change that would be a row of partita.health.
+    // The new nodes have no partitions, and a proposal to change that would be a row of
+    // partita.health.
     run(&mut client, "ALTER SYSTEM SET partita.rebalance = 'manual'");
     assert_ne!(refusal(&mut client, "SELECT partita.remove_worker(77)").code, "XX000");
 
@@ -77,11 +86,15 @@ fn the_copies_of_a_worker_that_is_removed_or_stays_dead_are_rebuilt_elsewhere() 
 
 /// Each snapshot that a node installs gets a new directory.
 fn replica_directories(nodes: &Nodes, node: usize) -> BTreeSet<OsString> {
-    std::fs::read_dir(nodes.data(node).join("replicas")).unwrap().map(|entry| entry.unwrap().file_name()).collect()
+    std::fs::read_dir(nodes.data(node).join("replicas"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect()
 }
 
-/// A leader keeps its log for a follower that is away, and the other follower does not. So when that one takes over, it has to send a snapshot,
-/// and has no majority before the snapshot is installed.
+/// A leader keeps its log for a follower that is away, and the other follower does not. So when
+/// that one takes over, it has to send a snapshot, and has no majority before the snapshot is
+/// installed.
 #[test]
 fn a_follower_that_is_too_far_behind_gets_a_snapshot() {
     let directory = directory();
@@ -93,7 +106,11 @@ fn a_follower_that_is_too_far_behind_gets_a_snapshot() {
         wait::pass(FOLLOWER_MEMORY * (count - 100));
         nodes.kill(0);
         nodes.start(2);
-        await_rows(&mut nodes.client(2), "WITH u AS (UPDATE items SET v = id RETURNING v) SELECT count(*) FROM u", &count.to_string());
+        await_rows(
+            &mut nodes.client(2),
+            "WITH u AS (UPDATE items SET v = id RETURNING v) SELECT count(*) FROM u",
+            &count.to_string(),
+        );
         nodes.start(0);
         nodes.await_health();
         if replica_directories(&nodes, 2) != before {

@@ -1,7 +1,8 @@
 //! The sum of an interval's quantities while it is read.
 //!
-//! The whole part of a quantity goes to the component that its unit is a multiple of. Its fraction spills into smaller components: that of a year
-//! into whole months, that of a month (30 days) or a week into days and microseconds.
+//! The whole part of a quantity goes to the component that its unit is a multiple of. Its fraction
+//! spills into smaller components: that of a year into whole months, that of a month (30 days) or a
+//! week into days and microseconds.
 
 use common::interval::Interval;
 
@@ -29,7 +30,8 @@ impl Amount {
 
     /// The length of a unit; `None` if intervals do not have it.
     fn of_one(unit: Unit) -> Option<Self> {
-        let (micros, years) = (|micros| Self { micros, ..Self::ZERO }, |years| Self { years, ..Self::ZERO });
+        let (micros, years) =
+            (|micros| Self { micros, ..Self::ZERO }, |years| Self { years, ..Self::ZERO });
         Some(match unit {
             Unit::Microsecond => micros(1),
             Unit::Millisecond => micros(1000),
@@ -49,7 +51,9 @@ impl Amount {
 
     pub(super) fn add(&mut self, quantity: Quantity, unit: Unit) -> Result<(), FieldError> {
         let one = Self::of_one(unit).ok_or(FieldError::BadFormat)?;
-        let sum = one.times(quantity.whole).and_then(|whole| self.plus(whole)?.plus(one.part(quantity.fraction)));
+        let sum = one
+            .times(quantity.whole)
+            .and_then(|whole| self.plus(whole)?.plus(one.part(quantity.fraction)));
         *self = sum.ok_or(FieldError::FieldOverflow)?;
         Ok(())
     }

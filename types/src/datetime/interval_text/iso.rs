@@ -1,6 +1,7 @@
 //! Intervals as ISO 8601 durations.
 //!
-//! A duration has a date section and, after `T`, a time section. Each is written in one of three notations, which its first number determines:
+//! A duration has a date section and, after `T`, a time section. Each is written in one of three
+//! notations, which its first number determines:
 //!
 //! | Notation | Date | Time |
 //! | --- | --- | --- |
@@ -56,9 +57,18 @@ impl Section {
             return Ok(());
         }
         let (first, rest) = quantity(text)?;
-        if rest.is_empty() && text.trim_start_matches('-').bytes().take_while(u8::is_ascii_digit).count() == self.packed_digits {
-            let parts = [(first.whole / 10_000, 0.0), (first.whole / 100 % 100, 0.0), (first.whole % 100, first.fraction)];
-            parts.into_iter().zip(self.positions).try_for_each(|((whole, fraction), unit)| total.add(Quantity { whole, fraction }, unit))
+        if rest.is_empty()
+            && text.trim_start_matches('-').bytes().take_while(u8::is_ascii_digit).count()
+                == self.packed_digits
+        {
+            let parts = [
+                (first.whole / 10_000, 0.0),
+                (first.whole / 100 % 100, 0.0),
+                (first.whole % 100, first.fraction),
+            ];
+            parts.into_iter().zip(self.positions).try_for_each(|((whole, fraction), unit)| {
+                total.add(Quantity { whole, fraction }, unit)
+            })
         } else if rest.is_empty() || rest.starts_with(self.separator) {
             self.read_separated(text, total)
         } else {
@@ -81,7 +91,10 @@ impl Section {
     fn read_designated(&self, mut text: &str, total: &mut Amount) -> Result<(), FieldError> {
         while !matches!(text, "" | "T") {
             let (value, rest) = quantity(text)?;
-            let designated = self.designators.iter().find_map(|(letter, unit)| Some((*unit, rest.strip_prefix(*letter)?)));
+            let designated = self
+                .designators
+                .iter()
+                .find_map(|(letter, unit)| Some((*unit, rest.strip_prefix(*letter)?)));
             let (unit, rest) = designated.ok_or(FieldError::BadFormat)?;
             total.add(value, unit)?;
             text = rest;
@@ -92,7 +105,10 @@ impl Section {
 
 /// The signed decimal at the start of a text, and the rest.
 fn quantity(text: &str) -> Result<(Quantity, &str), FieldError> {
-    let rest = text.strip_prefix(['+', '-']).unwrap_or(text).trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let rest = text
+        .strip_prefix(['+', '-'])
+        .unwrap_or(text)
+        .trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
     let value: f64 = text[..text.len() - rest.len()].parse().map_err(|_| FieldError::BadFormat)?;
     if value.abs() > NUMBER_MAX {
         return Err(FieldError::FieldOverflow);

@@ -36,9 +36,14 @@ struct Term {
 fn terms(value: Interval) -> [impl Iterator<Item = Term> + Clone; 2] {
     let whole = |count: i64, name, designator| Term { count: count * SECOND, name, designator };
     let (months, micros) = (i64::from(value.months), value.micros);
-    let date = [whole(months / 12, "year", b'Y'), whole(months % 12, "mon", b'M'), whole(i64::from(value.days), "day", b'D')];
+    let date = [
+        whole(months / 12, "year", b'Y'),
+        whole(months % 12, "mon", b'M'),
+        whole(i64::from(value.days), "day", b'D'),
+    ];
     let seconds = Term { count: micros % MINUTE, name: "sec", designator: b'S' };
-    let time = [whole(micros / HOUR, "hour", b'H'), whole(micros / MINUTE % 60, "min", b'M'), seconds];
+    let time =
+        [whole(micros / HOUR, "hour", b'H'), whole(micros / MINUTE % 60, "min", b'M'), seconds];
     [date, time].map(|terms| terms.into_iter().filter(|term| term.count != 0))
 }
 
@@ -71,7 +76,9 @@ fn put_clock(micros: i64, hour_width: usize, out: &mut Vec<u8>) {
 /// A positive term has a plus sign if it follows a negative one.
 fn write_postgres(value: Interval, out: &mut Vec<u8>) {
     let separator = |previous: Option<Term>, count: i64| -> &[u8] {
-        previous.map_or("", |previous| if previous.count < 0 && count > 0 { " +" } else { " " }).as_bytes()
+        previous
+            .map_or("", |previous| if previous.count < 0 && count > 0 { " +" } else { " " })
+            .as_bytes()
     };
     let [date, _] = terms(value);
     let last = date.fold(None, |previous, term| {
@@ -89,7 +96,9 @@ fn write_postgres(value: Interval, out: &mut Vec<u8>) {
 /// If the first term is negative, all signs are reversed and `ago` follows.
 fn write_verbose(value: Interval, out: &mut Vec<u8>) {
     let all = terms(value).into_iter().flatten();
-    let Some(sign) = all.clone().next().map(|first| first.count.signum()) else { return out.extend_from_slice(b"@ 0") };
+    let Some(sign) = all.clone().next().map(|first| first.count.signum()) else {
+        return out.extend_from_slice(b"@ 0");
+    };
     out.push(b'@');
     for term in all {
         out.push(b' ');
@@ -100,7 +109,8 @@ fn write_verbose(value: Interval, out: &mut Vec<u8>) {
     }
 }
 
-/// The standard has year-month and day-time intervals, with one sign. Any other value is written as three groups with a sign each.
+/// The standard has year-month and day-time intervals, with one sign. Any other value is written as
+/// three groups with a sign each.
 fn write_standard(value: Interval, out: &mut Vec<u8>) {
     let (months, days, micros) = (i64::from(value.months), i64::from(value.days), value.micros);
     let signs = [months, days, micros].map(i64::signum);
@@ -114,7 +124,11 @@ fn write_standard(value: Interval, out: &mut Vec<u8>) {
     for group in groups.clone() {
         let is_first = group == groups.start;
         out.extend((!is_first).then_some(b' '));
-        out.extend(if signs[group] < 0 { (is_first || is_mixed).then_some(b'-') } else { is_mixed.then_some(b'+') });
+        out.extend(if signs[group] < 0 {
+            (is_first || is_mixed).then_some(b'-')
+        } else {
+            is_mixed.then_some(b'+')
+        });
         match group {
             0 => {
                 put_padded(months.abs() / 12, 1, out);
@@ -131,7 +145,9 @@ fn write_iso(value: Interval, out: &mut Vec<u8>) {
     if (value.months, value.days, value.micros) == (0, 0, 0) {
         return out.extend_from_slice(b"PT0S");
     }
-    for (mark, section) in [Some(b'P'), (value.micros != 0).then_some(b'T')].into_iter().zip(terms(value)) {
+    for (mark, section) in
+        [Some(b'P'), (value.micros != 0).then_some(b'T')].into_iter().zip(terms(value))
+    {
         out.extend(mark);
         for term in section {
             term.put_count(out);

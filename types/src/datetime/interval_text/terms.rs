@@ -1,7 +1,8 @@
 //! Intervals as a list of terms: `1 year 2.5 days ago`, and the SQL standard's `-1-2 3 4:05:06`.
 //!
-//! A term is a value and the words after it. Each covers a range of units, and no two ranges may overlap. A number without a unit takes its meaning
-//! from the term after it, so terms are evaluated from the last to the first.
+//! A term is a value and the words after it. Each covers a range of units, and no two ranges may
+//! overlap. A number without a unit takes its meaning from the term after it, so terms are
+//! evaluated from the last to the first.
 
 use super::amount::{Amount, Quantity};
 use crate::datetime::lexer::{Shape, Token, tokens};
@@ -30,7 +31,9 @@ impl Term {
     fn units(self) -> (Unit, Unit) {
         match self {
             Self::Clock(_) => (Unit::Microsecond, Unit::Hour),
-            Self::Quantity(quantity, Unit::Second) if quantity.fraction != 0.0 => (Unit::Microsecond, Unit::Second),
+            Self::Quantity(quantity, Unit::Second) if quantity.fraction != 0.0 => {
+                (Unit::Microsecond, Unit::Second)
+            }
             Self::Quantity(_, unit) => (unit, unit),
         }
     }
@@ -38,9 +41,10 @@ impl Term {
     fn negative(self) -> Self {
         match self {
             Self::Clock(micros) => Self::Clock(-micros.abs()),
-            Self::Quantity(Quantity { whole, fraction }, unit) => {
-                Self::Quantity(Quantity { whole: whole.min(whole.saturating_neg()), fraction: -fraction.abs() }, unit)
-            }
+            Self::Quantity(Quantity { whole, fraction }, unit) => Self::Quantity(
+                Quantity { whole: whole.min(whole.saturating_neg()), fraction: -fraction.abs() },
+                unit,
+            ),
         }
     }
 }
@@ -50,18 +54,27 @@ pub(super) fn parse(text: &str, context: Context) -> Result<Amount, FieldError> 
     let tokens = tokens(&text)?;
     // In the standard's style, a leading minus applies to all terms unless another has a sign.
     let is_negative = context.style == IntervalStyle::SqlStandard
-        && tokens
-            .split_first()
-            .is_some_and(|(first, rest)| first.text.starts_with('-') && !rest.iter().any(|token| token.text.starts_with(['+', '-'])));
+        && tokens.split_first().is_some_and(|(first, rest)| {
+            first.text.starts_with('-')
+                && !rest.iter().any(|token| token.text.starts_with(['+', '-']))
+        });
     let (mut total, mut covered) = (Amount::default(), Vec::<(Unit, Unit)>::new());
     for group in tokens.chunk_by(|_, next| next.shape == Shape::Word).rev() {
-        let mut units = group.iter().filter(|token| token.shape == Shape::Word && token.text != "ago").map(|word| unit(&word.text));
+        let mut units = group
+            .iter()
+            .filter(|token| token.shape == Shape::Word && token.text != "ago")
+            .map(|word| unit(&word.text));
         if units.clone().any(|unit| unit.is_none()) {
             return Err(FieldError::BadFormat);
         }
-        let Some(value) = group.first().filter(|token| token.shape != Shape::Word) else { continue };
-        // A bare number before hours is days. Before anything else it repeats that unit, which is an error.
-        let implied = covered.last().map_or(context.default_unit, |&(_, largest)| if largest == Unit::Hour { Unit::Day } else { largest });
+        let Some(value) = group.first().filter(|token| token.shape != Shape::Word) else {
+            continue;
+        };
+        // A bare number before hours is days. Before anything else it repeats that unit, which is
+        // an error.
+        let implied = covered.last().map_or(context.default_unit, |&(_, largest)| {
+            if largest == Unit::Hour { Unit::Day } else { largest }
+        });
         let term = term(value, units.next().flatten().unwrap_or(implied), context)?;
         match if is_negative { term.negative() } else { term } {
             // A clock also replaces the time that has spilled from fractions after it.
@@ -77,15 +90,21 @@ pub(super) fn parse(text: &str, context: Context) -> Result<Amount, FieldError> 
     if covered.is_empty() {
         return Err(FieldError::BadFormat);
     }
-    total.times(if tokens.iter().any(|token| token.text == "ago") { -1 } else { 1 }).ok_or(FieldError::FieldOverflow)
+    total
+        .times(if tokens.iter().any(|token| token.text == "ago") { -1 } else { 1 })
+        .ok_or(FieldError::FieldOverflow)
 }
 
 fn term(token: &Token<'_>, unit: Unit, context: Context) -> Result<Term, FieldError> {
     let sign = if token.text.starts_with('-') { -1 } else { 1 };
-    let clock = |text: &str| Clock::parse(text, context.pair_is_minutes)?.micros().ok_or(FieldError::FieldOverflow);
+    let clock = |text: &str| {
+        Clock::parse(text, context.pair_is_minutes)?.micros().ok_or(FieldError::FieldOverflow)
+    };
     match token.shape {
         Shape::Clock => return clock(&token.text).map(Term::Clock),
-        Shape::Signed if let Ok(micros) = clock(&token.text[1..]) => return Ok(Term::Clock(sign * micros)),
+        Shape::Signed if let Ok(micros) = clock(&token.text[1..]) => {
+            return Ok(Term::Clock(sign * micros));
+        }
         _ => {}
     }
     let (whole, rest) = leading_int(&token.text)?;
@@ -97,9 +116,14 @@ fn term(token: &Token<'_>, unit: Unit, context: Context) -> Result<Term, FieldEr
     // Years and months: `1-6`.
     let (months, rest) = leading_i32(months)?;
     let whole = match (months.unwrap_or(0), rest) {
-        (months @ 0..12, "") => whole.checked_mul(12).and_then(|total| total.checked_add(sign * months)),
+        (months @ 0..12, "") => {
+            whole.checked_mul(12).and_then(|total| total.checked_add(sign * months))
+        }
         (0..12, _) => return Err(FieldError::BadFormat),
         _ => None,
     };
-    Ok(Term::Quantity(Quantity { whole: whole.ok_or(FieldError::FieldOverflow)?, fraction: 0.0 }, Unit::Month))
+    Ok(Term::Quantity(
+        Quantity { whole: whole.ok_or(FieldError::FieldOverflow)?, fraction: 0.0 },
+        Unit::Month,
+    ))
 }

@@ -50,8 +50,13 @@ impl Layout {
     fn is_well_formed(self, character: &[u8]) -> bool {
         match self {
             Self::Euc => matches!(character, [0xa1..=0xfe, 0xa1..=0xfe]),
-            Self::EucJp => matches!(character, [0x8e, 0xa1..=0xdf] | [0x8f, 0xa1..=0xfe, 0xa1..=0xfe] | [0xa1..=0xfe, 0xa1..=0xfe]),
-            Self::ShiftJis => matches!(character, [0xa1..=0xdf] | [0x81..=0x9f | 0xe0..=0xfc, 0x40..=0x7e | 0x80..=0xfc]),
+            Self::EucJp => matches!(
+                character,
+                [0x8e, 0xa1..=0xdf] | [0x8f, 0xa1..=0xfe, 0xa1..=0xfe] | [0xa1..=0xfe, 0xa1..=0xfe]
+            ),
+            Self::ShiftJis => {
+                matches!(character, [0xa1..=0xdf] | [0x81..=0x9f | 0xe0..=0xfc, 0x40..=0x7e | 0x80..=0xfc])
+            }
             Self::DoubleByte => matches!(character, [0x80..=0xff, 1..=0xff]),
             Self::Gb18030 => {
                 matches!(character, [0x81..=0xfe, 0x40..=0x7e | 0x80..=0xfe] | [0x81..=0xfe, b'0'..=b'9', 0x81..=0xfe, b'0'..=b'9'])
@@ -64,7 +69,8 @@ impl Charset {
     /// The character set of all databases.
     pub const UTF8: Self = Self { name: "UTF8", form: Form::Unconverted };
 
-    /// The character set with this name or alias. `None` if PostgreSQL knows no such name; 0A000 for one that has no conversion here.
+    /// The character set with this name or alias. `None` if PostgreSQL knows no such name; 0A000
+    /// for one that has no conversion here.
     pub fn named(name: &str) -> Option<Result<Self, ValueError>> {
         let known = character_sets::name(character_sets::number(name));
         let form = match known {
@@ -80,8 +86,12 @@ impl Charset {
             "GB18030" => Some(Form::MultiByte(encoding_rs::GB18030, Layout::Gb18030)),
             other => single_byte::named(other).map(Form::SingleByte),
         };
-        let unsupported =
-            || ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("conversion with encoding \"{name}\" is not supported"));
+        let unsupported = || {
+            ValueError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("conversion with encoding \"{name}\" is not supported"),
+            )
+        };
         Some(form.map(|form| Self { name: known, form }).ok_or_else(unsupported))
     }
 
@@ -96,7 +106,8 @@ impl Charset {
         !matches!(self.form, Form::Unconverted)
     }
 
-    /// Appends a whole text as UTF-8. 22021 for bytes that are no character, 22P05 for a character that Unicode lacks.
+    /// Appends a whole text as UTF-8. 22021 for bytes that are no character, 22P05 for a character
+    /// that Unicode lacks.
     pub fn decode(self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
         if !self.converts() {
             out.extend_from_slice(read_text(bytes)?.as_bytes());
@@ -108,13 +119,18 @@ impl Charset {
         }
     }
 
-    /// Appends a piece of a text as UTF-8, and returns how many bytes it used: all but an incomplete last character. After an error `out` has
-    /// what precedes the bad character. Bytes that need no conversion are not checked.
+    /// Appends a piece of a text as UTF-8, and returns how many bytes it used: all but an
+    /// incomplete last character. After an error `out` has what precedes the bad character. Bytes
+    /// that need no conversion are not checked.
     pub fn decode_prefix(self, bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, ValueError> {
         let mut at = 0;
         loop {
             let rest = &bytes[at..];
-            let plain = if self.converts() { rest.iter().take_while(|byte| matches!(byte, 1..=0x7f)).count() } else { rest.len() };
+            let plain = if self.converts() {
+                rest.iter().take_while(|byte| matches!(byte, 1..=0x7f)).count()
+            } else {
+                rest.len()
+            };
             out.extend_from_slice(&rest[..plain]);
             at += plain;
             let rest = &rest[plain..];
@@ -122,8 +138,12 @@ impl Charset {
                 (Form::Unconverted, _) | (_, []) => return Ok(at),
                 (_, [0, ..]) => return Err(invalid_sequence(self.name, &[0])),
                 (Form::SingleByte(table), [byte, ..]) => {
-                    let character = table.decode(*byte).ok_or_else(|| untranslatable(&[*byte], self.name, "UTF8"))?;
-                    out.extend_from_slice(character.encode_utf8(&mut [0; CHARACTER_BYTES_MAX]).as_bytes());
+                    let character = table
+                        .decode(*byte)
+                        .ok_or_else(|| untranslatable(&[*byte], self.name, "UTF8"))?;
+                    out.extend_from_slice(
+                        character.encode_utf8(&mut [0; CHARACTER_BYTES_MAX]).as_bytes(),
+                    );
                     1
                 }
                 (Form::MultiByte(encoding, layout), _) => {
@@ -131,7 +151,8 @@ impl Charset {
                     if !layout.is_well_formed(character) {
                         return Err(invalid_sequence(self.name, character));
                     }
-                    decode_character(encoding, character, out).ok_or_else(|| untranslatable(character, self.name, "UTF8"))?;
+                    decode_character(encoding, character, out)
+                        .ok_or_else(|| untranslatable(character, self.name, "UTF8"))?;
                     character.len()
                 }
             };
@@ -145,7 +166,13 @@ impl Charset {
             return Ok(());
         }
         read_text(text)?.chars().try_for_each(|character| {
-            let lost = || untranslatable(character.encode_utf8(&mut [0; CHARACTER_BYTES_MAX]).as_bytes(), "UTF8", self.name);
+            let lost = || {
+                untranslatable(
+                    character.encode_utf8(&mut [0; CHARACTER_BYTES_MAX]).as_bytes(),
+                    "UTF8",
+                    self.name,
+                )
+            };
             self.encode_character(character, out).ok_or_else(lost)
         })
     }
@@ -169,8 +196,11 @@ impl Charset {
             Form::SingleByte(table) if !character.is_ascii() => out.push(table.encode(character)?),
             Form::MultiByte(encoding, layout) if !character.is_ascii() => {
                 let mut bytes = [0; 2 * CHARACTER_BYTES_MAX];
-                let (result, _, length) = encoding.new_encoder().encode_from_utf8_without_replacement(utf8, &mut bytes, true);
-                // This also keeps the yen sign from becoming a backslash, which would be read as an escape.
+                let (result, _, length) = encoding
+                    .new_encoder()
+                    .encode_from_utf8_without_replacement(utf8, &mut bytes, true);
+                // This also keeps the yen sign from becoming a backslash, which would be read as an
+                // escape.
                 if result != EncoderResult::InputEmpty || !layout.is_well_formed(&bytes[..length]) {
                     return None;
                 }
@@ -196,16 +226,27 @@ impl std::fmt::Debug for Charset {
     }
 }
 
-fn decode_character(encoding: &'static Encoding, character: &[u8], out: &mut Vec<u8>) -> Option<()> {
+fn decode_character(
+    encoding: &'static Encoding,
+    character: &[u8],
+    out: &mut Vec<u8>,
+) -> Option<()> {
     let mut utf8 = [0; 4 * CHARACTER_BYTES_MAX];
-    let (result, _, length) = encoding.new_decoder_without_bom_handling().decode_to_utf8_without_replacement(character, &mut utf8, true);
+    let (result, _, length) = encoding
+        .new_decoder_without_bom_handling()
+        .decode_to_utf8_without_replacement(character, &mut utf8, true);
     let utf8 = &utf8[..length];
     // No part of a multi-byte character may become a quote or a delimiter.
-    (result == DecoderResult::InputEmpty && !utf8.iter().any(u8::is_ascii)).then(|| out.extend_from_slice(utf8))
+    (result == DecoderResult::InputEmpty && !utf8.iter().any(u8::is_ascii))
+        .then(|| out.extend_from_slice(utf8))
 }
 
 fn untranslatable(bytes: &[u8], from: &str, to: &str) -> ValueError {
-    let message = format!("character with byte sequence {} in encoding \"{from}\" has no equivalent in encoding \"{to}\"", listed(bytes));
+    let message = format!(
+        "character with byte sequence {} in encoding \"{from}\" has no equivalent in encoding \
+         \"{to}\"",
+        listed(bytes)
+    );
     ValueError::new(SqlState::UNTRANSLATABLE_CHARACTER, message)
 }
 

@@ -1,6 +1,7 @@
 //! The character sets with one byte for each character, as tables of their upper halves.
 //!
-//! The tables come from `encoding_rs`, which follows web browsers. [`character`] corrects the places where PostgreSQL differs from them.
+//! The tables come from `encoding_rs`, which follows web browsers. [`character`] corrects the
+//! places where PostgreSQL differs from them.
 
 use std::sync::LazyLock;
 
@@ -39,7 +40,8 @@ const LABELS: [(&str, &str); 27] = [
     ("WIN1258", "windows-1258"),
 ];
 
-static TABLES: LazyLock<Vec<SingleByte>> = LazyLock::new(|| LABELS.iter().map(|(name, label)| SingleByte::new(name, label)).collect());
+static TABLES: LazyLock<Vec<SingleByte>> =
+    LazyLock::new(|| LABELS.iter().map(|(name, label)| SingleByte::new(name, label)).collect());
 
 /// The characters of the bytes from 0x80 on.
 pub(super) struct SingleByte {
@@ -55,9 +57,11 @@ pub(super) fn named(name: &str) -> Option<&'static SingleByte> {
 
 impl SingleByte {
     fn new(name: &str, label: &str) -> Self {
-        let by_byte: Vec<Option<char>> = (UPPER_HALF..=u8::MAX).map(|byte| character(name, label, byte)).collect();
+        let by_byte: Vec<Option<char>> =
+            (UPPER_HALF..=u8::MAX).map(|byte| character(name, label, byte)).collect();
         let pairs = by_byte.iter().zip(UPPER_HALF..=u8::MAX);
-        let mut by_character: Vec<(char, u8)> = pairs.filter_map(|(character, byte)| Some(((*character)?, byte))).collect();
+        let mut by_character: Vec<(char, u8)> =
+            pairs.filter_map(|(character, byte)| Some(((*character)?, byte))).collect();
         by_character.sort_unstable();
         Self { by_byte, by_character }
     }
@@ -67,13 +71,17 @@ impl SingleByte {
     }
 
     pub(super) fn encode(&self, character: char) -> Option<u8> {
-        self.by_character.binary_search_by_key(&character, |(known, _)| *known).ok().map(|at| self.by_character[at].1)
+        self.by_character
+            .binary_search_by_key(&character, |(known, _)| *known)
+            .ok()
+            .map(|at| self.by_character[at].1)
     }
 }
 
 fn character(name: &str, label: &str, byte: u8) -> Option<char> {
     match (name, byte) {
-        // Browsers read these two as Windows code pages, which have letters where the standards have control characters.
+        // Browsers read these two as Windows code pages, which have letters where the standards
+        // have control characters.
         ("LATIN1" | "LATIN5", ..0xa0) => return Some(char::from(byte)),
         // Browsers have two Belarusian letters here, and a Hebrew point there.
         ("KOI8U", 0xae) => return Some('\u{255d}'),
@@ -81,7 +89,10 @@ fn character(name: &str, label: &str, byte: u8) -> Option<char> {
         ("WIN1255", 0xca) => return None,
         _ => {}
     }
-    let found = Encoding::for_label(label.as_bytes())?.decode_without_bom_handling_and_without_replacement(&[byte])?.chars().next()?;
+    let found = Encoding::for_label(label.as_bytes())?
+        .decode_without_bom_handling_and_without_replacement(&[byte])?
+        .chars()
+        .next()?;
     // Browsers fill the gaps of Windows code pages with control characters.
     Some(found).filter(|found| !(name.starts_with("WIN") && found.is_control()))
 }

@@ -1,4 +1,5 @@
-//! The decoders of values, rows and COPY data as functions of bytes: no input may panic. The targets in `fuzz/` call them too.
+//! The decoders of values, rows and COPY data as functions of bytes: no input may panic. The
+//! targets in `fuzz/` call them too.
 //!
 //! The first two bytes of an input choose the type or the options.
 
@@ -15,9 +16,19 @@ use types::value::{binary, text_input, text_output};
 pub(crate) static TYPES: LazyLock<Vec<SqlType>> = LazyLock::new(|| {
     let scalars = SCALARS.iter().map(|row| SqlType::from(row.0));
     let arrays = scalars.clone().filter(|ty| ty.scalar.array_oid().0 != 0).map(SqlType::array_of);
-    let modified = [(Scalar::Varchar, 7), (Scalar::Bpchar, 7), (Scalar::Bit, 3), (Scalar::Timestamptz, 0), (Scalar::Time, 1)];
+    let modified = [
+        (Scalar::Varchar, 7),
+        (Scalar::Bpchar, 7),
+        (Scalar::Bit, 3),
+        (Scalar::Timestamptz, 0),
+        (Scalar::Time, 1),
+    ];
     let modified = modified.map(|(scalar, typmod)| SqlType::with_typmod(scalar, typmod));
-    scalars.chain(arrays).chain(modified).chain([SqlType::numeric(10, 2), SqlType::numeric(60, -3)]).collect()
+    scalars
+        .chain(arrays)
+        .chain(modified)
+        .chain([SqlType::numeric(10, 2), SqlType::numeric(60, -3)])
+        .collect()
 });
 
 fn type_of(choice: u8) -> SqlType {
@@ -54,7 +65,8 @@ pub(crate) fn row(input: &[u8]) {
 
 pub(crate) fn copy(input: &[u8]) {
     let [options, chunk, bytes @ ..] = input else { return };
-    let format = [CopyFormat::Text, CopyFormat::Csv, CopyFormat::Binary][usize::from(options & 3) % 3];
+    let format =
+        [CopyFormat::Text, CopyFormat::Csv, CopyFormat::Binary][usize::from(options & 3) % 3];
     let mut chosen = CopyOptions::new(format);
     chosen.header = format != CopyFormat::Binary && options & 4 != 0;
     if options & 8 != 0 {

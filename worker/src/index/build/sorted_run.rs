@@ -31,7 +31,12 @@ pub(super) struct Collector {
 
 impl Collector {
     pub(super) fn new() -> Self {
-        Self { bytes: Vec::new(), places: Vec::new(), memory: Reservation::spillable("an index build"), granted: batch_bytes() }
+        Self {
+            bytes: Vec::new(),
+            places: Vec::new(),
+            memory: Reservation::spillable("an index build"),
+            granted: batch_bytes(),
+        }
     }
 
     /// Whether the entries of another row may be added.
@@ -64,7 +69,9 @@ impl Collector {
 
     pub(super) fn sorted(mut self) -> SortedRun {
         let key = |place: &Place| &self.bytes[place.start..place.start + place.key_len];
-        self.places.sort_unstable_by(|left, right| left.head.cmp(&right.head).then_with(|| key(left).cmp(key(right))));
+        self.places.sort_unstable_by(|left, right| {
+            left.head.cmp(&right.head).then_with(|| key(left).cmp(key(right)))
+        });
         SortedRun { bytes: self.bytes, places: self.places.into_iter(), _memory: self.memory }
     }
 }
@@ -81,20 +88,31 @@ impl SortedRun {
         self.places.len() == 0
     }
 
-    /// Takes the next entries, with the versions of their rows, until they are so many or have so many bytes. They keep none of the run's memory.
+    /// Takes the next entries, with the versions of their rows, until they are so many or have so
+    /// many bytes. They keep none of the run's memory.
     pub(super) fn take(&mut self, count_max: usize, bytes_max: usize) -> Vec<(Timestamp, Entry)> {
-        let (mut bytes, mut places) = (Vec::new(), Vec::with_capacity(count_max.min(self.places.len())));
+        let (mut bytes, mut places) =
+            (Vec::new(), Vec::with_capacity(count_max.min(self.places.len())));
         while places.len() < count_max
             && bytes.len() < bytes_max
             && let Some(place) = self.places.next()
         {
-            bytes.extend_from_slice(&self.bytes[place.start..][..place.key_len + place.value_len as usize]);
+            bytes.extend_from_slice(
+                &self.bytes[place.start..][..place.key_len + place.value_len as usize],
+            );
             places.push(place);
         }
         let mut bytes = Bytes::from(bytes);
         let entry = |place: Place| {
             let key = bytes.split_to(place.key_len);
-            (place.version, Entry { key, value: bytes.split_to(place.value_len as usize), unique: place.is_unique })
+            (
+                place.version,
+                Entry {
+                    key,
+                    value: bytes.split_to(place.value_len as usize),
+                    unique: place.is_unique,
+                },
+            )
         };
         places.into_iter().map(entry).collect()
     }
@@ -107,18 +125,33 @@ mod tests {
     #[test]
     fn entries_come_in_the_order_of_their_keys() {
         let long = [7; 16];
-        let mut keys = [&[][..], &[0], &[0, 0], &[1], &long, &[&long[..], &[0]].concat(), &[&long[..], &[1]].concat(), &[255]]
-            .map(|key| Bytes::from([&[9; PARTITION_PREFIX], key].concat()));
+        let mut keys = [
+            &[][..],
+            &[0],
+            &[0, 0],
+            &[1],
+            &long,
+            &[&long[..], &[0]].concat(),
+            &[&long[..], &[1]].concat(),
+            &[255],
+        ]
+        .map(|key| Bytes::from([&[9; PARTITION_PREFIX], key].concat()));
         let mut collector = Collector::new();
         for key in keys.iter().rev() {
-            collector.add(Timestamp(key.len() as u64), &Entry { key: key.clone(), value: key.slice(1..), unique: false });
+            collector.add(
+                Timestamp(key.len() as u64),
+                &Entry { key: key.clone(), value: key.slice(1..), unique: false },
+            );
         }
         let mut run = collector.sorted();
-        let chunks = [run.take(3, usize::MAX), run.take(usize::MAX, 1), run.take(usize::MAX, usize::MAX)];
+        let chunks =
+            [run.take(3, usize::MAX), run.take(usize::MAX, 1), run.take(usize::MAX, usize::MAX)];
         assert!(run.is_empty());
         assert_eq!(chunks.each_ref().map(Vec::len), [3, 1, 4]);
         keys.sort();
-        let expected = keys.map(|key| (Timestamp(key.len() as u64), Entry { value: key.slice(1..), key, unique: false }));
+        let expected = keys.map(|key| {
+            (Timestamp(key.len() as u64), Entry { value: key.slice(1..), key, unique: false })
+        });
         assert_eq!(chunks.concat(), expected);
     }
 }

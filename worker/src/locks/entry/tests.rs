@@ -31,7 +31,8 @@ struct Queued {
     ticket: WaitTicket,
 }
 
-/// The same in plain lists: the holders' strongest modes, the queue, and what was granted out of the queue and not looked at.
+/// The same in plain lists: the holders' strongest modes, the queue, and what was granted out of
+/// the queue and not looked at.
 #[derive(Default, Debug)]
 struct Model {
     holders: Vec<(u64, LockMode)>,
@@ -57,7 +58,8 @@ impl Model {
         let mut at = 0;
         while at < self.queue.len() {
             let Queued { owner, mode, .. } = self.queue[at];
-            let overtakes = queues(mode) && self.queue[..at].iter().any(|q| q.mode.conflicts().contains(mode));
+            let overtakes =
+                queues(mode) && self.queue[..at].iter().any(|q| q.mode.conflicts().contains(mode));
             if overtakes || !self.is_free(owner, mode) {
                 at += 1;
                 continue;
@@ -70,9 +72,11 @@ impl Model {
     }
 }
 
-const ROWS: [LockMode; 4] = [LockMode::ForKeyShare, LockMode::ForShare, LockMode::ForNoKeyUpdate, LockMode::ForUpdate];
+const ROWS: [LockMode; 4] =
+    [LockMode::ForKeyShare, LockMode::ForShare, LockMode::ForNoKeyUpdate, LockMode::ForUpdate];
 /// Each of these conflicts with all that the ones before conflict with, too.
-const TABLES: [LockMode; 4] = [LockMode::AccessShare, LockMode::RowShare, LockMode::Exclusive, LockMode::AccessExclusive];
+const TABLES: [LockMode; 4] =
+    [LockMode::AccessShare, LockMode::RowShare, LockMode::Exclusive, LockMode::AccessExclusive];
 
 fn owner(n: u64) -> Owner {
     Owner::Transaction(TransactionId(n))
@@ -80,7 +84,10 @@ fn owner(n: u64) -> Owner {
 
 /// All modes of a holder, of which the model knows the strongest.
 fn held_modes(entry: Option<&Entry>, n: u64, strongest: LockMode) -> ModeSet {
-    let held = entry.and_then(|entry| entry.held().find(|(holder, _)| *holder == owner(n))).map(|(_, modes)| modes).unwrap_or_default();
+    let held = entry
+        .and_then(|entry| entry.held().find(|(holder, _)| *holder == owner(n)))
+        .map(|(_, modes)| modes)
+        .unwrap_or_default();
     assert!(held.contains(strongest));
     held
 }
@@ -114,7 +121,8 @@ fn compare(entry: Option<&Entry>, model: &Model) {
 }
 
 proptest! {
-    /// Every holder, every place in the queue and every grant are the model's; nobody waits for nothing.
+    /// Every holder, every place in the queue and every grant are the model's; nobody waits for
+    /// nothing.
     #[test]
     fn an_entry_is_its_model(steps in proptest::collection::vec(step(), 1..80), of_table in any::<bool>()) {
         let modes = if of_table { TABLES } else { ROWS };

@@ -21,7 +21,8 @@ use crate::session::SessionState;
 use crate::write::insert::WRITE_SET_BYTES_MAX;
 use crate::write::update_delete::{add_new_row, add_removal};
 
-/// Carries out an action for rows that all have the same: all deleted, or all changed. Gives a violation, if that is what comes of it.
+/// Carries out an action for rows that all have the same: all deleted, or all changed. Gives a
+/// violation, if that is what comes of it.
 pub(super) async fn carry_out(
     session: &mut SessionState,
     key: &Arc<CompiledKey>,
@@ -35,10 +36,14 @@ pub(super) async fn carry_out(
             return Ok(None);
         }
         let target = children::child_table(session, key)?;
-        let Some(locked) = lock(session, &target, &found, assigned.as_ref()).await? else { continue };
-        let unchanged = write(session, key, &target, (gone, assigned.as_ref()), found, locked).await?;
+        let Some(locked) = lock(session, &target, &found, assigned.as_ref()).await? else {
+            continue;
+        };
+        let unchanged =
+            write(session, key, &target, (gone, assigned.as_ref()), found, locked).await?;
         // Rows that have the default values already go on to reference what is gone.
-        let left: Vec<&Gone> = gone.iter().filter(|gone| unchanged.contains(&gone.canonical)).collect();
+        let left: Vec<&Gone> =
+            gone.iter().filter(|gone| unchanged.contains(&gone.canonical)).collect();
         if left.is_empty() {
             return Ok(None);
         }
@@ -50,7 +55,13 @@ pub(super) async fn carry_out(
 
 impl Gone {
     fn copy(&self) -> Self {
-        Self { number: self.number, action: self.action, canonical: self.canonical.clone(), old: self.old.clone(), new: self.new.clone() }
+        Self {
+            number: self.number,
+            action: self.action,
+            canonical: self.canonical.clone(),
+            old: self.old.clone(),
+            new: self.new.clone(),
+        }
     }
 }
 
@@ -69,7 +80,12 @@ enum Becomes {
 }
 
 impl Assigned {
-    fn new(session: &SessionState, key: &CompiledKey, action: ReferentialAction, is_deleted: bool) -> Result<Option<Self>, Report> {
+    fn new(
+        session: &SessionState,
+        key: &CompiledKey,
+        action: ReferentialAction,
+        is_deleted: bool,
+    ) -> Result<Option<Self>, Report> {
         if action == ReferentialAction::Cascade && is_deleted {
             return Ok(None);
         }
@@ -77,14 +93,20 @@ impl Assigned {
         let definition = &key.definition;
         let mut columns = Vec::new();
         for (at, (place, _)) in key.child_columns.iter().enumerate() {
-            if is_deleted && !definition.set_columns.is_empty() && !definition.set_columns.contains(&definition.columns[at]) {
+            if is_deleted
+                && !definition.set_columns.is_empty()
+                && !definition.set_columns.contains(&definition.columns[at])
+            {
                 continue;
             }
             let visible = target.visible.iter().position(|visible| visible == place);
-            let visible = visible.ok_or_else(|| Report::internal("a referencing column is hidden"))?;
+            let visible =
+                visible.ok_or_else(|| Report::internal("a referencing column is hidden"))?;
             let becomes = match action {
                 ReferentialAction::SetNull => Becomes::Null,
-                ReferentialAction::SetDefault => Becomes::Default(default_of(session, &target, *place)?),
+                ReferentialAction::SetDefault => {
+                    Becomes::Default(default_of(session, &target, *place)?)
+                }
                 _ => Becomes::New,
             };
             columns.push((at, visible, becomes));
@@ -97,11 +119,16 @@ impl Assigned {
     }
 }
 
-fn default_of(session: &SessionState, target: &TargetTable, place: usize) -> Result<Option<RowExpression>, Report> {
+fn default_of(
+    session: &SessionState,
+    target: &TargetTable,
+    place: usize,
+) -> Result<Option<RowExpression>, Report> {
     let column = &target.table.columns[place];
     let Some(text) = &column.default else { return Ok(None) };
     let settings = session.expression_settings();
-    let bound = binder::bind_expression(text, &[], column.ty, &settings.for_definition()).map_err(|e| e.report())?;
+    let bound = binder::bind_expression(text, &[], column.ty, &settings.for_definition())
+        .map_err(|e| e.report())?;
     let lookup = session.catalog_lookup(&session.view());
     RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, lookup).map(Some)
 }
@@ -114,9 +141,11 @@ async fn lock(
     assigned: Option<&Assigned>,
 ) -> Result<Option<Vec<FoundRow>>, Report> {
     let mode = assigned.map_or(LockMode::ForUpdate, |assigned| assigned.lock_mode(target));
-    let (wait, bound, coordinator) = (session.lock_wait(), session.transaction.bound(), Arc::clone(&session.coordinator));
+    let (wait, bound, coordinator) =
+        (session.lock_wait(), session.transaction.bound(), Arc::clone(&session.coordinator));
     let transaction = session.transaction.transaction(&coordinator).await?;
-    let transaction = transaction.ok_or_else(|| Report::internal("a foreign key acts outside of a transaction"))?;
+    let transaction = transaction
+        .ok_or_else(|| Report::internal("a foreign key acts outside of a transaction"))?;
     let keys = found.iter().map(|child| child.key.clone()).collect();
     let locked = lock_rows(transaction, target, keys, mode, wait).await?;
     let mut rows = Vec::with_capacity(found.len());
@@ -155,7 +184,8 @@ async fn write(
                 for (at, visible, becomes) in &assigned.columns {
                     new[*visible] = match (becomes, &gone.new) {
                         (Becomes::Default(Some(default)), _) => default.evaluate(&[], &[])?,
-                        (Becomes::New, Some(values)) => key.assigned[*at].evaluate(&[std::slice::from_ref(&values[*at])], &[])?,
+                        (Becomes::New, Some(values)) => key.assigned[*at]
+                            .evaluate(&[std::slice::from_ref(&values[*at])], &[])?,
                         (Becomes::Null | Becomes::Default(None) | Becomes::New, _) => Datum::Null,
                     };
                 }
@@ -175,7 +205,11 @@ async fn write(
     Ok(unchanged)
 }
 
-async fn send(session: &mut SessionState, target: &TargetTable, writes: &mut WriteSet) -> Result<(), Report> {
+async fn send(
+    session: &mut SessionState,
+    target: &TargetTable,
+    writes: &mut WriteSet,
+) -> Result<(), Report> {
     if writes.is_empty() {
         return Ok(());
     }

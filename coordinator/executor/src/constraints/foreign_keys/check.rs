@@ -33,7 +33,8 @@ const FOUND_MAX: usize = 1_000_000;
 /// A violation, and which task's it is.
 type Violation = (usize, Oid, Report);
 
-/// The end of a statement: checks what it wrote, does what follows from it, and runs the triggers of its rows.
+/// The end of a statement: checks what it wrote, does what follows from it, and runs the triggers
+/// of its rows.
 pub(crate) fn finish_statement(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
     Box::pin(async move {
         let mut found = std::mem::take(&mut session.statement.found_keys);
@@ -57,11 +58,13 @@ fn defer(session: &mut SessionState, tasks: Vec<Task>, keys: &Keys) -> Result<Ve
     Ok(now)
 }
 
-/// Looks for what many new rows reference while their statement goes on, so that not all of them must be remembered. What is not there yet may come.
+/// Looks for what many new rows reference while their statement goes on, so that not all of them
+/// must be remembered. What is not there yet may come.
 pub(crate) async fn look_early(session: &mut SessionState) -> Result<(), Report> {
     if session.statement.row_events.len() > EVENTS_MAX {
-        return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-            .with_detail("Too many rows of one statement wait for the check of a foreign key, or for a trigger."));
+        return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(
+            "Too many rows of one statement wait for the check of a foreign key, or for a trigger.",
+        ));
     }
     if session.statement.row_events.len() < EARLY_FROM
         || !triggers::after_row_events(session, &session.statement.row_events[..1])?.is_empty()
@@ -83,10 +86,14 @@ pub(crate) async fn look_early(session: &mut SessionState) -> Result<(), Report>
 }
 
 /// Carries out what was deferred, of these constraints or of all.
-pub(crate) fn run_deferred<'a>(session: &'a mut SessionState, constraints: Option<&'a [Oid]>) -> BoxFuture<'a, Result<(), Report>> {
+pub(crate) fn run_deferred<'a>(
+    session: &'a mut SessionState,
+    constraints: Option<&'a [Oid]>,
+) -> BoxFuture<'a, Result<(), Report>> {
     Box::pin(async move {
         let tasks = session.transaction.take_deferred(constraints);
-        let (fired, tasks): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(|task| matches!(task.what, What::Fires(_)));
+        let (fired, tasks): (Vec<Task>, Vec<Task>) =
+            tasks.into_iter().partition(|task| matches!(task.what, What::Fires(_)));
         if !fired.is_empty() {
             triggers::after_deferred(session, &fired).await?;
         }
@@ -108,16 +115,22 @@ async fn run_tasks(session: &mut SessionState, tasks: &[Task]) -> Result<(), Rep
     let mut keys = Keys::new();
     for task in tasks {
         let target = view.target_table(task.child, &settings)?;
-        let references = target.as_ref().and_then(|target| target.foreign_keys.as_ref()).map(|keys| keys.references.as_slice());
-        let key = references.unwrap_or_default().iter().find(|key| key.definition.oid == task.constraint);
+        let references = target
+            .as_ref()
+            .and_then(|target| target.foreign_keys.as_ref())
+            .map(|keys| keys.references.as_slice());
+        let key =
+            references.unwrap_or_default().iter().find(|key| key.definition.oid == task.constraint);
         keys.extend(key.map(|key| (task.constraint, Arc::clone(key))));
     }
     // A constraint that was dropped meanwhile demands nothing.
-    let tasks: Vec<Task> = tasks.iter().filter(|task| keys.contains_key(&task.constraint)).cloned().collect();
+    let tasks: Vec<Task> =
+        tasks.iter().filter(|task| keys.contains_key(&task.constraint)).cloned().collect();
     run(session, tasks, &keys, &mut HashSet::new(), None).await
 }
 
-/// The tasks of events, with the keys that they name. A replica has none, and neither has a key that DISABLE TRIGGER ALL has suspended.
+/// The tasks of events, with the keys that they name. A replica has none, and neither has a key
+/// that DISABLE TRIGGER ALL has suspended.
 fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>, Keys), Report> {
     let (view, settings) = (session.view(), session.expression_settings());
     let (mut tasks, mut keys) = (Vec::new(), Keys::new());
@@ -140,7 +153,10 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
             let is_same = event.old.as_ref().is_some_and(|old| key.child_values(old) == values);
             let nulls = values.iter().filter(|value| value.is_null()).count();
             // With MATCH SIMPLE a NULL references nothing; with MATCH FULL only NULLs do.
-            if nulls == values.len() || (nulls > 0 && !key.definition.is_full) || (is_same && !moves(&target, &event)?) {
+            if nulls == values.len()
+                || (nulls > 0 && !key.definition.is_full)
+                || (is_same && !moves(&target, &event)?)
+            {
                 continue;
             }
             add(key, What::Referencing { row: event.key.clone(), values });
@@ -153,7 +169,11 @@ fn moves(target: &TargetTable, event: &RowEvent) -> Result<bool, Report> {
     event.old.as_ref().map_or(Ok(false), |old| Ok(target.key(old)? != event.key))
 }
 
-fn add_gone(key: &Arc<CompiledKey>, event: &RowEvent, add: &mut impl FnMut(&Arc<CompiledKey>, What)) {
+fn add_gone(
+    key: &Arc<CompiledKey>,
+    event: &RowEvent,
+    add: &mut impl FnMut(&Arc<CompiledKey>, What),
+) {
     let Some(old) = &event.old else { return };
     let old = key.parent_values(old);
     // For a key to the partition itself a row that moves is deleted.
@@ -166,7 +186,8 @@ fn add_gone(key: &Arc<CompiledKey>, event: &RowEvent, add: &mut impl FnMut(&Arc<
     add(key, What::Gone { action, old, new });
 }
 
-/// Carries out tasks; tells the first violation. With `missing`, rows that reference what is not there are no violation yet.
+/// Carries out tasks; tells the first violation. With `missing`, rows that reference what is not
+/// there are no violation yet.
 async fn run(
     session: &mut SessionState,
     tasks: Vec<Task>,
@@ -186,7 +207,11 @@ async fn run(
                 gone.push(Gone { number: task.number, action, canonical, old, new });
             }
             What::Referencing { row, values } => {
-                referencing.entry(task.constraint).or_default().push(Reference { number: task.number, row, values });
+                referencing.entry(task.constraint).or_default().push(Reference {
+                    number: task.number,
+                    row,
+                    values,
+                });
             }
             // Triggers are no keys.
             What::Fires(_) => {}
@@ -199,14 +224,16 @@ async fn run(
             action @ (ReferentialAction::NoAction | ReferentialAction::Restrict) => {
                 children::refuse(session, key, &rows, action == ReferentialAction::NoAction).await?
             }
-            ReferentialAction::Cascade | ReferentialAction::SetNull | ReferentialAction::SetDefault => {
-                actions::carry_out(session, key, &rows).await?
-            }
+            ReferentialAction::Cascade
+            | ReferentialAction::SetNull
+            | ReferentialAction::SetDefault => actions::carry_out(session, key, &rows).await?,
         };
         violations.extend(violation.map(|(number, report)| (number, constraint, report)));
     }
     for (constraint, rows) in referencing {
-        let violation = check_references(session, &keys[&constraint], rows, found, missing.as_deref_mut()).await?;
+        let violation =
+            check_references(session, &keys[&constraint], rows, found, missing.as_deref_mut())
+                .await?;
         violations.extend(violation.map(|(number, report)| (number, constraint, report)));
     }
     match violations.into_iter().min_by_key(|(number, constraint, _)| (*number, *constraint)) {
@@ -260,8 +287,14 @@ async fn check_references(
             absent.insert(wanted.canonical);
         }
     }
-    let is_missing = |canonical: &Option<Bytes>| canonical.as_ref().is_none_or(|canonical| absent.contains(canonical));
-    let violating = rows.into_iter().zip(canonical_of).filter(|(_, canonical)| is_missing(canonical)).map(|(row, _)| row);
+    let is_missing = |canonical: &Option<Bytes>| {
+        canonical.as_ref().is_none_or(|canonical| absent.contains(canonical))
+    };
+    let violating = rows
+        .into_iter()
+        .zip(canonical_of)
+        .filter(|(_, canonical)| is_missing(canonical))
+        .map(|(row, _)| row);
     if let Some(missing) = missing {
         missing.extend(violating.map(|row| row.row));
         return Ok(None);
@@ -270,7 +303,11 @@ async fn check_references(
         // What was written later may have taken the row away.
         if parents::still_references(session, key, &row.row, &row.values).await? {
             let mixes = row.values.iter().any(Datum::is_null);
-            let report = if mixes { key.mixes_nulls() } else { key.not_present(&row.values, session.settings.format()) };
+            let report = if mixes {
+                key.mixes_nulls()
+            } else {
+                key.not_present(&row.values, session.settings.format())
+            };
             return Ok(Some((row.number, report)));
         }
     }

@@ -1,4 +1,5 @@
-//! The rows that reference: found in the newest state, through an index or the table's key where there is one that fits, by a scan otherwise.
+//! The rows that reference: found in the newest state, through an index or the table's key where
+//! there is one that fits, by a scan otherwise.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -52,12 +53,16 @@ pub(super) struct Child {
     pub parent: Bytes,
 }
 
-pub(super) fn child_table(session: &SessionState, key: &CompiledKey) -> Result<Arc<TargetTable>, Report> {
+pub(super) fn child_table(
+    session: &SessionState,
+    key: &CompiledKey,
+) -> Result<Arc<TargetTable>, Report> {
     let found = session.view().target_table(key.child, &session.expression_settings())?;
     found.ok_or_else(|| Report::internal("a referencing table has gone"))
 }
 
-/// NO ACTION and RESTRICT: the first of the rows that is still referenced. With NO ACTION another row may have taken its place.
+/// NO ACTION and RESTRICT: the first of the rows that is still referenced. With NO ACTION another
+/// row may have taken its place.
 pub(super) async fn refuse(
     session: &mut SessionState,
     key: &Arc<CompiledKey>,
@@ -69,23 +74,34 @@ pub(super) async fn refuse(
         if children.is_empty() {
             return Ok(None);
         }
-        let Some(mut referenced) = locked_references(session, key, children).await? else { continue };
+        let Some(mut referenced) = locked_references(session, key, children).await? else {
+            continue;
+        };
         if may_be_replaced {
             let wanted = gone.iter().filter(|gone| referenced.contains(&gone.canonical));
-            let wanted: Vec<Wanted> = wanted.map(|gone| Wanted { values: gone.old.clone(), canonical: gone.canonical.clone() }).collect();
+            let wanted: Vec<Wanted> = wanted
+                .map(|gone| Wanted { values: gone.old.clone(), canonical: gone.canonical.clone() })
+                .collect();
             let is_there = parents::lock(session, key, &wanted).await?;
             for (wanted, _) in wanted.iter().zip(is_there).filter(|(_, is_there)| *is_there) {
                 referenced.remove(&wanted.canonical);
             }
         }
         let first = gone.iter().find(|gone| referenced.contains(&gone.canonical));
-        return Ok(first.map(|gone| (gone.number, key.still_referenced(&gone.old, session.settings.format()))));
+        return Ok(first.map(|gone| {
+            (gone.number, key.still_referenced(&gone.old, session.settings.format()))
+        }));
     }
     Err(concurrent_change(false))
 }
 
-/// What one row for each referenced key references, under its lock; `None` when one has changed meanwhile.
-async fn locked_references(session: &mut SessionState, key: &CompiledKey, children: Vec<Child>) -> Result<Option<HashSet<Bytes>>, Report> {
+/// What one row for each referenced key references, under its lock; `None` when one has changed
+/// meanwhile.
+async fn locked_references(
+    session: &mut SessionState,
+    key: &CompiledKey,
+    children: Vec<Child>,
+) -> Result<Option<HashSet<Bytes>>, Report> {
     let target = child_table(session, key)?;
     let mut firsts: HashMap<Bytes, Child> = HashMap::new();
     for child in children {
@@ -95,7 +111,8 @@ async fn locked_references(session: &mut SessionState, key: &CompiledKey, childr
     let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
     let keeps_snapshot = session.transaction.snapshot().is_some();
     let transaction = session.transaction.transaction(&coordinator).await?;
-    let transaction = transaction.ok_or_else(|| Report::internal("a foreign key is checked outside of a transaction"))?;
+    let transaction = transaction
+        .ok_or_else(|| Report::internal("a foreign key is checked outside of a transaction"))?;
     let keys = firsts.iter().map(|child| child.key.clone()).collect();
     let locked = lock_rows(transaction, &target, keys, LockMode::ForKeyShare, wait).await?;
     let mut referenced = HashSet::new();
@@ -104,7 +121,9 @@ async fn locked_references(session: &mut SessionState, key: &CompiledKey, childr
             // Who keeps a snapshot cannot look again.
             return if keeps_snapshot { Err(concurrent_change(false)) } else { Ok(None) };
         };
-        if found.version != child.version && !key.references(&target.decode(&found.row)?, &child.parent)? {
+        if found.version != child.version
+            && !key.references(&target.decode(&found.row)?, &child.parent)?
+        {
             return Ok(None);
         }
         referenced.insert(child.parent);
@@ -113,12 +132,17 @@ async fn locked_references(session: &mut SessionState, key: &CompiledKey, childr
 }
 
 /// The rows of the referencing table that reference one of these.
-pub(super) async fn find(session: &mut SessionState, key: &CompiledKey, gone: &[Gone]) -> Result<Vec<Child>, Report> {
+pub(super) async fn find(
+    session: &mut SessionState,
+    key: &CompiledKey,
+    gone: &[Gone],
+) -> Result<Vec<Child>, Report> {
     let target = child_table(session, key)?;
     let wanted: HashSet<&Bytes> = gone.iter().map(|gone| &gone.canonical).collect();
     let context = newest(session).await?;
     let at_once = if has_access(session, &target, key) { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
-    let (mut children, memory) = (Vec::new(), query::memory::Reservation::new("the referencing rows"));
+    let (mut children, memory) =
+        (Vec::new(), query::memory::Reservation::new("the referencing rows"));
     let mut in_order: Vec<&Gone> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {
@@ -145,7 +169,8 @@ pub(super) async fn find(session: &mut SessionState, key: &CompiledKey, gone: &[
 /// Whether the table's key or an index begins with a referencing column.
 fn has_access(session: &SessionState, target: &TargetTable, key: &CompiledKey) -> bool {
     let state = session.state();
-    let first_of_indexes = state.indexes_of(&target.table).filter_map(|index| index.columns.first().map(|c| c.attnum));
+    let first_of_indexes =
+        state.indexes_of(&target.table).filter_map(|index| index.columns.first().map(|c| c.attnum));
     let first_of_key = target.table.partitioning.key_columns.first().copied();
     first_of_indexes.chain(first_of_key).any(|attnum| key.definition.columns.contains(&attnum))
 }
@@ -166,15 +191,24 @@ async fn newest(session: &SessionState) -> Result<Arc<StatementContext>, Report>
 
 type Parameters = Vec<(SqlType, Datum)>;
 
-/// A statement whose source has the rows that reference these keys, and maybe more; `None` when no row can.
-fn search(target: &TargetTable, key: &CompiledKey, gone: &[&Gone]) -> Result<Option<(String, Parameters)>, Report> {
+/// A statement whose source has the rows that reference these keys, and maybe more; `None` when no
+/// row can.
+fn search(
+    target: &TargetTable,
+    key: &CompiledKey,
+    gone: &[&Gone],
+) -> Result<Option<(String, Parameters)>, Report> {
     let mut parameters = Parameters::new();
     let mut conditions = Vec::new();
     for (at, (_, name)) in key.child_columns.iter().enumerate() {
         let (child, parent) = (key.child_types[at], key.parent_types[at]);
         let mut values: Vec<Datum> = match &key.conversions[at] {
-            Conversion::Same | Conversion::Cast(_) => gone.iter().map(|gone| gone.old[at].clone()).collect(),
-            Conversion::Integers(_) => gone.iter().filter_map(|gone| as_integer(&gone.old[at], child.scalar)).collect(),
+            Conversion::Same | Conversion::Cast(_) => {
+                gone.iter().map(|gone| gone.old[at].clone()).collect()
+            }
+            Conversion::Integers(_) => {
+                gone.iter().filter_map(|gone| as_integer(&gone.old[at], child.scalar)).collect()
+            }
         };
         if values.is_empty() {
             return Ok(None);
@@ -183,7 +217,11 @@ fn search(target: &TargetTable, key: &CompiledKey, gone: &[&Gone]) -> Result<Opt
         values.dedup_by(|a, b| a.sql_cmp(b) == std::cmp::Ordering::Equal);
         let name = quote_ident(name);
         if let Some((first, last)) = dense_run(&values) {
-            conditions.push(format!("{name} BETWEEN ${} AND ${}", parameters.len() + 1, parameters.len() + 2));
+            conditions.push(format!(
+                "{name} BETWEEN ${} AND ${}",
+                parameters.len() + 1,
+                parameters.len() + 2
+            ));
             parameters.extend([(child, first), (child, last)]);
             continue;
         }
@@ -194,7 +232,9 @@ fn search(target: &TargetTable, key: &CompiledKey, gone: &[&Gone]) -> Result<Opt
             Conversion::Cast(_) => (format!("CAST({name} AS {parent})"), parent),
             Conversion::Same | Conversion::Integers(_) => (name, child),
         };
-        let numbers: Vec<String> = (parameters.len() + 1..=parameters.len() + values.len()).map(|n| format!("${n}")).collect();
+        let numbers: Vec<String> = (parameters.len() + 1..=parameters.len() + values.len())
+            .map(|n| format!("${n}"))
+            .collect();
         conditions.push(if numbers.len() == 1 {
             format!("{column} = {}", numbers[0])
         } else {
@@ -206,7 +246,8 @@ fn search(target: &TargetTable, key: &CompiledKey, gone: &[&Gone]) -> Result<Opt
     Ok(Some((format!("DELETE FROM ONLY {table} WHERE {}", conditions.join(" AND ")), parameters)))
 }
 
-/// The first and the last of many integers between which there are few others: a range says as much, in less.
+/// The first and the last of many integers between which there are few others: a range says as
+/// much, in less.
 fn dense_run(values: &[Datum]) -> Option<(Datum, Datum)> {
     let integer = |value: &Datum| match as_integer(value, Scalar::Int8) {
         Some(Datum::Int8(value)) => Some(value),
@@ -228,14 +269,20 @@ fn read(
     let form = || Report::internal("the search for referencing rows gives other columns");
     let keys = batch.column(0).as_binary_opt::<i32>().ok_or_else(form)?;
     let versions = batch.column(1).as_primitive_opt::<UInt64Type>().ok_or_else(form)?;
-    let places = key.child_columns.iter().map(|(at, _)| target.visible.iter().position(|visible| visible == at));
+    let places = key
+        .child_columns
+        .iter()
+        .map(|(at, _)| target.visible.iter().position(|visible| visible == at));
     let places: Vec<usize> = places.collect::<Option<_>>().ok_or_else(form)?;
     for row in 0..batch.num_rows() {
         if keys.is_null(row) {
             continue;
         }
-        let value = |(place, ty): (&usize, &SqlType)| columns::cell(batch.column(ROW_IDENTITY + place), row, *ty).map_err(|e| e.report());
-        let values: Vec<Datum> = places.iter().zip(&key.child_types).map(value).collect::<Result<_, _>>()?;
+        let value = |(place, ty): (&usize, &SqlType)| {
+            columns::cell(batch.column(ROW_IDENTITY + place), row, *ty).map_err(|e| e.report())
+        };
+        let values: Vec<Datum> =
+            places.iter().zip(&key.child_types).map(value).collect::<Result<_, _>>()?;
         if values.iter().any(Datum::is_null) {
             continue;
         }

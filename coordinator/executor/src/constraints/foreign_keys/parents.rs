@@ -1,8 +1,10 @@
-//! The rows that are referenced: looked up by the referenced columns, and locked, so that they stay.
+//! The rows that are referenced: looked up by the referenced columns, and locked, so that they
+//! stay.
 //!
-//! A row is found by the table's own key, or by the entry of the unique index that the constraint rests on. Rows that nobody else has are locked
-//! with one message for each owner; for a row that somebody else is changing it is looked whether it is there at all, before its lock is
-//! waited for: one that somebody is about to insert is not.
+//! A row is found by the table's own key, or by the entry of the unique index that the constraint
+//! rests on. Rows that nobody else has are locked with one message for each owner; for a row that
+//! somebody else is changing it is looked whether it is there at all, before its lock is waited
+//! for: one that somebody is about to insert is not.
 
 use schema::partition_routing::PartitionRouter;
 use std::collections::BTreeMap;
@@ -13,7 +15,9 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{GroupId, Oid, PartitionId, RelationId, Timestamp};
 use futures::future::try_join_all;
-use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit};
+use rpc::worker_api::{
+    FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit,
+};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
 use schema::sync_index::table_key;
@@ -40,37 +44,55 @@ struct Place {
 }
 
 /// Locks the wanted rows against changes of their keys; tells which are there.
-pub(super) async fn lock(session: &mut SessionState, key: &CompiledKey, wanted: &[Wanted]) -> Result<Vec<bool>, Report> {
+pub(super) async fn lock(
+    session: &mut SessionState,
+    key: &CompiledKey,
+    wanted: &[Wanted],
+) -> Result<Vec<bool>, Report> {
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
     let state = session.state();
     let names: Vec<String> = key.parent_columns.iter().map(|(_, name)| name.clone()).collect();
     let named = key.definition.referenced;
-    let Some(router) = state.table(named).and_then(|whole| PartitionRouter::new(&state, &whole, &names)) else {
+    let Some(router) =
+        state.table(named).and_then(|whole| PartitionRouter::new(&state, &whole, &names))
+    else {
         return lock_in(session, key, named, wanted).await;
     };
     let mut by_partition: BTreeMap<Oid, Vec<usize>> = BTreeMap::new();
     for (at, wanted) in wanted.iter().enumerate() {
-        if let Some(partition) = router.find(&wanted.values.iter().cloned().enumerate().collect())? {
+        if let Some(partition) =
+            router.find(&wanted.values.iter().cloned().enumerate().collect())?
+        {
             by_partition.entry(partition).or_default().push(at);
         }
     }
     let mut is_there = vec![false; wanted.len()];
     for (partition, places) in by_partition {
         let own: Vec<Wanted> = places.iter().map(|at| wanted[*at].clone()).collect();
-        places.into_iter().zip(lock_in(session, key, partition, &own).await?).for_each(|(at, found)| is_there[at] = found);
+        places
+            .into_iter()
+            .zip(lock_in(session, key, partition, &own).await?)
+            .for_each(|(at, found)| is_there[at] = found);
     }
     Ok(is_there)
 }
 
 /// The same in a table that holds rows.
-async fn lock_in(session: &mut SessionState, key: &CompiledKey, table: Oid, wanted: &[Wanted]) -> Result<Vec<bool>, Report> {
+async fn lock_in(
+    session: &mut SessionState,
+    key: &CompiledKey,
+    table: Oid,
+    wanted: &[Wanted],
+) -> Result<Vec<bool>, Report> {
     let found = session.view().target_table(table, &session.expression_settings())?;
     let target = found.ok_or_else(|| Report::internal("a referenced table has gone"))?;
     let referenced = key.referenced_in(&target.table)?;
     let lookup = Lookup::new(key, &target, &referenced)?;
-    let values = |stored: Vec<Datum>| -> Vec<Datum> { referenced.iter().map(|attnum| stored[place(*attnum)].clone()).collect() };
+    let values = |stored: Vec<Datum>| -> Vec<Datum> {
+        referenced.iter().map(|attnum| stored[place(*attnum)].clone()).collect()
+    };
     let mut rows: Vec<Option<FoundRow>> = vec![None; wanted.len()];
     let mut pending: Vec<usize> = (0..wanted.len()).collect();
     for _ in 0..ATTEMPTS_MAX {
@@ -79,15 +101,22 @@ async fn lock_in(session: &mut SessionState, key: &CompiledKey, table: Oid, want
         }
         let asked: Vec<&Wanted> = pending.iter().map(|at| &wanted[*at]).collect();
         let keys = lookup.row_keys(session, &asked, ReadAt::Newest).await?;
-        let there: Vec<(usize, Bytes)> = pending.iter().zip(keys).filter_map(|(at, key)| Some((*at, key?))).collect();
-        let locked = lock_those_there(session, &target, there.iter().map(|(_, key)| key.clone()).collect()).await?;
+        let there: Vec<(usize, Bytes)> =
+            pending.iter().zip(keys).filter_map(|(at, key)| Some((*at, key?))).collect();
+        let locked =
+            lock_those_there(session, &target, there.iter().map(|(_, key)| key.clone()).collect())
+                .await?;
         let mut again = Vec::new();
         for ((at, _), found) in there.into_iter().zip(locked) {
             match found {
-                Some(found) if key.canonical(&values(target.decode(&found.row)?))? == wanted[at].canonical => {
+                Some(found)
+                    if key.canonical(&values(target.decode(&found.row)?))?
+                        == wanted[at].canonical =>
+                {
                     rows[at] = Some(found);
                 }
-                // By its own key a row is there or not; an entry may have changed since it was read.
+                // By its own key a row is there or not; an entry may have changed since it was
+                // read.
                 _ if lookup.index.is_some() => again.push(at),
                 _ => {}
             }
@@ -103,8 +132,8 @@ async fn lock_in(session: &mut SessionState, key: &CompiledKey, table: Oid, want
     Ok(rows.into_iter().map(|row| row.is_some()).collect())
 }
 
-/// A transaction that keeps its snapshot sees what is referenced there: what came later is not there; what went later, or has other keys since, is a
-/// conflict.
+/// A transaction that keeps its snapshot sees what is referenced there: what came later is not
+/// there; what went later, or has other keys since, is a conflict.
 async fn within_snapshot(
     session: &SessionState,
     lookup: &Lookup<'_>,
@@ -123,7 +152,9 @@ async fn within_snapshot(
     for (at, seen) in doubtful.into_iter().zip(seen) {
         match (&rows[at], seen) {
             (None, Some(_)) => return Err(concurrent_change(false)),
-            (Some(now), Some(seen)) if !lookup.target.has_same_keys(&now.row, &seen.row)? => return Err(concurrent_change(false)),
+            (Some(now), Some(seen)) if !lookup.target.has_same_keys(&now.row, &seen.row)? => {
+                return Err(concurrent_change(false));
+            }
             (Some(_), None) => rows[at] = None,
             (Some(_), Some(_)) | (None, None) => {}
         }
@@ -132,19 +163,30 @@ async fn within_snapshot(
 }
 
 /// Locks rows, and waits for those that are there and that somebody else has.
-async fn lock_those_there(session: &mut SessionState, target: &TargetTable, keys: Vec<Bytes>) -> Result<Vec<Option<FoundRow>>, Report> {
+async fn lock_those_there(
+    session: &mut SessionState,
+    target: &TargetTable,
+    keys: Vec<Bytes>,
+) -> Result<Vec<Option<FoundRow>>, Report> {
     let (wait, coordinator) = (session.lock_wait(), std::sync::Arc::clone(&session.coordinator));
     let none = || Report::internal("a foreign key is checked outside of a transaction");
     let transaction = session.transaction.transaction(&coordinator).await?.ok_or_else(none)?;
     let skip = wait.with_limit(WaitLimit::Skip);
     let mut locked = try_lock_rows(transaction, target, &keys, LockMode::ForKeyShare, skip).await?;
-    let skipped: Vec<usize> = (0..keys.len()).filter(|at| locked[*at] == LockedRow::Skipped).collect();
+    let skipped: Vec<usize> =
+        (0..keys.len()).filter(|at| locked[*at] == LockedRow::Skipped).collect();
     if !skipped.is_empty() {
-        let reading =
-            Reading { catalog_version: target.version, at: ReadAt::Newest, own: Some(transaction.reading()), wait, may_follow: false };
+        let reading = Reading {
+            catalog_version: target.version,
+            at: ReadAt::Newest,
+            own: Some(transaction.reading()),
+            wait,
+            may_follow: false,
+        };
         let places = skipped.iter().map(|at| Some(place_in(target, keys[*at].clone()))).collect();
         let seen = get(&coordinator, &reading, target.table.storage, places).await?;
-        let (waited, absent): (Vec<_>, Vec<_>) = skipped.into_iter().zip(seen).partition(|(_, row)| row.is_some());
+        let (waited, absent): (Vec<_>, Vec<_>) =
+            skipped.into_iter().zip(seen).partition(|(_, row)| row.is_some());
         for (at, _) in absent {
             locked[at] = LockedRow::Missing;
         }
@@ -164,12 +206,18 @@ fn place_in(target: &TargetTable, key: Bytes) -> Place {
 }
 
 /// Whether the row at a key of the referencing table still references these values.
-pub(super) async fn still_references(session: &SessionState, key: &CompiledKey, row: &Bytes, values: &[Datum]) -> Result<bool, Report> {
+pub(super) async fn still_references(
+    session: &SessionState,
+    key: &CompiledKey,
+    row: &Bytes,
+    values: &[Datum],
+) -> Result<bool, Report> {
     let found = session.view().target_table(key.child, &session.expression_settings())?;
     let target = found.ok_or_else(|| Report::internal("a referencing table has gone"))?;
     let reading = session.reading(target.version, ReadAt::Newest);
     let places = vec![Some(place_in(&target, row.clone()))];
-    let found = get(&session.coordinator, &reading, target.table.storage, places).await?.pop().flatten();
+    let found =
+        get(&session.coordinator, &reading, target.table.storage, places).await?.pop().flatten();
     match found {
         Some(found) => Ok(key.child_values(&target.decode(&found.row)?) == values),
         None => Ok(false),
@@ -188,18 +236,29 @@ struct Lookup<'a> {
 impl<'a> Lookup<'a> {
     fn new(key: &CompiledKey, target: &'a TargetTable, referenced: &[i16]) -> Result<Self, Report> {
         let gone = || Report::internal("what a foreign key rests on has gone");
-        let attnums = |index: &Index| -> Vec<i16> { index.columns.iter().map(|column| column.attnum).collect() };
+        let attnums = |index: &Index| -> Vec<i16> {
+            index.columns.iter().map(|column| column.attnum).collect()
+        };
         // A partition has a key of its own over the same columns.
-        let is_it = |oid: Oid, columns: &[i16]| match target.table.oid == key.definition.referenced {
+        let is_it = |oid: Oid, columns: &[i16]| match target.table.oid == key.definition.referenced
+        {
             true => oid == key.definition.unique,
-            false => columns.len() == referenced.len() && columns.iter().all(|attnum| referenced.contains(attnum)),
+            false => {
+                columns.len() == referenced.len()
+                    && columns.iter().all(|attnum| referenced.contains(attnum))
+            }
         };
         let key_columns = &target.table.partitioning.key_columns;
         let (attnums, index) = if target.key_constraint.is_some_and(|oid| is_it(oid, key_columns)) {
             (key_columns.clone(), None)
         } else {
-            let index = target.unique_indexes.iter().find(|index| index.predicate.is_none() && is_it(index.oid, &attnums(index)));
-            index.map(|index| (attnums(index), Some(std::sync::Arc::clone(index)))).ok_or_else(gone)?
+            let index = target
+                .unique_indexes
+                .iter()
+                .find(|index| index.predicate.is_none() && is_it(index.oid, &attnums(index)));
+            index
+                .map(|index| (attnums(index), Some(std::sync::Arc::clone(index))))
+                .ok_or_else(gone)?
         };
         let order = attnums.iter().map(|attnum| referenced.iter().position(|a| a == attnum));
         Ok(Self { target, order: order.collect::<Option<_>>().ok_or_else(gone)?, index })
@@ -209,20 +268,38 @@ impl<'a> Lookup<'a> {
         self.order.iter().map(|at| wanted.values[*at].clone()).collect()
     }
 
-    /// The keys of the rows in their table; `None` for one that is not there. Those that are found by the table's own key may be not there.
-    async fn row_keys(&self, session: &SessionState, wanted: &[&Wanted], at: ReadAt) -> Result<Vec<Option<Bytes>>, Report> {
+    /// The keys of the rows in their table; `None` for one that is not there. Those that are found
+    /// by the table's own key may be not there.
+    async fn row_keys(
+        &self,
+        session: &SessionState,
+        wanted: &[&Wanted],
+        at: ReadAt,
+    ) -> Result<Vec<Option<Bytes>>, Report> {
         let Some(index) = &self.index else {
-            return wanted.iter().map(|wanted| self.encoded(&self.target.table.partitioning.key, wanted).map(Some)).collect();
+            return wanted
+                .iter()
+                .map(|wanted| self.encoded(&self.target.table.partitioning.key, wanted).map(Some))
+                .collect();
         };
         let entries = self.entries(session, index, wanted, at).await?;
-        entries.into_iter().map(|entry| entry.map(|entry| table_key(&entry.row)).transpose()).collect()
+        entries
+            .into_iter()
+            .map(|entry| entry.map(|entry| table_key(&entry.row)).transpose())
+            .collect()
     }
 
     /// The rows as a snapshot has them, with the transaction's own changes.
-    async fn seen(&self, session: &SessionState, wanted: &[&Wanted], snapshot: Timestamp) -> Result<Vec<Option<FoundRow>>, Report> {
+    async fn seen(
+        &self,
+        session: &SessionState,
+        wanted: &[&Wanted],
+        snapshot: Timestamp,
+    ) -> Result<Vec<Option<FoundRow>>, Report> {
         let at = ReadAt::Snapshot(snapshot);
         let keys = self.row_keys(session, wanted, at).await?;
-        let places = keys.into_iter().map(|key| key.map(|key| place_in(self.target, key))).collect();
+        let places =
+            keys.into_iter().map(|key| key.map(|key| place_in(self.target, key))).collect();
         let reading = session.reading(self.target.version, at);
         get(&session.coordinator, &reading, self.target.table.storage, places).await
     }
@@ -237,8 +314,10 @@ impl<'a> Lookup<'a> {
         let reading = session.reading(self.target.version, at);
         let places = match &index.scope {
             IndexScope::Global { partitioning, .. } => {
-                let global = self.target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
-                let global = global.ok_or_else(|| Report::internal("a unique index is not synchronous"))?;
+                let global =
+                    self.target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
+                let global =
+                    global.ok_or_else(|| Report::internal("a unique index is not synchronous"))?;
                 let place = |wanted: &&Wanted| {
                     let key = self.encoded(&partitioning.key, wanted)?;
                     let (group, partition) = global.destination().route(&key);
@@ -246,12 +325,16 @@ impl<'a> Lookup<'a> {
                 };
                 wanted.iter().map(place).collect::<Result<Vec<_>, Report>>()?
             }
-            IndexScope::Local => wanted.iter().map(|wanted| self.local_place(index, wanted)).collect::<Result<Vec<_>, Report>>()?,
+            IndexScope::Local => wanted
+                .iter()
+                .map(|wanted| self.local_place(index, wanted))
+                .collect::<Result<Vec<_>, Report>>()?,
         };
         get(&session.coordinator, &reading, index.storage, places).await
     }
 
-    /// A local unique index has the partition columns among its own, so that they tell the partition.
+    /// A local unique index has the partition columns among its own, so that they tell the
+    /// partition.
     fn local_place(&self, index: &Index, wanted: &Wanted) -> Result<Option<Place>, Report> {
         let partitioning = &self.target.table.partitioning;
         let value = |attnum: &i16| {
@@ -259,7 +342,8 @@ impl<'a> Lookup<'a> {
             wanted.values.get(self.order[at]).cloned()
         };
         let values: Option<Vec<Datum>> = partitioning.routing_columns().iter().map(value).collect();
-        let values = values.ok_or_else(|| Report::internal("a local unique index lacks a partition column"))?;
+        let values = values
+            .ok_or_else(|| Report::internal("a local unique index lacks a partition column"))?;
         let prefix = partitioning.key.key(&values).map_err(|e| e.report())?;
         let (group, partition) = self.target.destination().route(&prefix);
         let entry = self.encoded(&index.key, wanted)?;
@@ -267,7 +351,11 @@ impl<'a> Lookup<'a> {
         Ok(Some(Place { group, partition, key }))
     }
 
-    fn encoded(&self, schema: &partition::key::KeySchema, wanted: &Wanted) -> Result<Bytes, Report> {
+    fn encoded(
+        &self,
+        schema: &partition::key::KeySchema,
+        wanted: &Wanted,
+    ) -> Result<Bytes, Report> {
         schema.key(&self.ordered(wanted)).map(Bytes::from).map_err(|e| e.report())
     }
 }
@@ -286,12 +374,19 @@ async fn get(
     let mut by_partition: BTreeMap<(GroupId, PartitionId), Asked> = BTreeMap::new();
     for (at, place) in places.into_iter().enumerate() {
         let Some(Place { group, partition, key }) = place else { continue };
-        by_partition.entry((group, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((at, key));
+        by_partition
+            .entry((group, partition.id))
+            .or_insert_with(|| (partition, Vec::new()))
+            .1
+            .push((at, key));
     }
     let calls = by_partition.into_iter().map(|((group, _), (partition, keys))| async move {
         let context = reading.at_group(group);
         let (places, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
-        let found = coordinator.leader(group)?.get(GetRequest { context, relation, partition, keys }).await?;
+        let found = coordinator
+            .leader(group)?
+            .get(GetRequest { context, relation, partition, keys })
+            .await?;
         Ok::<_, Report>((places, found))
     });
     for (places, found) in try_join_all(calls).await? {

@@ -33,7 +33,13 @@ pub(crate) fn table_constraints(reading: &Reading<'_>) -> Vec<Row> {
             let mut row = Vec::from(qualified(reading, table, name));
             row.extend(qualified(reading, table, &table.name));
             let nulls = if kind == "UNIQUE" { yes_or_no(true) } else { NULL };
-            row.extend([text(kind), yes_or_no(deferrable), yes_or_no(deferred), yes_or_no(true), nulls]);
+            row.extend([
+                text(kind),
+                yes_or_no(deferrable),
+                yes_or_no(deferred),
+                yes_or_no(true),
+                nulls,
+            ]);
             rows.push(row);
         };
         for unique in table.keys() {
@@ -60,7 +66,9 @@ fn unique_columns(reading: &Reading<'_>, key: &ForeignKey) -> Vec<i16> {
         return index.columns.iter().map(|c| c.attnum).collect();
     }
     let parent = reading.catalog.table(key.referenced);
-    let unique = parent.as_ref().and_then(|parent| parent.uniques.iter().find(|unique| unique.oid == key.unique));
+    let unique = parent
+        .as_ref()
+        .and_then(|parent| parent.uniques.iter().find(|unique| unique.oid == key.unique));
     unique.map(|unique| unique.columns.clone()).unwrap_or_default()
 }
 
@@ -81,9 +89,17 @@ pub(crate) fn referential_constraints(reading: &Reading<'_>) -> Vec<Row> {
             let mut row = Vec::from(qualified(reading, table, &key.name));
             let parent = reading.catalog.table(key.referenced);
             let rests_on = |unique: &&UniqueConstraint| enforcing_index(unique) == key.unique;
-            let unique = parent.as_ref().and_then(|parent| parent.uniques.iter().find(rests_on).map(|unique| (parent, unique)));
-            row.extend(unique.map_or([NULL, NULL, NULL], |(parent, unique)| qualified(reading, parent, &unique.name)));
-            row.extend([text(if key.is_full { "FULL" } else { "NONE" }), text(rule(key.on_update)), text(rule(key.on_delete))]);
+            let unique = parent.as_ref().and_then(|parent| {
+                parent.uniques.iter().find(rests_on).map(|unique| (parent, unique))
+            });
+            row.extend(unique.map_or([NULL, NULL, NULL], |(parent, unique)| {
+                qualified(reading, parent, &unique.name)
+            }));
+            row.extend([
+                text(if key.is_full { "FULL" } else { "NONE" }),
+                text(rule(key.on_update)),
+                text(rule(key.on_delete)),
+            ]);
             rows.push(row);
         }
     }
@@ -91,7 +107,10 @@ pub(crate) fn referential_constraints(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The foreign keys with the tables that they reference.
-fn references<'a>(reading: &'a Reading<'_>, table: &'a Table) -> impl Iterator<Item = (&'a ForeignKey, Arc<Table>)> {
+fn references<'a>(
+    reading: &'a Reading<'_>,
+    table: &'a Table,
+) -> impl Iterator<Item = (&'a ForeignKey, Arc<Table>)> {
     table.foreign_keys.iter().filter_map(|key| Some((key, reading.catalog.table(key.referenced)?)))
 }
 
@@ -100,7 +119,9 @@ pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     for table in reading.catalog.tables() {
         for unique in table.keys() {
             let columns = unique.columns.iter().filter_map(|a| table.column(*a)).zip(1..);
-            for (column, place) in columns.filter(|(column, _)| is_open_column(reading, table.oid, column.attnum)) {
+            for (column, place) in
+                columns.filter(|(column, _)| is_open_column(reading, table.oid, column.attnum))
+            {
                 let mut row = Vec::from(qualified(reading, table, &unique.name));
                 row.extend(qualified(reading, table, &table.name));
                 row.extend([text(&column.name), Datum::Int4(place), NULL]);
@@ -109,13 +130,24 @@ pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
         }
         for key in &table.foreign_keys {
             let order = unique_columns(reading, key);
-            for ((column, referenced), place) in key.columns.iter().zip(&key.referenced_columns).zip(1..) {
-                let open = table.column(*column).filter(|column| is_open_column(reading, table.oid, column.attnum));
+            for ((column, referenced), place) in
+                key.columns.iter().zip(&key.referenced_columns).zip(1..)
+            {
+                let open = table
+                    .column(*column)
+                    .filter(|column| is_open_column(reading, table.oid, column.attnum));
                 let Some(column) = open else { continue };
-                let in_unique = order.iter().position(|attnum| attnum == referenced).and_then(|at| i32::try_from(at + 1).ok());
+                let in_unique = order
+                    .iter()
+                    .position(|attnum| attnum == referenced)
+                    .and_then(|at| i32::try_from(at + 1).ok());
                 let mut row = Vec::from(qualified(reading, table, &key.name));
                 row.extend(qualified(reading, table, &table.name));
-                row.extend([text(&column.name), Datum::Int4(place), in_unique.map_or(NULL, Datum::Int4)]);
+                row.extend([
+                    text(&column.name),
+                    Datum::Int4(place),
+                    in_unique.map_or(NULL, Datum::Int4),
+                ]);
                 rows.push(row);
             }
         }
@@ -136,8 +168,11 @@ pub(crate) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
                 rows.push(row);
             }
         }
-        for (key, parent) in references(reading, table).filter(|(_, parent)| is_own(reading, parent.oid)) {
-            for column in key.referenced_columns.iter().filter_map(|attnum| parent.column(*attnum)) {
+        for (key, parent) in
+            references(reading, table).filter(|(_, parent)| is_own(reading, parent.oid))
+        {
+            for column in key.referenced_columns.iter().filter_map(|attnum| parent.column(*attnum))
+            {
                 let mut row = Vec::from(qualified(reading, &parent, &parent.name));
                 row.push(text(&column.name));
                 row.extend(qualified(reading, table, &key.name));
@@ -156,7 +191,9 @@ pub(crate) fn constraint_table_usage(reading: &Reading<'_>) -> Vec<Row> {
             row.extend(qualified(reading, table, &unique.name));
             rows.push(row);
         }
-        for (key, parent) in references(reading, table).filter(|(_, parent)| is_own(reading, parent.oid)) {
+        for (key, parent) in
+            references(reading, table).filter(|(_, parent)| is_own(reading, parent.oid))
+        {
             let mut row = Vec::from(qualified(reading, &parent, &parent.name));
             row.extend(qualified(reading, table, &key.name));
             rows.push(row);
@@ -169,9 +206,23 @@ pub(crate) fn check_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables().filter(|table| is_own(reading, table.oid)) {
         let checks = table.checks.iter().map(|check| {
-            (check.name.clone(), format!("({})", definition_text::of_table(reading.system, table, &check.expression, None, false).text))
+            (
+                check.name.clone(),
+                format!(
+                    "({})",
+                    definition_text::of_table(
+                        reading.system,
+                        table,
+                        &check.expression,
+                        None,
+                        false
+                    )
+                    .text
+                ),
+            )
         });
-        let not_nulls = not_null_columns(table).map(|c| (not_null_name(table, c), format!("{} IS NOT NULL", quote_ident(&c.name))));
+        let not_nulls = not_null_columns(table)
+            .map(|c| (not_null_name(table, c), format!("{} IS NOT NULL", quote_ident(&c.name))));
         for (name, clause) in checks.chain(not_nulls) {
             let mut row = Vec::from(qualified(reading, table, &name));
             row.push(text(clause));

@@ -24,7 +24,13 @@ struct Given {
 impl Given {
     /// Grantor and grantee by name.
     fn names(&self, reading: &Reading<'_>) -> [Datum; 2] {
-        let name = |oid: Oid| if oid == PUBLIC { text("PUBLIC") } else { text(role_name(reading.catalog, oid).unwrap_or_default()) };
+        let name = |oid: Oid| {
+            if oid == PUBLIC {
+                text("PUBLIC")
+            } else {
+                text(role_name(reading.catalog, oid).unwrap_or_default())
+            }
+        };
         [name(self.grantor), name(self.grantee)]
     }
 
@@ -51,14 +57,24 @@ fn user(reading: &Reading<'_>) -> Oid {
 fn given(reading: &Reading<'_>, acl: &Acl, owner: Oid, seen: Seen) -> Vec<Given> {
     let user = user(reading);
     let is_own = |role: Oid| role != PUBLIC && reading.catalog.has_rights_of(user, role);
-    let is_seen =
-        |grantor: Oid, grantee: Oid| is_own(grantee) || is_own(grantor) && grantee != PUBLIC || seen == Seen::All && grantee == PUBLIC;
+    let is_seen = |grantor: Oid, grantee: Oid| {
+        is_own(grantee)
+            || is_own(grantor) && grantee != PUBLIC
+            || seen == Seen::All && grantee == PUBLIC
+    };
     let mut all = Vec::new();
     for item in acl.0.iter().filter(|item| is_seen(item.grantor, item.grantee)) {
         for (privilege, _, word) in item.privileges.each() {
-            let is_owner = item.grantee != PUBLIC && reading.catalog.has_rights_of(item.grantee, owner);
+            let is_owner =
+                item.grantee != PUBLIC && reading.catalog.has_rights_of(item.grantee, owner);
             let is_grantable = is_owner || item.grantable.has(privilege);
-            all.push(Given { grantor: item.grantor, grantee: item.grantee, privilege, word, is_grantable });
+            all.push(Given {
+                grantor: item.grantor,
+                grantee: item.grantee,
+                privilege,
+                word,
+                is_grantable,
+            });
         }
     }
     all
@@ -91,18 +107,33 @@ fn columns(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in relations(reading).filter(|listed| !matches!(listed, Listed::Composite(..))) {
         let owner = reading.catalog.owner(listed.oid());
-        let of_table = given(reading, &privileges::acl(reading.catalog, ObjectClass::Table, listed.oid()), owner, seen);
+        let of_table = given(
+            reading,
+            &privileges::acl(reading.catalog, ObjectClass::Table, listed.oid()),
+            owner,
+            seen,
+        );
         let rights = reading.catalog.rights(listed.oid());
         for column in objects::columns(&listed) {
             let own = rights.and_then(|rights| rights.columns.get(&column.attnum));
             let own = own.map(|acl| given(reading, acl, owner, seen)).unwrap_or_default();
             let mut told = BTreeSet::new();
-            for given in of_table.iter().filter(|given| ObjectClass::Column.all().has(given.privilege)).chain(&own) {
-                if !told.insert((given.grantor, given.grantee, given.privilege, given.is_grantable)) {
+            for given in of_table
+                .iter()
+                .filter(|given| ObjectClass::Column.all().has(given.privilege))
+                .chain(&own)
+            {
+                if !told.insert((given.grantor, given.grantee, given.privilege, given.is_grantable))
+                {
                     continue;
                 }
                 let mut row: Row = given.names(reading).into();
-                row.extend([reading.database(), reading.schema(listed.schema()), text(listed.name()), text(column.name)]);
+                row.extend([
+                    reading.database(),
+                    reading.schema(listed.schema()),
+                    text(listed.name()),
+                    text(column.name),
+                ]);
                 row.extend(given.facts());
                 rows.push(row);
             }
@@ -125,7 +156,11 @@ fn routines(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
         let acl = privileges::acl(reading.catalog, ObjectClass::Routine, routine.oid);
         for given in given(reading, &acl, reading.catalog.owner(routine.oid), seen) {
             let mut row: Row = given.names(reading).into();
-            row.extend([reading.database(), reading.schema(routine.schema), text(format!("{}_{}", routine.name, routine.oid))]);
+            row.extend([
+                reading.database(),
+                reading.schema(routine.schema),
+                text(format!("{}_{}", routine.name, routine.oid)),
+            ]);
             row.extend([reading.database(), reading.schema(routine.schema), text(&routine.name)]);
             row.extend(given.facts());
             rows.push(row);
@@ -178,7 +213,13 @@ pub(crate) fn udt_privileges(reading: &Reading<'_>) -> Vec<Row> {
         let acl = privileges::acl(reading.catalog, ObjectClass::Type, ty.oid);
         for given in given(reading, &acl, reading.catalog.owner(ty.oid), Seen::All) {
             let mut row: Row = given.names(reading).into();
-            row.extend([reading.database(), reading.schema(ty.schema), text(&ty.name), text("TYPE USAGE"), yes_or_no(given.is_grantable)]);
+            row.extend([
+                reading.database(),
+                reading.schema(ty.schema),
+                text(&ty.name),
+                text("TYPE USAGE"),
+                yes_or_no(given.is_grantable),
+            ]);
             rows.push(row);
         }
     }
@@ -195,7 +236,9 @@ fn applicable(reading: &Reading<'_>, is_shown: impl Fn(bool) -> bool) -> Vec<Row
     let user = user(reading);
     let mut rows = Vec::new();
     for group in reading.catalog.roles() {
-        for member in group.members.iter().filter(|member| reading.catalog.has_rights_of(user, member.role) && is_shown(member.admin)) {
+        for member in group.members.iter().filter(|member| {
+            reading.catalog.has_rights_of(user, member.role) && is_shown(member.admin)
+        }) {
             let name = role_name(reading.catalog, member.role).unwrap_or_default();
             rows.push(vec![text(name), text(&group.name), yes_or_no(member.admin)]);
         }

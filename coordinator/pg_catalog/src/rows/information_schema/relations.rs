@@ -23,10 +23,20 @@ pub(crate) fn catalog_name(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn schemata(reading: &Reading<'_>) -> Vec<Row> {
     let system = definitions::SCHEMAS.iter().map(|s| (s.oid, s.name));
     let users = reading.catalog.schemas().map(|s| (s.oid, s.name.as_str()));
-    let row = |(oid, name): (Oid, &str)| vec![reading.database(), text(name), text(owner_name(reading.catalog, oid))];
+    let row = |(oid, name): (Oid, &str)| {
+        vec![reading.database(), text(name), text(owner_name(reading.catalog, oid))]
+    };
     let any_of = Privileges::CREATE.and(Privileges::USAGE);
     let is_open = |(oid, _): &(Oid, &str)| {
-        is_own(reading, *oid) || !allowed(reading.catalog, reading.system.settings.role, ObjectClass::Schema, *oid, any_of).is_empty()
+        is_own(reading, *oid)
+            || !allowed(
+                reading.catalog,
+                reading.system.settings.role,
+                ObjectClass::Schema,
+                *oid,
+                any_of,
+            )
+            .is_empty()
     };
     system.chain(users).filter(is_open).map(row).collect()
 }
@@ -34,11 +44,17 @@ pub(crate) fn schemata(reading: &Reading<'_>) -> Vec<Row> {
 /// Tables and views: what is no index, and no other session's.
 pub(crate) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Listed<'a>> {
     let session = reading.system.settings.backend_pid;
-    let is_seen = move |listed: &Listed<'_>| owner(reading, listed).is_none_or(|owner| owner.session == session);
+    let is_seen = move |listed: &Listed<'_>| {
+        owner(reading, listed).is_none_or(|owner| owner.session == session)
+    };
     let all = reading.relations().into_iter();
     let is_materialized = |listed: &Listed<'_>| matches!(listed, Listed::Table(table) if table.materialized.is_some());
-    let shown = all.filter(move |listed| !matches!(listed, Listed::Index(_) | Listed::Sequence(_)) && !is_materialized(listed));
-    shown.filter(is_seen).filter(move |listed| is_open(reading, listed.oid(), ObjectClass::Table.all(), ObjectClass::Column.all()))
+    let shown = all.filter(move |listed| {
+        !matches!(listed, Listed::Index(_) | Listed::Sequence(_)) && !is_materialized(listed)
+    });
+    shown.filter(is_seen).filter(move |listed| {
+        is_open(reading, listed.oid(), ObjectClass::Table.all(), ObjectClass::Column.all())
+    })
 }
 
 /// Whether the user has the rights of an object's owner.
@@ -46,7 +62,8 @@ pub(crate) fn is_own(reading: &Reading<'_>, object: Oid) -> bool {
     reading.catalog.has_rights_of(reading.system.settings.role, reading.catalog.owner(object))
 }
 
-/// Whether the user may change a relation in some way, or reference it: what is told of its constraints goes by that.
+/// Whether the user may change a relation in some way, or reference it: what is told of its
+/// constraints goes by that.
 pub(crate) fn is_changed(reading: &Reading<'_>, relation: Oid) -> bool {
     let but_read = |class: ObjectClass| class.all().without(Privileges::SELECT);
     is_open(reading, relation, but_read(ObjectClass::Table), but_read(ObjectClass::Column))
@@ -61,7 +78,12 @@ pub(crate) fn is_open_column(reading: &Reading<'_>, relation: Oid, attnum: i16) 
 }
 
 /// Whether the user owns a relation, or may do any of this with it or with one of its columns.
-fn is_open(reading: &Reading<'_>, relation: Oid, any_of: Privileges, with_columns: Privileges) -> bool {
+fn is_open(
+    reading: &Reading<'_>,
+    relation: Oid,
+    any_of: Privileges,
+    with_columns: Privileges,
+) -> bool {
     let role = reading.system.settings.role;
     let by_column = |rights: &std::sync::Arc<ObjectPrivileges>| {
         let mut columns = rights.columns.values();
@@ -85,7 +107,12 @@ pub(crate) fn tables(reading: &Reading<'_>) -> Vec<Row> {
             (false, true) => "LOCAL TEMPORARY",
             (false, false) => "BASE TABLE",
         };
-        let mut row = vec![reading.database(), reading.schema(listed.schema()), text(listed.name()), text(kind)];
+        let mut row = vec![
+            reading.database(),
+            reading.schema(listed.schema()),
+            text(listed.name()),
+            text(kind),
+        ];
         row.extend([NULL, NULL, NULL, NULL, NULL]);
         row.extend([yes_or_no(is_changeable(&listed)), yes_or_no(false), NULL]);
         row
@@ -105,7 +132,8 @@ fn is_changeable(listed: &Listed<'_>) -> bool {
 /// The rows of the system's views are computed, so that they have no definition in SQL.
 pub(crate) fn views(reading: &Reading<'_>) -> Vec<Row> {
     let row = |listed: Listed<'_>| {
-        let mut row = vec![reading.database(), reading.schema(listed.schema()), text(listed.name())];
+        let mut row =
+            vec![reading.database(), reading.schema(listed.schema()), text(listed.name())];
         let definition = match &listed {
             Listed::View(view) => text(view_text::of_view(reading.system, view, false)),
             _ => NULL,
@@ -132,7 +160,9 @@ pub(crate) fn views(reading: &Reading<'_>) -> Vec<Row> {
 fn used_by_views(reading: &Reading<'_>, mut found: impl FnMut(Row, &ViewUse)) {
     for view in reading.catalog.views() {
         for used in &view.query.uses {
-            let Some((name, schema)) = objects::by_oid(reading.catalog, used.relation) else { continue };
+            let Some((name, schema)) = objects::by_oid(reading.catalog, used.relation) else {
+                continue;
+            };
             let of_view = [reading.database(), reading.schema(view.schema), text(&view.name)];
             let of_relation = [reading.database(), reading.schema(schema), text(name)];
             found(of_view.into_iter().chain(of_relation).collect(), used);
@@ -150,9 +180,15 @@ pub(crate) fn view_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     let all = objects::all(reading.catalog);
     used_by_views(reading, |row, used| {
-        let columns = all.iter().find(|listed| listed.oid() == used.relation).map(objects::columns).unwrap_or_default();
+        let columns = all
+            .iter()
+            .find(|listed| listed.oid() == used.relation)
+            .map(objects::columns)
+            .unwrap_or_default();
         let needed = columns.iter().filter(|column| used.needed.contains(&column.attnum));
-        rows.extend(needed.map(|column| row.iter().cloned().chain([text(column.name)]).collect::<Row>()));
+        rows.extend(
+            needed.map(|column| row.iter().cloned().chain([text(column.name)]).collect::<Row>()),
+        );
     });
     rows
 }
@@ -164,6 +200,8 @@ pub(crate) fn character_sets(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 pub(crate) fn collations(reading: &Reading<'_>) -> Vec<Row> {
-    let row = |c: &CollationDefinition| vec![reading.database(), reading.schema(c.schema), text(&c.name), text("NO PAD")];
+    let row = |c: &CollationDefinition| {
+        vec![reading.database(), reading.schema(c.schema), text(&c.name), text("NO PAD")]
+    };
     types::collations(reading).map(row).collect()
 }

@@ -11,11 +11,17 @@ use crate::rows::{NULL, Reading, Row, text};
 pub(crate) fn triggers(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for (table, trigger) in all(reading) {
-        let events = [(trigger.events.insert, "INSERT"), (trigger.events.delete, "DELETE"), (trigger.events.update, "UPDATE")];
+        let events = [
+            (trigger.events.insert, "INSERT"),
+            (trigger.events.delete, "DELETE"),
+            (trigger.events.update, "UPDATE"),
+        ];
         for (_, event) in events.into_iter().filter(|(is_fired, _)| *is_fired) {
             let schema = || reading.schema(table.schema);
             let before = table.triggers.iter().take_while(|other| other.oid != trigger.oid);
-            let is_beside = |other: &&Trigger| other.is_row == trigger.is_row && other.is_before == trigger.is_before;
+            let is_beside = |other: &&Trigger| {
+                other.is_row == trigger.is_row && other.is_before == trigger.is_before
+            };
             let order = 1 + before.filter(is_beside).count();
             rows.push(vec![
                 reading.database(),
@@ -27,7 +33,10 @@ pub(crate) fn triggers(reading: &Reading<'_>) -> Vec<Row> {
                 text(table.name),
                 Datum::Int4(i32::try_from(order).unwrap_or(i32::MAX)),
                 trigger.condition.as_ref().map_or(NULL, |condition| text(format!("({condition})"))),
-                text(format!("EXECUTE FUNCTION {}", definition_text::trigger_call(reading.system, trigger))),
+                text(format!(
+                    "EXECUTE FUNCTION {}",
+                    definition_text::trigger_call(reading.system, trigger)
+                )),
                 text(if trigger.is_row { "ROW" } else { "STATEMENT" }),
                 text(match (trigger.is_before, trigger.is_instead) {
                     (true, _) => "BEFORE",

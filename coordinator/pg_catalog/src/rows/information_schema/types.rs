@@ -41,13 +41,17 @@ fn numbers(ty: SqlType) -> [Datum; 6] {
 pub(crate) fn domains(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(ty, domain): (&UserType, &Domain)| {
         let base = domain.base;
-        let name = if base.is_array { base.without_typmod().display_name() } else { data_type(base) };
-        let mut row = vec![reading.database(), reading.schema(ty.schema), text(&*ty.name), text(name)];
+        let name =
+            if base.is_array { base.without_typmod().display_name() } else { data_type(base) };
+        let mut row =
+            vec![reading.database(), reading.schema(ty.schema), text(&*ty.name), text(name)];
         row.extend(lengths(base));
         row.extend([NULL, NULL, NULL]);
         row.extend(collation(reading, base, None));
         row.extend(numbers(base));
-        let shown = |stored: &str| text(definition_text::expression(reading.system, &[], stored, Some(base), false).text);
+        let shown = |stored: &str| {
+            text(definition_text::expression(reading.system, &[], stored, Some(base), false).text)
+        };
         row.push(domain.default.as_deref().map_or(NULL, shown));
         row.extend(type_names(reading, base.without_alias()));
         row.extend([NULL, NULL, NULL, NULL, text("1")]);
@@ -85,13 +89,31 @@ pub(crate) fn attributes(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for ty in reading.catalog.all_user_types() {
         let Some(of_rows) = ty.rows() else { continue };
-        for (at, attribute) in of_rows.definition().attributes.iter().enumerate().filter(|(_, attribute)| !attribute.dropped) {
+        for (at, attribute) in of_rows
+            .definition()
+            .attributes
+            .iter()
+            .enumerate()
+            .filter(|(_, attribute)| !attribute.dropped)
+        {
             let (beneath, domain) = beneath_domain(reading, attribute.ty);
-            let not_null = domain.as_ref().and_then(|domain| domain.domain()).is_some_and(|domain| domain.not_null);
-            let mut row = vec![reading.database(), reading.schema(ty.schema), text(&*ty.name), text(&*attribute.name)];
+            let not_null = domain
+                .as_ref()
+                .and_then(|domain| domain.domain())
+                .is_some_and(|domain| domain.not_null);
+            let mut row = vec![
+                reading.database(),
+                reading.schema(ty.schema),
+                text(&*ty.name),
+                text(&*attribute.name),
+            ];
             let number = i32::try_from(at + 1).unwrap_or(i32::MAX);
             row.extend([Datum::Int4(number), NULL, yes_or_no(!not_null)]);
-            row.push(text(if domain.is_some() { "USER-DEFINED".to_owned() } else { data_type(attribute.ty) }));
+            row.push(text(if domain.is_some() {
+                "USER-DEFINED".to_owned()
+            } else {
+                data_type(attribute.ty)
+            }));
             row.extend(lengths(beneath));
             row.extend([NULL, NULL, NULL]);
             row.extend(collation(reading, attribute.ty, None));
@@ -106,29 +128,45 @@ pub(crate) fn attributes(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn user_defined_types(reading: &Reading<'_>) -> Vec<Row> {
     let of_rows = reading.catalog.all_user_types().filter(|ty| ty.rows().is_some());
-    let row =
-        |ty: &Arc<UserType>| vec![reading.database(), reading.schema(ty.schema), text(&*ty.name), text("STRUCTURED"), yes_or_no(true)];
+    let row = |ty: &Arc<UserType>| {
+        vec![
+            reading.database(),
+            reading.schema(ty.schema),
+            text(&*ty.name),
+            text("STRUCTURED"),
+            yes_or_no(true),
+        ]
+    };
     of_rows.map(row).collect()
 }
 
 /// The functions and procedures; an aggregate is none to the standard.
 fn routines_of<'a>(reading: &'a Reading<'_>) -> impl Iterator<Item = &'a Arc<Routine>> {
     let role = reading.system.settings.role;
-    let is_open = move |oid: Oid| !allowed(reading.catalog, role, ObjectClass::Routine, oid, Privileges::EXECUTE).is_empty();
-    let of_standard = reading.catalog.routines().filter(|routine| routine.kind != RoutineKind::Aggregate);
+    let is_open = move |oid: Oid| {
+        !allowed(reading.catalog, role, ObjectClass::Routine, oid, Privileges::EXECUTE).is_empty()
+    };
+    let of_standard =
+        reading.catalog.routines().filter(|routine| routine.kind != RoutineKind::Aggregate);
     of_standard.filter(move |routine| is_own(reading, routine.oid) || is_open(routine.oid))
 }
 
 /// Catalog, schema and the name that tells functions of one name apart.
 fn specific(reading: &Reading<'_>, routine: &Routine) -> [Datum; 3] {
-    [reading.database(), reading.schema(routine.schema), text(format!("{}_{}", routine.name, routine.oid.0))]
+    [
+        reading.database(),
+        reading.schema(routine.schema),
+        text(format!("{}_{}", routine.name, routine.oid.0)),
+    ]
 }
 
 /// What a type is called, with the names of it.
 fn described(reading: &Reading<'_>, ty: &RoutineType) -> (Datum, [Datum; 3]) {
     match ty {
         RoutineType::Value(ty) => (text(data_type(*ty)), type_names(reading, *ty)),
-        RoutineType::Pseudo(name) => (text(&**name), [reading.database(), text("pg_catalog"), text(&**name)]),
+        RoutineType::Pseudo(name) => {
+            (text(&**name), [reading.database(), text("pg_catalog"), text(&**name)])
+        }
     }
 }
 
@@ -180,7 +218,9 @@ pub(crate) fn parameters(reading: &Reading<'_>) -> Vec<Row> {
             row.extend(names);
             row.extend([NULL, NULL, NULL, NULL, text(number.to_string())]);
             let ty = if let RoutineType::Value(ty) = &argument.ty { Some(*ty) } else { None };
-            let shown = |stored: &str| text(definition_text::expression(reading.system, &[], stored, ty, false).text);
+            let shown = |stored: &str| {
+                text(definition_text::expression(reading.system, &[], stored, ty, false).text)
+            };
             row.push(argument.default.as_deref().map_or(NULL, shown));
             rows.push(row);
         }

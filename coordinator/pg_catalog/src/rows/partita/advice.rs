@@ -1,6 +1,7 @@
 //! `partita.advice`: the frequent statements that scan or scatter, and what would spare them that.
 //!
-//! It is derived from each statement's [`Shape`] and today's catalog, so advice that was followed is gone.
+//! It is derived from each statement's [`Shape`] and today's catalog, so advice that was followed
+//! is gone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,15 +26,28 @@ pub(crate) fn advice(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         let (state, mut rows) = (reading.catalog, Vec::new());
         for statement in coordinator.frequent_statements().await {
             // A text may have values in it.
-            if statement.database != state.own_database() || !state.has_rights_of(reading.system.settings.role, statement.role) {
+            if statement.database != state.own_database()
+                || !state.has_rights_of(reading.system.settings.role, statement.role)
+            {
                 continue;
             }
             let shape = &statement.shape;
-            let filtered: BTreeSet<Oid> = shape.equal.iter().chain(&shape.bounded).map(|(table, _)| *table).collect();
-            let of_tables = filtered.into_iter().filter_map(|table| of_table(reading, shape, &*state.table(table)?));
-            let all: BTreeSet<Advice> = of_tables.chain(shape.joins.iter().filter_map(|join| of_join(reading, *join))).collect();
+            let filtered: BTreeSet<Oid> =
+                shape.equal.iter().chain(&shape.bounded).map(|(table, _)| *table).collect();
+            let of_tables = filtered
+                .into_iter()
+                .filter_map(|table| of_table(reading, shape, &*state.table(table)?));
+            let all: BTreeSet<Advice> = of_tables
+                .chain(shape.joins.iter().filter_map(|join| of_join(reading, *join)))
+                .collect();
             let row = |(table, problem, advice): Advice| {
-                vec![text(&statement.text), big(statement.calls), oid(table), text(problem), text(advice)]
+                vec![
+                    text(&statement.text),
+                    big(statement.calls),
+                    oid(table),
+                    text(problem),
+                    text(advice),
+                ]
             };
             rows.extend(all.into_iter().map(row));
         }
@@ -48,61 +62,113 @@ fn partitions(reading: Reading<'_>, table: &Table) -> usize {
 
 /// For the conditions on one table.
 fn of_table(reading: Reading<'_>, shape: &Shape, table: &Table) -> Option<Advice> {
-    let is_ordered = |attnum: &i16| table.column(*attnum).is_some_and(|column| KeyColumn::ascending(column.ty).is_ordered());
-    let own =
-        |columns: &[(Oid, i16)]| columns.iter().filter(|(of, _)| *of == table.oid).map(|(_, attnum)| *attnum).filter(is_ordered).collect();
+    let is_ordered = |attnum: &i16| {
+        table.column(*attnum).is_some_and(|column| KeyColumn::ascending(column.ty).is_ordered())
+    };
+    let own = |columns: &[(Oid, i16)]| {
+        columns
+            .iter()
+            .filter(|(of, _)| *of == table.oid)
+            .map(|(_, attnum)| *attnum)
+            .filter(is_ordered)
+            .collect()
+    };
     let (equal, bounded): (Vec<i16>, Vec<i16>) = (own(&shape.equal), own(&shape.bounded));
     // A join gives values too, if its other side has few rows.
     let joined = shape.joins.iter().flat_map(|[left, right]| [(left, right), (right, left)]);
-    let joined = joined.filter(|(own, other)| own.0 == table.oid && shape.equal.iter().any(|(of, _)| *of == other.0));
+    let joined = joined.filter(|(own, other)| {
+        own.0 == table.oid && shape.equal.iter().any(|(of, _)| *of == other.0)
+    });
     let given: Vec<i16> = joined.map(|(own, _)| own.1).chain(equal.iter().copied()).collect();
-    let leads = |attnum: Option<i16>| attnum.is_some_and(|attnum| given.contains(&attnum) || bounded.contains(&attnum));
+    let leads = |attnum: Option<i16>| {
+        attnum.is_some_and(|attnum| given.contains(&attnum) || bounded.contains(&attnum))
+    };
     let routes = |cut: &catalog::objects::Partitioning| match cut.method {
         PartitionMethod::Hash => cut.columns.iter().all(|attnum| given.contains(attnum)),
         PartitionMethod::Range => leads(cut.columns.first().copied()),
     };
-    let indexes: Vec<&Arc<Index>> = reading.catalog.indexes_of(table).filter(|index| index.has_entries()).collect();
+    let indexes: Vec<&Arc<Index>> =
+        reading.catalog.indexes_of(table).filter(|index| index.has_entries()).collect();
     let is_routed = |index: &&Arc<Index>| matches!(&index.scope, IndexScope::Global { partitioning, .. } if routes(partitioning));
     if routes(&table.partitioning) || indexes.iter().any(is_routed) {
         return None;
     }
     let scatters = partitions(reading, table) > 1 && !equal.is_empty();
-    let served: Vec<&&Arc<Index>> = indexes.iter().filter(|index| leads(index.columns.first().map(|column| column.attnum))).collect();
-    let is_whole =
-        |index: &&&&Arc<Index>| index.scope == IndexScope::Local && index.columns.iter().all(|column| equal.contains(&column.attnum));
+    let served: Vec<&&Arc<Index>> = indexes
+        .iter()
+        .filter(|index| leads(index.columns.first().map(|column| column.attnum)))
+        .collect();
+    let is_whole = |index: &&&&Arc<Index>| {
+        index.scope == IndexScope::Local
+            && index.columns.iter().all(|column| equal.contains(&column.attnum))
+    };
     if let Some(index) = served.iter().find(is_whole).filter(|_| scatters) {
-        return Some((table.oid, "scatter", format!("ALTER INDEX {} SET (scope = global)", reading.qualified(index.schema, &index.name))));
+        return Some((
+            table.oid,
+            "scatter",
+            format!(
+                "ALTER INDEX {} SET (scope = global)",
+                reading.qualified(index.schema, &index.name)
+            ),
+        ));
     }
     let is_served = !served.is_empty() || leads(table.partitioning.key_columns.first().copied());
-    let attnums = equal.iter().chain(bounded.iter().filter(|attnum| !equal.contains(attnum)).take(usize::from(!scatters)));
-    let columns: Vec<String> = attnums.filter_map(|attnum| Some(quote_ident(&table.column(*attnum)?.name))).collect();
+    let attnums = equal.iter().chain(
+        bounded.iter().filter(|attnum| !equal.contains(attnum)).take(usize::from(!scatters)),
+    );
+    let columns: Vec<String> =
+        attnums.filter_map(|attnum| Some(quote_ident(&table.column(*attnum)?.name))).collect();
     if columns.is_empty() || (is_served && !scatters) {
         return None;
     }
-    let (name, scope) = (reading.qualified(table.schema, &table.name), if scatters { " WITH (scope = global)" } else { "" });
-    Some((table.oid, if is_served { "scatter" } else { "scan" }, format!("CREATE INDEX ON {name} ({}){scope}", columns.join(", "))))
+    let (name, scope) = (
+        reading.qualified(table.schema, &table.name),
+        if scatters { " WITH (scope = global)" } else { "" },
+    );
+    Some((
+        table.oid,
+        if is_served { "scatter" } else { "scan" },
+        format!("CREATE INDEX ON {name} ({}){scope}", columns.join(", ")),
+    ))
 }
 
 /// For a join of two partitioned tables, of which one is hashed by its column.
 fn of_join(reading: Reading<'_>, [left, right]: [(Oid, i16); 2]) -> Option<Advice> {
     let state = reading.catalog;
-    let side = |(oid, attnum): (Oid, i16)| Some((state.table(oid).filter(|table| partitions(reading, table) > 1)?, attnum));
-    let is_hashed =
-        |(table, attnum): &(Arc<Table>, i16)| table.partitioning.method == PartitionMethod::Hash && table.partitioning.columns == [*attnum];
+    let side = |(oid, attnum): (Oid, i16)| {
+        Some((state.table(oid).filter(|table| partitions(reading, table) > 1)?, attnum))
+    };
+    let is_hashed = |(table, attnum): &(Arc<Table>, i16)| {
+        table.partitioning.method == PartitionMethod::Hash
+            && table.partitioning.columns == [*attnum]
+    };
     let mut sides = [side(left)?, side(right)?];
     sides.sort_by_key(|side| (!is_hashed(side), side.0.oid));
     let layout = |table: &Table| {
-        let places = state.partition_map(table.storage)?.partitions.iter().map(|part| (part.lower.clone(), part.group)).collect::<Vec<_>>();
+        let places = state
+            .partition_map(table.storage)?
+            .partitions
+            .iter()
+            .map(|part| (part.lower.clone(), part.group))
+            .collect::<Vec<_>>();
         Some((table.partitioning.key.hash_buckets, places))
     };
     let [(anchor, key), (other, attnum)] = &sides;
-    let column = other
-        .column(*attnum)
-        .filter(|column| anchor.column(*key).is_some_and(|key| key.ty.without_typmod() == column.ty.without_typmod()))?;
+    let column = other.column(*attnum).filter(|column| {
+        anchor.column(*key).is_some_and(|key| key.ty.without_typmod() == column.ty.without_typmod())
+    })?;
     if !is_hashed(&sides[0]) || (is_hashed(&sides[1]) && layout(anchor) == layout(other)) {
         return None;
     }
-    let (name, partner) = (reading.qualified(other.schema, &other.name), reading.qualified(anchor.schema, &anchor.name));
-    let (column, partner) = (quote_ident(&column.name), types::text::quoting::quote_literal(&partner));
-    Some((other.oid, "join", format!("ALTER TABLE {name} PARTITION BY HASH ({column}) WITH (colocate_with = {partner})")))
+    let (name, partner) = (
+        reading.qualified(other.schema, &other.name),
+        reading.qualified(anchor.schema, &anchor.name),
+    );
+    let (column, partner) =
+        (quote_ident(&column.name), types::text::quoting::quote_literal(&partner));
+    Some((
+        other.oid,
+        "join",
+        format!("ALTER TABLE {name} PARTITION BY HASH ({column}) WITH (colocate_with = {partner})"),
+    ))
 }

@@ -1,4 +1,5 @@
-//! The nodes of the cluster, and what the leaders are asked for: sizes of partitions, the lag of indexes. The answers of a group without one are NULL.
+//! The nodes of the cluster, and what the leaders are asked for: sizes of partitions, the lag of
+//! indexes. The answers of a group without one are NULL.
 
 use std::collections::HashMap;
 
@@ -19,18 +20,33 @@ use crate::sizes::{self, Sizes};
 
 pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
-        let (sizes, leaders, load) = tokio::join!(reading.sizes(), reading.leaders(), reading.load());
+        let (sizes, leaders, load) =
+            tokio::join!(reading.sizes(), reading.leaders(), reading.load());
         let (format, sizes) = (&reading.system.settings.format, (sizes, load.by_partition()));
         let mut rows = Vec::new();
         for table in reading.catalog.tables().filter(|table| !table.is_mirror()) {
             if let Some(map) = reading.catalog.partition_map(table.storage) {
-                rows.extend(partition_rows(table.oid, &table.partitioning, &map, &sizes, &leaders, format));
+                rows.extend(partition_rows(
+                    table.oid,
+                    &table.partitioning,
+                    &map,
+                    &sizes,
+                    &leaders,
+                    format,
+                ));
             }
             for index in reading.catalog.indexes_of(table) {
                 if let catalog::objects::IndexScope::Global { partitioning, .. } = &index.scope
                     && let Some(map) = reading.catalog.partition_map(index.storage)
                 {
-                    rows.extend(partition_rows(index.oid, partitioning, &map, &sizes, &leaders, format));
+                    rows.extend(partition_rows(
+                        index.oid,
+                        partitioning,
+                        &map,
+                        &sizes,
+                        &leaders,
+                        format,
+                    ));
                 }
             }
         }
@@ -52,7 +68,10 @@ fn partition_rows(
     let mut lower = bounds.next().unwrap_or(NULL);
     for (partition, upper) in map.partitions.iter().zip(bounds) {
         let size = sizes.partition(partition.id);
-        let [reads, writes] = rates.get(&partition.id).unwrap_or(&[0.0; 2]).map(|rate| Datum::Float8((rate * 10.0).round() / 10.0));
+        let [reads, writes] = rates
+            .get(&partition.id)
+            .unwrap_or(&[0.0; 2])
+            .map(|rate| Datum::Float8((rate * 10.0).round() / 10.0));
         rows.push(vec![
             oid(relation),
             big(partition.number().0),
@@ -71,7 +90,8 @@ fn partition_rows(
     rows
 }
 
-/// A bound as SQL: `('2024-02-01', 7)`, with the hash value before it where the relation is cut by hash; NULL where the range is open.
+/// A bound as SQL: `('2024-02-01', 7)`, with the hash value before it where the relation is cut by
+/// hash; NULL where the range is open.
 pub(super) fn bound(cut: &Partitioning, key: &[u8], format: &FormatSettings) -> Datum {
     if key.is_empty() {
         return NULL;
@@ -84,7 +104,11 @@ pub(super) fn bound(cut: &Partitioning, key: &[u8], format: &FormatSettings) -> 
     }
     let (values, _) = cut.key.decode(key);
     if !values.is_empty() {
-        let shown: Vec<String> = values.iter().zip(&cut.key.columns).map(|(value, column)| literal(value, column.ty, format)).collect();
+        let shown: Vec<String> = values
+            .iter()
+            .zip(&cut.key.columns)
+            .map(|(value, column)| literal(value, column.ty, format))
+            .collect();
         parts.push(format!("({})", shown.join(", ")));
     }
     text(parts.join(" "))
@@ -95,7 +119,9 @@ fn literal(value: &Datum, ty: SqlType, format: &FormatSettings) -> String {
     match value {
         Datum::Null => "NULL".to_owned(),
         Datum::Bool(value) => value.to_string(),
-        Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Numeric(_) | Datum::Oid(_) => text_output::to_text(value, ty, format),
+        Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Numeric(_) | Datum::Oid(_) => {
+            text_output::to_text(value, ty, format)
+        }
         other => format!("'{}'", text_output::to_text(other, ty, format).replace('\'', "''")),
     }
 }
@@ -125,8 +151,22 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                 Some(rumour) if rumour.is_slow => "slow",
                 Some(_) | None => "live",
             };
-            let (zone, sql_address, load) = (text(&worker.zone), text(&worker.sql_address), rumour.map_or(NULL, |rumour| big(rumour.load)));
-            vec![worker_number(worker.id), text(address), text(state), count, bytes, zone, sql_address, text(health), load]
+            let (zone, sql_address, load) = (
+                text(&worker.zone),
+                text(&worker.sql_address),
+                rumour.map_or(NULL, |rumour| big(rumour.load)),
+            );
+            vec![
+                worker_number(worker.id),
+                text(address),
+                text(state),
+                count,
+                bytes,
+                zone,
+                sql_address,
+                text(health),
+                load,
+            ]
         };
         reading.catalog.workers().map(|worker| row(worker)).collect()
     }
@@ -135,7 +175,11 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
 
 /// The coordinators that the catalog has heard of lately.
 pub(crate) fn coordinators(reading: &Reading<'_>) -> Vec<Row> {
-    reading.catalog.coordinators().map(|known| vec![text(&known.name), text(&known.address)]).collect()
+    reading
+        .catalog
+        .coordinators()
+        .map(|known| vec![text(&known.name), text(&known.address)])
+        .collect()
 }
 
 /// Only superusers see where backups are.
@@ -143,7 +187,12 @@ pub(crate) fn backup_holds(reading: &Reading<'_>) -> Vec<Row> {
     let is_shown = reading.catalog.is_superuser(reading.system.settings.role);
     let row = |hold: &std::sync::Arc<catalog::objects::backups::Hold>| {
         let location = if is_shown { text(&hold.location) } else { NULL };
-        vec![text(&hold.name), location, Datum::Timestamp(catalog::oracle::physical_micros(hold.at)), Datum::Timestamp(hold.expires)]
+        vec![
+            text(&hold.name),
+            location,
+            Datum::Timestamp(catalog::oracle::physical_micros(hold.at)),
+            Datum::Timestamp(hold.expires),
+        ]
     };
     reading.catalog.holds().map(row).collect()
 }
@@ -152,7 +201,12 @@ pub(crate) fn backup_holds(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn open_schema_changes(reading: &Reading<'_>) -> Vec<Row> {
     let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
     let state = coordinator.cache.current();
-    state.shadows().map(|(id, shadow)| vec![big(id.0), text(&shadow.node), Datum::Bool(shadow.prepared.is_some())]).collect()
+    state
+        .shadows()
+        .map(|(id, shadow)| {
+            vec![big(id.0), text(&shadow.node), Datum::Bool(shadow.prepared.is_some())]
+        })
+        .collect()
 }
 
 /// How far each asynchronous index is behind each partition of its table.
@@ -160,15 +214,21 @@ pub(crate) fn index_lag(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         let lags = sizes::index_lags(reading.catalog, &coordinator.directory).await;
-        let lags: HashMap<_, _> = lags.into_iter().map(|lag| ((lag.index, lag.source), lag)).collect();
+        let lags: HashMap<_, _> =
+            lags.into_iter().map(|lag| ((lag.index, lag.source), lag)).collect();
         let mut rows = Vec::new();
         for table in reading.catalog.tables() {
             let Some(map) = reading.catalog.partition_map(table.storage) else { continue };
             for index in reading.catalog.indexes_of(table).filter(|index| index.is_asynchronous()) {
                 rows.extend(map.partitions.iter().map(|partition| {
                     let lag = lags.get(&(index.oid, partition.id));
-                    let watermark = lag.map_or(NULL, |lag| Datum::Timestamp(catalog::oracle::physical_micros(lag.watermark)));
-                    let (late, changes) = (lag.map_or(NULL, |lag| big(lag.lag_ms)), lag.map_or(NULL, |lag| big(lag.changes)));
+                    let watermark = lag.map_or(NULL, |lag| {
+                        Datum::Timestamp(catalog::oracle::physical_micros(lag.watermark))
+                    });
+                    let (late, changes) = (
+                        lag.map_or(NULL, |lag| big(lag.lag_ms)),
+                        lag.map_or(NULL, |lag| big(lag.changes)),
+                    );
                     vec![oid(index.oid), big(partition.number().0), watermark, late, changes]
                 }));
             }

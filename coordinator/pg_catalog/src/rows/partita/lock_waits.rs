@@ -19,12 +19,19 @@ pub(crate) fn lock_waits(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         let (mut waits, leaders) = tokio::join!(all_waits(coordinator), reading.leaders());
         waits.sort_by_key(|(group, wait)| (wait.owner, *group, wait.ticket));
         let row = |(group, wait): (GroupId, LockWaiter)| {
-            let kind = if matches!(wait.target, LockTarget::Row(_)) { "row" } else { lock_type(wait.target) };
+            let kind = if matches!(wait.target, LockTarget::Row(_)) {
+                "row"
+            } else {
+                lock_type(wait.target)
+            };
             let table = match wait.target {
-                LockTarget::Row(table) | LockTarget::Table(table) => relation(reading.catalog, table),
+                LockTarget::Row(table) | LockTarget::Table(table) => {
+                    relation(reading.catalog, table)
+                }
                 LockTarget::Advisory(_) => NULL,
             };
-            let blockers: BTreeSet<i32> = wait.blockers.iter().map(|blocker| blocker.session).collect();
+            let blockers: BTreeSet<i32> =
+                wait.blockers.iter().map(|blocker| blocker.session).collect();
             vec![
                 Datum::Int4(wait.owner.session),
                 Datum::Array(blockers.into_iter().map(Datum::Int4).collect()),

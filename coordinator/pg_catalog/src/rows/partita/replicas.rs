@@ -29,22 +29,32 @@ fn replica_row(survey: &Survey, group: &Group, replica: Replica) -> Row {
     let member = health::member(survey, group, replica);
     let role = if survey.leader(group).is_some_and(|(leader, _)| leader == replica) {
         "leader"
-    } else if member.map_or_else(|| group.members.voters.contains(&replica), |member| member.is_voter) {
+    } else if member
+        .map_or_else(|| group.members.voters.contains(&replica), |member| member.is_voter)
+    {
         "follower"
     } else if group.readers.contains(&replica) {
         "reader"
     } else {
         "learner"
     };
-    let (state, lag) = (Condition::of(survey, group, replica).name(), member.and_then(|member| member.lag_ms));
-    vec![group_number(group.id), worker_number(replica.worker), text(role), text(state), lag.map_or(NULL, big)]
+    let (state, lag) =
+        (Condition::of(survey, group, replica).name(), member.and_then(|member| member.lag_ms));
+    vec![
+        group_number(group.id),
+        worker_number(replica.worker),
+        text(role),
+        text(state),
+        lag.map_or(NULL, big),
+    ]
 }
 
 /// `partita.health`.
 pub(crate) fn problems(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     let row = |problem: Problem| {
         let (kind, advice) = problem.kind.described();
-        let (group, worker) = (problem.group.map_or(NULL, group_number), problem.worker.map_or(NULL, worker_number));
+        let (group, worker) =
+            (problem.group.map_or(NULL, group_number), problem.worker.map_or(NULL, worker_number));
         vec![text(kind), group, worker, text(problem.text), text(advice)]
     };
     async move {

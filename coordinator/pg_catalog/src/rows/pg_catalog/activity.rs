@@ -31,7 +31,9 @@ pub(crate) fn settings(system: &crate::context::SystemContext) -> Vec<Row> {
             "sighup" => "configuration file",
             _ => "session",
         };
-        let words = known.words.map_or(NULL, |words| Datum::Array(words.iter().map(|word| text(*word)).collect()));
+        let words = known
+            .words
+            .map_or(NULL, |words| Datum::Array(words.iter().map(|word| text(*word)).collect()));
         vec![
             text(known.name),
             text(known.value.clone()),
@@ -77,7 +79,15 @@ pub(crate) fn pg_prepared_statements(reading: &Reading<'_>) -> Vec<Row> {
             text(name),
             text(statement.prepared.statement.source()),
             Datum::Timestamp(statement.created_micros),
-            Datum::Array(statement.prepared.bound.parameters.iter().map(|ty| Datum::Oid(ty.oid().0)).collect()),
+            Datum::Array(
+                statement
+                    .prepared
+                    .bound
+                    .parameters
+                    .iter()
+                    .map(|ty| Datum::Oid(ty.oid().0))
+                    .collect(),
+            ),
             Datum::Bool(statement.from_sql),
             Datum::Int8(0),
             Datum::Int8(0),
@@ -102,7 +112,14 @@ pub(crate) fn pg_stat_ssl(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         None => vec![Datum::Int4(session.pid), FALSE],
         Some(tls) => {
             let client = tls.client_dn.as_ref().map_or(NULL, text);
-            vec![Datum::Int4(session.pid), Datum::Bool(true), text(&tls.version), text(&tls.cipher), Datum::Int4(tls.bits), client]
+            vec![
+                Datum::Int4(session.pid),
+                Datum::Bool(true),
+                text(&tls.version),
+                text(&tls.cipher),
+                Datum::Int4(tls.bits),
+                client,
+            ]
         }
     })
 }
@@ -111,7 +128,10 @@ pub(crate) fn pg_stat_gssapi(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     of_each_session(reading, |_, session| vec![Datum::Int4(session.pid), FALSE, NULL, FALSE])
 }
 
-fn of_each_session<'a>(reading: Reading<'a>, row: fn(&Reading<'_>, &SessionInfo) -> Row) -> BoxFuture<'a, Vec<Row>> {
+fn of_each_session<'a>(
+    reading: Reading<'a>,
+    row: fn(&Reading<'_>, &SessionInfo) -> Row,
+) -> BoxFuture<'a, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         coordinator.all_sessions().await.iter().map(|session| row(&reading, session)).collect()
@@ -129,7 +149,11 @@ pub(crate) fn uncounted(_: &Reading<'_>) -> Vec<Row> {
     vec![Vec::new()]
 }
 
-fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(GroupId, LockWaiter)]) -> Row {
+fn session_row(
+    reading: &Reading<'_>,
+    session: &SessionInfo,
+    waits: &[(GroupId, LockWaiter)],
+) -> Row {
     let time = |micros: Option<i64>| micros.map_or(NULL, Datum::Timestamp);
     let wait = waits.iter().find(|(_, wait)| wait.owner.session == session.pid);
     let (wait_type, wait_event) = match (session.state, wait) {
@@ -138,15 +162,27 @@ fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(GroupId, 
         _ => (text("Client"), text("ClientRead")),
     };
     let transaction = wait.and_then(|(_, wait)| wait.owner.transaction);
-    let inet = |text| types::value::text_input::parse(text, common::types::Scalar::Inet.into(), &reading.system.settings.format);
+    let inet = |text| {
+        types::value::text_input::parse(
+            text,
+            common::types::Scalar::Inet.into(),
+            &reading.system.settings.format,
+        )
+    };
     let (address, port) = match session.client_address.rsplit_once(':') {
-        Some((address, port)) => (inet(address.trim_matches(['[', ']'])).unwrap_or(NULL), port.parse().map_or(NULL, Datum::Int4)),
+        Some((address, port)) => (
+            inet(address.trim_matches(['[', ']'])).unwrap_or(NULL),
+            port.parse().map_or(NULL, Datum::Int4),
+        ),
         // A Unix socket.
         None => (NULL, Datum::Int4(-1)),
     };
     let user = role_oid(reading.catalog, &session.user);
     let row = vec![
-        reading.catalog.database_named(&session.database).map_or(NULL, |database| oid(database.oid)),
+        reading
+            .catalog
+            .database_named(&session.database)
+            .map_or(NULL, |database| oid(database.oid)),
         text(&session.database),
         Datum::Int4(session.pid),
         NULL, // leader_pid
@@ -175,7 +211,8 @@ fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(GroupId, 
 /// Whether the reader may see the details of a session.
 fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
     let role = reading.system.settings.role;
-    reading.catalog.has_rights_of(role, role_oid(reading.catalog, &session.user)) || reading.catalog.has_rights_of(role, READ_ALL_STATS)
+    reading.catalog.has_rights_of(role, role_oid(reading.catalog, &session.user))
+        || reading.catalog.has_rights_of(role, READ_ALL_STATS)
 }
 
 /// What is told of a session to those that it does not concern.
@@ -191,7 +228,9 @@ fn redact(mut row: Row) -> Row {
 
 pub(crate) fn pg_timezone_abbrevs(reading: &Reading<'_>) -> Vec<Row> {
     let now = reading.system.settings.statement_micros;
-    let row = |(name, offset, is_dst): (&str, i32, bool)| vec![text(name), zone_offset(offset), Datum::Bool(is_dst)];
+    let row = |(name, offset, is_dst): (&str, i32, bool)| {
+        vec![text(name), zone_offset(offset), Datum::Bool(is_dst)]
+    };
     types::datetime::zone::abbreviations(now).map(row).collect()
 }
 
@@ -204,22 +243,50 @@ pub(crate) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
     let row = |name: &str| {
         let zone = types::datetime::zone::named(name)?;
         let moment = types::datetime::zone::moment(TimeZone::Named(zone), now);
-        Some(vec![text(name), text(moment.abbreviation.clone()), zone_offset(moment.offset), Datum::Bool(moment.is_dst)])
+        Some(vec![
+            text(name),
+            text(moment.abbreviation.clone()),
+            zone_offset(moment.offset),
+            Datum::Bool(moment.is_dst),
+        ])
     };
     types::datetime::zone::names().filter_map(row).collect()
 }
 
-/// The index builds of all coordinators. As in PostgreSQL, the details are for those who have the rights of the session's role.
+/// The index builds of all coordinators. As in PostgreSQL, the details are for those who have the
+/// rights of the session's role.
 pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
-        let (state, role, zero) = (reading.catalog, reading.system.settings.role, || Datum::Int8(0));
+        let (state, role, zero) =
+            (reading.catalog, reading.system.settings.role, || Datum::Int8(0));
         let row = |session: SessionInfo| {
-            let (build, database) = (session.index_build?, state.database_named(&session.database).map_or(NULL, |known| oid(known.oid)));
+            let (build, database) = (
+                session.index_build?,
+                state.database_named(&session.database).map_or(NULL, |known| oid(known.oid)),
+            );
             let mut row = vec![Datum::Int4(session.pid), database, text(session.database)];
-            if state.role_named(&session.user).is_some_and(|user| state.has_rights_of(role, user.oid)) {
-                row.extend([oid(build.table), oid(build.index), text(build.command), text(build.phase)]);
-                row.extend([zero(), zero(), zero(), zero(), zero(), big(build.rows), big(build.rows_done), zero(), zero()]);
+            if state
+                .role_named(&session.user)
+                .is_some_and(|user| state.has_rights_of(role, user.oid))
+            {
+                row.extend([
+                    oid(build.table),
+                    oid(build.index),
+                    text(build.command),
+                    text(build.phase),
+                ]);
+                row.extend([
+                    zero(),
+                    zero(),
+                    zero(),
+                    zero(),
+                    zero(),
+                    big(build.rows),
+                    big(build.rows_done),
+                    zero(),
+                    zero(),
+                ]);
             }
             Some(row)
         };

@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use catalog::objects::{Check, Enforcement, ForeignKey, ReferentialAction, Table, UniqueConstraint};
+use catalog::objects::{
+    Check, Enforcement, ForeignKey, ReferentialAction, Table, UniqueConstraint,
+};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
@@ -23,13 +25,20 @@ pub(crate) fn pg_index(reading: &Reading<'_>) -> Vec<Row> {
 
 fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
     let (keys, bits) = relations::index_keys(index);
-    let column_types: Vec<_> = index.named_columns().take(index.columns.len()).map(|(_, ty)| ty).collect();
+    let column_types: Vec<_> =
+        index.named_columns().take(index.columns.len()).map(|(_, ty)| ty).collect();
     let shown = |text: &str| definition_text::of_table(system, index.table, text, None, false).text;
-    let expressions: Vec<String> = index.columns.iter().filter_map(|c| Some(shown(&c.expression.as_ref()?.text))).collect();
+    let expressions: Vec<String> =
+        index.columns.iter().filter_map(|c| Some(shown(&c.expression.as_ref()?.text))).collect();
     let predicate = index.index.and_then(|index| index.predicate.as_ref());
-    let collations = column_types.iter().map(|ty| pg_type::by_oid(ty.without_alias().oid()).map_or(NONE, |f| oid(f.collation)));
+    let collations = column_types
+        .iter()
+        .map(|ty| pg_type::by_oid(ty.without_alias().oid()).map_or(NONE, |f| oid(f.collation)));
     let named = index.columns.iter().map(|column| column.operator_class.as_deref());
-    let classes = column_types.iter().zip(named).map(|(ty, name)| oid(types::class_of(index.method(), name, *ty)));
+    let classes = column_types
+        .iter()
+        .zip(named)
+        .map(|(ty, name)| oid(types::class_of(index.method(), name, *ty)));
     vec![
         oid(index.oid),
         oid(index.table.oid),
@@ -60,10 +69,17 @@ pub(crate) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
     for table in reading.tables() {
         rows.extend(table.checks.iter().map(|check| check_row(table, check)));
         rows.extend(table.uniques.iter().map(|unique| unique_row(table, unique)));
-        rows.extend(table.foreign_keys.iter().map(|key| foreign_key_row(reading.catalog, table, key)));
+        rows.extend(
+            table.foreign_keys.iter().map(|key| foreign_key_row(reading.catalog, table, key)),
+        );
     }
     for ty in reading.catalog.all_user_types() {
-        rows.extend(ty.domain().into_iter().flat_map(|domain| &domain.checks).map(|check| domain_row(ty, check)));
+        rows.extend(
+            ty.domain()
+                .into_iter()
+                .flat_map(|domain| &domain.checks)
+                .map(|check| domain_row(ty, check)),
+        );
     }
     rows
 }
@@ -72,14 +88,28 @@ pub(crate) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn all(state: &CatalogState) -> HashSet<Oid> {
     let of_table = |table: &Arc<Table>| -> Vec<Oid> {
         let checks = table.checks.iter().map(|check| check.oid);
-        checks.chain(table.uniques.iter().map(|unique| unique.oid)).chain(table.foreign_keys.iter().map(|key| key.oid)).collect()
+        checks
+            .chain(table.uniques.iter().map(|unique| unique.oid))
+            .chain(table.foreign_keys.iter().map(|key| key.oid))
+            .collect()
     };
-    let domains = state.all_user_types().filter_map(|ty| ty.domain()).flat_map(|domain| &domain.checks).map(|check| check.oid);
+    let domains = state
+        .all_user_types()
+        .filter_map(|ty| ty.domain())
+        .flat_map(|domain| &domain.checks)
+        .map(|check| check.oid);
     state.tables().flat_map(of_table).chain(domains).collect()
 }
 
 fn domain_row(ty: &UserType, check: &DomainCheck) -> Row {
-    let mut row = constraint_row((ty.schema, Oid(0)), (check.oid, &check.name, "c"), Oid(0), FALSE, NULL, text(&check.expression));
+    let mut row = constraint_row(
+        (ty.schema, Oid(0)),
+        (check.oid, &check.name, "c"),
+        Oid(0),
+        FALSE,
+        NULL,
+        text(&check.expression),
+    );
     row[8] = oid(ty.oid);
     row
 }
@@ -95,7 +125,14 @@ pub(crate) fn enforcing_index(unique: &UniqueConstraint) -> Oid {
 fn check_row(table: &Table, check: &Check) -> Row {
     let columns = columns_of(table, check);
     let keys = if columns.is_empty() { NULL } else { int2s(columns.into_iter()) };
-    let mut row = constraint_row((table.schema, table.oid), (check.oid, &check.name, "c"), Oid(0), FALSE, keys, text(&check.expression));
+    let mut row = constraint_row(
+        (table.schema, table.oid),
+        (check.oid, &check.name, "c"),
+        Oid(0),
+        FALSE,
+        keys,
+        text(&check.expression),
+    );
     row[6] = Datum::Bool(!check.not_valid);
     row[15] = Datum::Bool(!check.inheritance.is_inherited_only);
     row[16] = Datum::Int4(i32::from(check.inheritance.parents));
@@ -112,9 +149,17 @@ fn unique_row(table: &Table, unique: &UniqueConstraint) -> Row {
         "u"
     };
     let keys = int2s(unique.columns.iter().copied());
-    let mut row = constraint_row((table.schema, table.oid), (unique.oid, &unique.name, kind), enforcing_index(unique), TRUE, keys, NULL);
+    let mut row = constraint_row(
+        (table.schema, table.oid),
+        (unique.oid, &unique.name, kind),
+        enforcing_index(unique),
+        TRUE,
+        keys,
+        NULL,
+    );
     if let Some(timing) = table.timing_of(unique) {
-        (row[4], row[5]) = (Datum::Bool(timing.is_deferrable), Datum::Bool(timing.initially_deferred));
+        (row[4], row[5]) =
+            (Datum::Bool(timing.is_deferrable), Datum::Bool(timing.initially_deferred));
     }
     row
 }
@@ -131,8 +176,14 @@ fn action(action: ReferentialAction) -> &'static str {
 }
 
 fn foreign_key_row(state: &CatalogState, table: &Table, key: &ForeignKey) -> Row {
-    let mut row =
-        constraint_row((table.schema, table.oid), (key.oid, &key.name, "f"), key.unique, TRUE, int2s(key.columns.iter().copied()), NULL);
+    let mut row = constraint_row(
+        (table.schema, table.oid),
+        (key.oid, &key.name, "f"),
+        key.unique,
+        TRUE,
+        int2s(key.columns.iter().copied()),
+        NULL,
+    );
     row[4] = Datum::Bool(key.is_deferrable);
     row[5] = Datum::Bool(key.initially_deferred);
     row[6] = Datum::Bool(key.is_validated);
@@ -150,11 +201,17 @@ fn foreign_key_row(state: &CatalogState, table: &Table, key: &ForeignKey) -> Row
     row[14] = text(if key.is_full { "f" } else { "s" });
     row[19] = int2s(key.referenced_columns.iter().copied());
     let parent = state.table(key.referenced);
-    let column = |table: Option<&Table>, attnum: &i16| table.and_then(|table| table.column(*attnum)).map(|column| column.ty);
+    let column = |table: Option<&Table>, attnum: &i16| {
+        table.and_then(|table| table.column(*attnum)).map(|column| column.ty)
+    };
     let pairs = key.columns.iter().zip(&key.referenced_columns);
-    let types: Vec<_> = pairs.filter_map(|(from, to)| Some((column(Some(table), from)?, column(parent.as_deref(), to)?))).collect();
+    let types: Vec<_> = pairs
+        .filter_map(|(from, to)| Some((column(Some(table), from)?, column(parent.as_deref(), to)?)))
+        .collect();
     // Where no operator compares the two types, the referencing value is cast.
-    let mixed = types.iter().map(|(from, to)| functions::equality(*to, *from).or_else(|| functions::equality(*to, *to)));
+    let mixed = types.iter().map(|(from, to)| {
+        functions::equality(*to, *from).or_else(|| functions::equality(*to, *to))
+    });
     row[20] = operators(mixed);
     row[21] = operators(types.iter().map(|(_, to)| functions::equality(*to, *to)));
     row[22] = operators(types.iter().map(|(from, _)| functions::equality(*from, *from)));

@@ -1,4 +1,5 @@
-//! Databases, what ALTER DATABASE … SET keeps for them, the comments on them, and who is connected to each.
+//! Databases, what ALTER DATABASE … SET keeps for them, the comments on them, and who is connected
+//! to each.
 
 use catalog::objects::databases::{Database, TEMPLATE0, TEMPLATE1};
 use catalog::objects::privileges::ObjectClass;
@@ -47,15 +48,24 @@ pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
     let row = |database: &Database| {
-        let settings = database.settings.iter().map(|(name, value)| text(format!("{name}={value}"))).collect();
+        let settings =
+            database.settings.iter().map(|(name, value)| text(format!("{name}={value}"))).collect();
         vec![oid(database.oid), NONE, Datum::Array(settings)]
     };
-    reading.catalog.databases().filter(|database| !database.settings.is_empty()).map(|database| row(database)).collect()
+    reading
+        .catalog
+        .databases()
+        .filter(|database| !database.settings.is_empty())
+        .map(|database| row(database))
+        .collect()
 }
 
 pub(crate) fn pg_shdescription(reading: &Reading<'_>) -> Vec<Row> {
-    let class = definitions::named("pg_catalog", "pg_database").map_or(Oid(0), |relation| relation.oid);
-    let row = |database: &Database| Some(vec![oid(database.oid), oid(class), text(database.comment.as_ref()?)]);
+    let class =
+        definitions::named("pg_catalog", "pg_database").map_or(Oid(0), |relation| relation.oid);
+    let row = |database: &Database| {
+        Some(vec![oid(database.oid), oid(class), text(database.comment.as_ref()?)])
+    };
     reading.catalog.databases().filter_map(|database| row(database)).collect()
 }
 
@@ -67,12 +77,21 @@ pub(crate) fn pg_stat_database(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> 
             None => Vec::new(),
         };
         let row = |database: &Database| {
-            let connected = sessions.iter().filter(|session| session.database == database.name).count();
-            vec![oid(database.oid), text(&database.name), Datum::Int4(i32::try_from(connected).unwrap_or(i32::MAX)), big(0), big(0)]
+            let connected =
+                sessions.iter().filter(|session| session.database == database.name).count();
+            vec![
+                oid(database.oid),
+                text(&database.name),
+                Datum::Int4(i32::try_from(connected).unwrap_or(i32::MAX)),
+                big(0),
+                big(0),
+            ]
         };
         // PostgreSQL counts what belongs to no database in a row of its own.
         let shared = vec![NONE, NULL, Datum::Int4(0), big(0), big(0)];
-        std::iter::once(shared).chain(reading.catalog.databases().map(|database| row(database))).collect()
+        std::iter::once(shared)
+            .chain(reading.catalog.databases().map(|database| row(database)))
+            .collect()
     }
     .boxed()
 }

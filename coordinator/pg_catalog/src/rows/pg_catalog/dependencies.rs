@@ -1,4 +1,5 @@
-//! What depends on what. pg_dump orders a dump by these rows, so each object must list all that its definition needs.
+//! What depends on what. pg_dump orders a dump by these rows, so each object must list all that its
+//! definition needs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,10 +21,11 @@ use crate::definition_text::TriggerOwner;
 use crate::rows::pg_catalog::extensions::{self, PARTITA};
 use crate::rows::{Reading, Row, oid, text};
 
-/// Indexes depend on constraints (internally) or on their tables, constraints and defaults on tables, views on what they show, relations on
-/// schemas.
+/// Indexes depend on constraints (internally) or on their tables, constraints and defaults on
+/// tables, views on what they show, relations on schemas.
 pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
-    let class = |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
+    let class =
+        |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
     let (relation, constraint) = (class("pg_class"), class("pg_constraint"));
     let (namespace, default) = (class("pg_namespace"), class("pg_attrdef"));
     let row = dependency;
@@ -35,7 +37,12 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
         for used in &query.uses {
             // Without a column it is the relation as a whole.
             let whole = used.needed.is_empty().then_some(&0);
-            rows.extend(used.needed.iter().chain(whole).map(|attnum| row(rule, (relation, used.relation, *attnum), "n")));
+            rows.extend(
+                used.needed
+                    .iter()
+                    .chain(whole)
+                    .map(|attnum| row(rule, (relation, used.relation, *attnum), "n")),
+            );
         }
     };
     for view in reading.catalog.views() {
@@ -52,38 +59,70 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     for table in reading.catalog.tables() {
         rows.push(row((relation, table.oid), (namespace, table.schema, 0), "n"));
         let kind = if table.partition_bound.is_some() { "a" } else { "n" };
-        rows.extend(table.parents.iter().map(|parent| row((relation, table.oid), (relation, *parent, 0), kind)));
+        rows.extend(
+            table
+                .parents
+                .iter()
+                .map(|parent| row((relation, table.oid), (relation, *parent, 0), kind)),
+        );
         for index in objects::indexes_of(reading.catalog, table) {
             let whole = objects::whole_of(reading.catalog, &index);
             rows.extend(whole.map(|whole| row((relation, index.oid), (relation, whole, 0), "P")));
             match index.constraint {
-                Some(unique) => rows.push(row((relation, index.oid), (constraint, unique.oid, 0), "i")),
-                None => rows.extend(index.attnums().map(|attnum| row((relation, index.oid), (relation, table.oid, attnum), "a"))),
+                Some(unique) => {
+                    rows.push(row((relation, index.oid), (constraint, unique.oid, 0), "i"))
+                }
+                None => {
+                    rows.extend(index.attnums().map(|attnum| {
+                        row((relation, index.oid), (relation, table.oid, attnum), "a")
+                    }))
+                }
             }
         }
         for unique in &table.uniques {
-            rows.extend(unique.columns.iter().map(|attnum| row((constraint, unique.oid), (relation, table.oid, *attnum), "a")));
+            rows.extend(
+                unique.columns.iter().map(|attnum| {
+                    row((constraint, unique.oid), (relation, table.oid, *attnum), "a")
+                }),
+            );
         }
         for key in &table.foreign_keys {
-            let depends = |on: (Oid, i16), kind| row((constraint, key.oid), (relation, on.0, on.1), kind);
+            let depends =
+                |on: (Oid, i16), kind| row((constraint, key.oid), (relation, on.0, on.1), kind);
             rows.extend(key.columns.iter().map(|attnum| depends((table.oid, *attnum), "a")));
-            rows.extend(key.referenced_columns.iter().map(|attnum| depends((key.referenced, *attnum), "n")));
+            rows.extend(
+                key.referenced_columns.iter().map(|attnum| depends((key.referenced, *attnum), "n")),
+            );
             rows.push(depends((key.unique, 0), "n"));
         }
         for check in &table.checks {
             let columns = constraints::columns_of(table, check);
             let whole = columns.is_empty().then_some(0);
-            rows.extend(columns.into_iter().chain(whole).map(|attnum| row((constraint, check.oid), (relation, table.oid, attnum), "a")));
+            rows.extend(
+                columns
+                    .into_iter()
+                    .chain(whole)
+                    .map(|attnum| row((constraint, check.oid), (relation, table.oid, attnum), "a")),
+            );
         }
-        for column in table.visible_columns().filter(|c| c.default.is_some() && !c.generated.is_some_and(Generated::is_identity)) {
-            rows.push(row((default, objects::default_oid(table.oid, column.attnum)), (relation, table.oid, column.attnum), "a"));
+        for column in table
+            .visible_columns()
+            .filter(|c| c.default.is_some() && !c.generated.is_some_and(Generated::is_identity))
+        {
+            rows.push(row(
+                (default, objects::default_oid(table.oid, column.attnum)),
+                (relation, table.oid, column.attnum),
+                "a",
+            ));
         }
     }
     for ((of, object), on, kind) in types::dependencies(reading) {
         rows.push(row((class(of), object), (class("pg_type"), on, 0), kind));
     }
     let of_extensions = extensions::dependencies(reading).into_iter();
-    rows.extend(of_extensions.map(|((of, object), (within, on), kind)| row((class(of), object), (class(within), on, 0), kind)));
+    rows.extend(of_extensions.map(|((of, object), (within, on), kind)| {
+        row((class(of), object), (class(within), on, 0), kind)
+    }));
     rows.extend(of_sequences(reading, relation, namespace));
     rows.extend(of_definitions(reading, class));
     rows.extend(of_columns_and_triggers(reading, class));
@@ -98,9 +137,14 @@ fn of_columns_and_triggers(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -
     let (relation, ty) = (class("pg_class"), class("pg_type"));
     let (trigger, function) = (class("pg_trigger"), class("pg_proc"));
     let mut rows = Vec::new();
-    let mut needs = |object: Oid, of: Oid| rows.extend(user_type(reading, of).map(|of| dependency((relation, object), (ty, of, 0), "n")));
+    let mut needs = |object: Oid, of: Oid| {
+        rows.extend(
+            user_type(reading, of).map(|of| dependency((relation, object), (ty, of, 0), "n")),
+        )
+    };
     for table in reading.catalog.tables() {
-        let columns = table.visible_columns().map(|column| column.domain.unwrap_or_else(|| column.ty.oid()));
+        let columns =
+            table.visible_columns().map(|column| column.domain.unwrap_or_else(|| column.ty.oid()));
         columns.chain(table.of_type).for_each(|of| needs(table.oid, of));
     }
     for view in reading.catalog.views() {
@@ -117,22 +161,36 @@ fn of_columns_and_triggers(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -
 
 /// The user-defined type that a type is, or is an array of.
 fn user_type(reading: &Reading<'_>, ty: Oid) -> Option<Oid> {
-    (ty >= FIRST_USER_OID).then(|| reading.system.settings.types.by_either_oid(ty)).flatten().map(|(found, _)| found.oid)
+    (ty >= FIRST_USER_OID)
+        .then(|| reading.system.settings.types.by_either_oid(ty))
+        .flatten()
+        .map(|(found, _)| found.oid)
 }
 
-/// A relation's row type is a part of the relation; the constraints of a domain and the default of a view's column are parts of these.
+/// A relation's row type is a part of the relation; the constraints of a domain and the default of
+/// a view's column are parts of these.
 fn of_row_types(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
     let (relation, ty) = (class("pg_class"), class("pg_type"));
-    let relations = reading.catalog.tables().map(|table| table.oid).chain(reading.catalog.views().map(|view| view.oid));
-    let mut rows: Vec<Row> = relations.map(|of| dependency((ty, row_type_oids(of).0), (relation, of, 0), "i")).collect();
+    let relations = reading
+        .catalog
+        .tables()
+        .map(|table| table.oid)
+        .chain(reading.catalog.views().map(|view| view.oid));
+    let mut rows: Vec<Row> =
+        relations.map(|of| dependency((ty, row_type_oids(of).0), (relation, of, 0), "i")).collect();
     for domain in reading.catalog.all_user_types() {
         let checks = domain.domain().into_iter().flat_map(|found| &found.checks);
-        rows.extend(checks.map(|check| dependency((class("pg_constraint"), check.oid), (ty, domain.oid, 0), "a")));
+        rows.extend(checks.map(|check| {
+            dependency((class("pg_constraint"), check.oid), (ty, domain.oid, 0), "a")
+        }));
     }
     for view in reading.catalog.views() {
         let defaults = view.defaults.iter().zip(1..).filter(|(default, _)| default.is_some());
         let default = |attnum| (class("pg_attrdef"), objects::default_oid(view.oid, attnum));
-        rows.extend(defaults.map(|(_, attnum)| dependency(default(attnum), (relation, view.oid, attnum), "a")));
+        rows.extend(
+            defaults
+                .map(|(_, attnum)| dependency(default(attnum), (relation, view.oid, attnum), "a")),
+        );
     }
     rows
 }
@@ -142,15 +200,31 @@ fn of_routines(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
     let (function, ty) = (class("pg_proc"), class("pg_type"));
     let mut rows = Vec::new();
     let mut add = |object: (Oid, Oid), types: Vec<Oid>, functions: Vec<Oid>| {
-        let types: BTreeSet<Oid> = types.into_iter().filter_map(|of| user_type(reading, of)).collect();
+        let types: BTreeSet<Oid> =
+            types.into_iter().filter_map(|of| user_type(reading, of)).collect();
         rows.extend(types.into_iter().map(|of| dependency(object, (ty, of, 0), "n")));
-        rows.extend(functions.into_iter().filter(|of| *of >= FIRST_USER_OID).map(|of| dependency(object, (function, of, 0), "n")));
+        rows.extend(
+            functions
+                .into_iter()
+                .filter(|of| *of >= FIRST_USER_OID)
+                .map(|of| dependency(object, (function, of, 0), "n")),
+        );
     };
     for routine in reading.catalog.routines() {
         let aggregate = routine.aggregate.as_deref();
-        let types = routine.arguments.iter().map(|argument| &argument.ty).chain([&routine.result]).chain(aggregate.map(|of| &of.state));
-        let steps = aggregate.into_iter().flat_map(|of| std::iter::once(&of.transition).chain(&of.last));
-        add((function, routine.oid), types.map(type_oid).collect(), steps.map(|step| step.oid).collect());
+        let types = routine
+            .arguments
+            .iter()
+            .map(|argument| &argument.ty)
+            .chain([&routine.result])
+            .chain(aggregate.map(|of| &of.state));
+        let steps =
+            aggregate.into_iter().flat_map(|of| std::iter::once(&of.transition).chain(&of.last));
+        add(
+            (function, routine.oid),
+            types.map(type_oid).collect(),
+            steps.map(|step| step.oid).collect(),
+        );
     }
     for operator in reading.catalog.operators() {
         let of = operator.function.iter().map(|of| of.oid).collect();
@@ -163,23 +237,39 @@ fn of_routines(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
     rows
 }
 
-/// What a restore must create after a primary key, or before it: views that group by it, and unique indexes whose scope follows from it.
+/// What a restore must create after a primary key, or before it: views that group by it, and unique
+/// indexes whose scope follows from it.
 fn on_primary_keys(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
     let (catalog, constraint) = (reading.catalog, class("pg_constraint"));
-    let deparser = Deparser { view: reading.system.schema_view(), settings: &reading.system.settings, pretty: false };
-    let materialized = catalog.tables().filter_map(|table| Some((table.oid, &table.materialized.as_ref()?.query)));
+    let deparser = Deparser {
+        view: reading.system.schema_view(),
+        settings: &reading.system.settings,
+        pretty: false,
+    };
+    let materialized =
+        catalog.tables().filter_map(|table| Some((table.oid, &table.materialized.as_ref()?.query)));
     let mut rows = Vec::new();
     for (view, query) in catalog.views().map(|view| (view.oid, &view.query)).chain(materialized) {
         let info = Arc::new(schema_view::query_info(query));
-        let keys = query.uses.iter().filter_map(|used| Some((used.relation, catalog.table(used.relation)?.primary_key()?.oid)));
+        let keys = query.uses.iter().filter_map(|used| {
+            Some((used.relation, catalog.table(used.relation)?.primary_key()?.oid))
+        });
         let needed = keys.filter(|(table, _)| deparser.needs_primary_key(&info, *table));
-        rows.extend(needed.map(|(_, key)| dependency((class("pg_rewrite"), objects::rule_oid(view)), (constraint, key, 0), "n")));
+        rows.extend(needed.map(|(_, key)| {
+            dependency((class("pg_rewrite"), objects::rule_oid(view)), (constraint, key, 0), "n")
+        }));
     }
     for table in catalog.tables() {
         let Some(key) = table.primary_key() else { continue };
         for listed in objects::indexes_of(catalog, table).filter(|listed| !listed.is_primary()) {
-            let Some(index) = listed.index.filter(|index| shown::depends_on_key_order(table, index)) else { continue };
-            let (of, object) = listed.constraint.map_or((class("pg_class"), index.oid), |unique| (constraint, unique.oid));
+            let Some(index) =
+                listed.index.filter(|index| shown::depends_on_key_order(table, index))
+            else {
+                continue;
+            };
+            let (of, object) = listed
+                .constraint
+                .map_or((class("pg_class"), index.oid), |unique| (constraint, unique.oid));
             if shown::precedes_primary_key(catalog, table, index) {
                 rows.push(dependency((constraint, key.oid), (of, object, 0), "n"));
             } else if index.scope == IndexScope::Local {
@@ -190,9 +280,22 @@ fn on_primary_keys(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Ro
     rows
 }
 
-/// An object, with the catalog that lists it, and what it depends on: with its catalog, and the number of a column.
-fn dependency((class, object): (Oid, Oid), (on_class, on, number): (Oid, Oid, i16), kind: &str) -> Row {
-    vec![oid(class), oid(object), Datum::Int4(0), oid(on_class), oid(on), Datum::Int4(i32::from(number)), text(kind)]
+/// An object, with the catalog that lists it, and what it depends on: with its catalog, and the
+/// number of a column.
+fn dependency(
+    (class, object): (Oid, Oid),
+    (on_class, on, number): (Oid, Oid, i16),
+    kind: &str,
+) -> Row {
+    vec![
+        oid(class),
+        oid(object),
+        Datum::Int4(0),
+        oid(on_class),
+        oid(on),
+        Datum::Int4(i32::from(number)),
+        text(kind),
+    ]
 }
 
 /// What sequences need.
@@ -221,45 +324,74 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
     let mut rows = Vec::new();
     let mut add = |of: &str, object: Oid, text: &str| {
         rows.extend(used(text).map(|named| dependency((class(of), object), target(named), "n")));
-        rows.extend(relation_constants(text).map(|named| dependency((class(of), object), (class("pg_class"), named, 0), "n")));
+        rows.extend(
+            relation_constants(text)
+                .map(|named| dependency((class(of), object), (class("pg_class"), named, 0), "n")),
+        );
     };
     let of_table = |table: &Arc<Table>, add: &mut dyn FnMut(&str, Oid, &str)| {
-        for column in table.visible_columns().filter(|column| !column.generated.is_some_and(Generated::is_identity)) {
-            column.default.iter().for_each(|text| add("pg_attrdef", objects::default_oid(table.oid, column.attnum), text));
+        for column in table
+            .visible_columns()
+            .filter(|column| !column.generated.is_some_and(Generated::is_identity))
+        {
+            column.default.iter().for_each(|text| {
+                add("pg_attrdef", objects::default_oid(table.oid, column.attnum), text)
+            });
         }
         table.checks.iter().for_each(|check| add("pg_constraint", check.oid, &check.expression));
         for trigger in &table.triggers {
             trigger.condition.iter().for_each(|text| add("pg_trigger", trigger.oid, text));
         }
         for index in reading.catalog.indexes_of(table) {
-            let parts = index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate);
+            let parts = index
+                .columns
+                .iter()
+                .filter_map(|column| column.expression.as_ref())
+                .chain(&index.predicate);
             parts.for_each(|part| add("pg_class", index.oid, &part.text));
         }
-        table.materialized.iter().for_each(|view| add("pg_rewrite", objects::rule_oid(table.oid), &view.query.text));
+        table
+            .materialized
+            .iter()
+            .for_each(|view| add("pg_rewrite", objects::rule_oid(table.oid), &view.query.text));
     };
     reading.catalog.tables().for_each(|table| of_table(table, &mut add));
     for view in reading.catalog.views() {
         add("pg_rewrite", objects::rule_oid(view.oid), &view.query.text);
         for (default, attnum) in view.defaults.iter().zip(1..) {
-            default.iter().for_each(|text| add("pg_attrdef", objects::default_oid(view.oid, attnum), text));
+            default
+                .iter()
+                .for_each(|text| add("pg_attrdef", objects::default_oid(view.oid, attnum), text));
         }
     }
     for routine in reading.catalog.routines() {
-        routine.arguments.iter().filter_map(|argument| argument.default.as_ref()).for_each(|text| add("pg_proc", routine.oid, text));
+        routine
+            .arguments
+            .iter()
+            .filter_map(|argument| argument.default.as_ref())
+            .for_each(|text| add("pg_proc", routine.oid, text));
     }
-    for domain in reading.catalog.all_user_types().filter_map(|ty| ty.domain().map(|domain| (ty.oid, domain))) {
+    for domain in
+        reading.catalog.all_user_types().filter_map(|ty| ty.domain().map(|domain| (ty.oid, domain)))
+    {
         domain.1.default.iter().for_each(|text| add("pg_type", domain.0, text));
         domain.1.checks.iter().for_each(|check| add("pg_constraint", check.oid, &check.expression));
     }
     for policy in reading.catalog.policies() {
-        policy.using.iter().chain(&policy.check).for_each(|condition| add("pg_policy", policy.oid, &condition.text));
+        policy
+            .using
+            .iter()
+            .chain(&policy.check)
+            .for_each(|condition| add("pg_policy", policy.oid, &condition.text));
     }
     rows
 }
 
 /// The relations that a definition names as `'16390'::regclass`.
 fn relation_constants(text: &str) -> impl Iterator<Item = Oid> {
-    let is_cast = |after: &str| after.get(..10).is_some_and(|cast| cast.eq_ignore_ascii_case("::regclass"));
-    let ends = text.match_indices('\'').map(|(at, _)| at).filter(move |at| is_cast(&text[at + 1..]));
+    let is_cast =
+        |after: &str| after.get(..10).is_some_and(|cast| cast.eq_ignore_ascii_case("::regclass"));
+    let ends =
+        text.match_indices('\'').map(|(at, _)| at).filter(move |at| is_cast(&text[at + 1..]));
     ends.filter_map(|end| text[..end].rsplit_once('\'')?.1.parse().ok().map(Oid))
 }

@@ -1,7 +1,9 @@
 //! Functions, aggregates, operators and casts.
 
 use common::datum::Datum;
-use schema::built_in::functions::{CASTS, FUNCTIONS, Function, OF_EXTENSIONS, OPERATORS, WELL_FORMED, lines, number};
+use schema::built_in::functions::{
+    CASTS, FUNCTIONS, Function, OF_EXTENSIONS, OPERATORS, WELL_FORMED, lines, number,
+};
 use schema::built_in::lookup::INTERNAL_LANGUAGE;
 
 use super::relations::in_pg_catalog;
@@ -16,7 +18,12 @@ pub(crate) fn pg_proc(reading: &Reading<'_>) -> Vec<Row> {
         row[2] = oid(reading.schema_of(Some(*extension))?);
         Some(row)
     });
-    FUNCTIONS.iter().map(function_row).chain(of_extensions).chain(routines::pg_proc(reading)).collect()
+    FUNCTIONS
+        .iter()
+        .map(function_row)
+        .chain(of_extensions)
+        .chain(routines::pg_proc(reading))
+        .collect()
 }
 
 fn function_row(f: &Function) -> Row {
@@ -59,7 +66,17 @@ pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
         let direct = Datum::Int2(i16::from(ordered && f.name != "mode"));
         let mut row = vec![oid(f.oid), text(kind), direct];
         row.extend(std::iter::repeat_n(NONE, 8));
-        row.extend([FALSE, FALSE, text("r"), text("r"), NONE, NONE, Datum::Int4(0), NONE, Datum::Int4(0)]);
+        row.extend([
+            FALSE,
+            FALSE,
+            text("r"),
+            text("r"),
+            NONE,
+            NONE,
+            Datum::Int4(0),
+            NONE,
+            Datum::Int4(0),
+        ]);
         row
     };
     aggregates.map(row).chain(routines::pg_aggregate(reading)).collect()
@@ -67,11 +84,14 @@ pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn pg_operator(reading: &Reading<'_>) -> Vec<Row> {
     let row = |words: &Vec<&'static str>| {
-        let [number_, name, kind, merges, hashes, left, right, result, commutator, negator, code] = words[..] else {
+        let [number_, name, kind, merges, hashes, left, right, result, commutator, negator, code] =
+            words[..]
+        else {
             unreachable!("{WELL_FORMED}")
         };
         let reference = |word: &str| Datum::Oid(number(word));
-        let mut row = vec![reference(number_), text(name), in_pg_catalog(), oid(OWNER_OID), text(kind)];
+        let mut row =
+            vec![reference(number_), text(name), in_pg_catalog(), oid(OWNER_OID), text(kind)];
         row.extend([Datum::Bool(merges == "t"), Datum::Bool(hashes == "t")]);
         row.extend([left, right, result, commutator, negator, code].map(reference));
         row.extend([NONE, NONE]);
@@ -80,16 +100,27 @@ pub(crate) fn pg_operator(reading: &Reading<'_>) -> Vec<Row> {
     OPERATORS
         .iter()
         .map(row)
-        .chain(reading.catalog.operators().map(|operator| user_operators::operator_row(reading.catalog, operator)))
+        .chain(
+            reading
+                .catalog
+                .operators()
+                .map(|operator| user_operators::operator_row(reading.catalog, operator)),
+        )
         .collect()
 }
 
 pub(crate) fn pg_cast(reading: &Reading<'_>) -> Vec<Row> {
     let row = |words: Vec<&'static str>| {
-        let [number_, source, target, function, context, method] = words[..] else { unreachable!("{WELL_FORMED}") };
-        let mut row: Row = [number_, source, target, function].map(|word| Datum::Oid(number(word))).into();
+        let [number_, source, target, function, context, method] = words[..] else {
+            unreachable!("{WELL_FORMED}")
+        };
+        let mut row: Row =
+            [number_, source, target, function].map(|word| Datum::Oid(number(word))).into();
         row.extend([text(context), text(method)]);
         row
     };
-    lines(CASTS).map(row).chain(reading.catalog.casts().map(|cast| user_operators::cast_row(cast))).collect()
+    lines(CASTS)
+        .map(row)
+        .chain(reading.catalog.casts().map(|cast| user_operators::cast_row(cast)))
+        .collect()
 }

@@ -1,6 +1,7 @@
 //! Locks of the whole cluster, asked of the leaders of all groups.
 //!
-//! Rows are locked by the million: `pg_locks` shows those that somebody waits for, as PostgreSQL does, as a wait for the transaction that has the row.
+//! Rows are locked by the million: `pg_locks` shows those that somebody waits for, as PostgreSQL
+//! does, as a wait for the transaction that has the row.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,12 +25,21 @@ const ANSWER_WAIT: Duration = Duration::from_secs(2);
 type Question<T> = fn(Arc<dyn WorkerApi>) -> BoxFuture<'static, Answer<Vec<T>>>;
 
 /// What all leaders that answer say.
-async fn ask_all<T: Send + 'static>(coordinator: &Coordinator, ask: Question<T>) -> Vec<(GroupId, T)> {
+async fn ask_all<T: Send + 'static>(
+    coordinator: &Coordinator,
+    ask: Question<T>,
+) -> Vec<(GroupId, T)> {
     let groups: Vec<GroupId> = coordinator.state().groups().map(|group| group.id).collect();
-    let asked = groups.into_iter().filter_map(|id| Some((id, coordinator.leader(id).ok()?))).map(|(id, leader)| async move {
-        let answer = tokio::time::timeout(ANSWER_WAIT, ask(leader)).await.ok().and_then(Result::ok).unwrap_or_default();
-        answer.into_iter().map(|item| (id, item)).collect::<Vec<_>>()
-    });
+    let asked = groups.into_iter().filter_map(|id| Some((id, coordinator.leader(id).ok()?))).map(
+        |(id, leader)| async move {
+            let answer = tokio::time::timeout(ANSWER_WAIT, ask(leader))
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or_default();
+            answer.into_iter().map(|item| (id, item)).collect::<Vec<_>>()
+        },
+    );
     join_all(asked).await.into_iter().flatten().collect()
 }
 
@@ -42,7 +52,8 @@ pub(crate) async fn all_waits(coordinator: &Coordinator) -> Vec<(GroupId, LockWa
 pub(crate) async fn blocking_pids(coordinator: &Coordinator, pid: i32) -> Datum {
     let waits = all_waits(coordinator).await;
     let own = waits.iter().filter(|(_, wait)| wait.owner.session == pid);
-    let blockers: BTreeSet<i32> = own.flat_map(|(_, wait)| wait.blockers.iter().map(|blocker| blocker.session)).collect();
+    let blockers: BTreeSet<i32> =
+        own.flat_map(|(_, wait)| wait.blockers.iter().map(|blocker| blocker.session)).collect();
     Datum::Array(blockers.into_iter().map(Datum::Int4).collect())
 }
 
@@ -67,8 +78,10 @@ pub(crate) fn relation(catalog: &CatalogState, relation: RelationId) -> Datum {
 pub(crate) fn pg_locks(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
-        let (held, waits) =
-            tokio::join!(ask_all(coordinator, |leader| async move { leader.held_locks().await }.boxed()), all_waits(coordinator));
+        let (held, waits) = tokio::join!(
+            ask_all(coordinator, |leader| async move { leader.held_locks().await }.boxed()),
+            all_waits(coordinator)
+        );
         // A table is locked at several groups.
         let mut held: Vec<HeldLock> = held.into_iter().map(|(_, lock)| lock).collect();
         held.sort_unstable_by_key(|lock| (lock.owner, lock.target, lock.mode));
@@ -85,13 +98,21 @@ pub(crate) fn pg_locks(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
             pid: wait.owner.session,
             target: wait.target,
             transaction: wait.blockers.iter().find_map(|blocker| blocker.transaction),
-            mode: if matches!(wait.target, LockTarget::Row(_)) { "ShareLock" } else { wait.mode.name() },
+            mode: if matches!(wait.target, LockTarget::Row(_)) {
+                "ShareLock"
+            } else {
+                wait.mode.name()
+            },
             granted: false,
             waited: Some(wait.waited_ms),
         });
         let mut rows: Vec<Row> = granted.chain(waiting).map(|lock| lock.row(&reading)).collect();
-        let owners = held.iter().map(|lock| lock.owner).chain(waits.iter().flat_map(|(_, w)| w.blockers.iter().copied().chain([w.owner])));
-        let transactions: BTreeSet<(i32, TransactionId)> = owners.filter_map(|owner| Some((owner.session, owner.transaction?))).collect();
+        let owners = held
+            .iter()
+            .map(|lock| lock.owner)
+            .chain(waits.iter().flat_map(|(_, w)| w.blockers.iter().copied().chain([w.owner])));
+        let transactions: BTreeSet<(i32, TransactionId)> =
+            owners.filter_map(|owner| Some((owner.session, owner.transaction?))).collect();
         rows.extend(transactions.into_iter().map(|(pid, id)| transaction_row(pid, id)));
         rows
     }
@@ -148,7 +169,25 @@ impl Shown {
 
 /// Every transaction holds the lock of its own number.
 fn transaction_row(pid: i32, id: TransactionId) -> Row {
-    let mut row = vec![text("transactionid"), NULL, NULL, NULL, NULL, NULL, transaction_number(id), NULL, NULL, NULL];
-    row.extend([text(format!("{pid}/0")), Datum::Int4(pid), text("ExclusiveLock"), TRUE, FALSE, NULL]);
+    let mut row = vec![
+        text("transactionid"),
+        NULL,
+        NULL,
+        NULL,
+        NULL,
+        NULL,
+        transaction_number(id),
+        NULL,
+        NULL,
+        NULL,
+    ];
+    row.extend([
+        text(format!("{pid}/0")),
+        Datum::Int4(pid),
+        text("ExclusiveLock"),
+        TRUE,
+        FALSE,
+        NULL,
+    ]);
     row
 }

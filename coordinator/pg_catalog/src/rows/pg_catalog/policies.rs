@@ -17,7 +17,11 @@ use crate::view_text;
 /// A condition as SQL writes it: that of the query which is kept of it.
 fn condition(reading: &Reading<'_>, query: Option<&ViewQuery>) -> Datum {
     let Some(query) = query else { return NULL };
-    let table = query.uses.first().and_then(|of| objects::by_oid(reading.catalog, of.relation)).map(|(name, _)| name);
+    let table = query
+        .uses
+        .first()
+        .and_then(|of| objects::by_oid(reading.catalog, of.relation))
+        .map(|(name, _)| name);
     let prefix = format!("{}.", quote_ident(&table.unwrap_or_default()));
     let whole = view_text::definition(reading.system, query, &["?column?".to_owned()], false);
     let condition = whole.split_once("WHERE ").map_or(whole.as_str(), |(_, condition)| condition);
@@ -25,17 +29,20 @@ fn condition(reading: &Reading<'_>, query: Option<&ViewQuery>) -> Datum {
     text(without_prefix(condition.trim_end_matches(';'), &prefix).replace("\n        ", "\n"))
 }
 
-/// The condition with its table's columns by their names alone, as far as no subquery is around them.
+/// The condition with its table's columns by their names alone, as far as no subquery is around
+/// them.
 fn without_prefix(condition: &str, prefix: &str) -> String {
     let (mut out, mut rest) = (String::with_capacity(condition.len()), condition);
     // For each open parenthesis, whether a subquery stands in it.
     let mut open = Vec::new();
     while let Some(next) = rest.chars().next() {
         let is_inside = open.contains(&true);
-        let begins_word = !out.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '"'));
+        let begins_word =
+            !out.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '"'));
         if begins_word
             && !is_inside
-            && let Some(behind) = rest.strip_prefix(prefix).filter(|behind| !behind.starts_with('*'))
+            && let Some(behind) =
+                rest.strip_prefix(prefix).filter(|behind| !behind.starts_with('*'))
         {
             rest = behind;
             continue;
@@ -77,7 +84,13 @@ pub(crate) fn pg_policy(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 pub(crate) fn pg_policies(reading: &Reading<'_>) -> Vec<Row> {
-    let role = |role: &Oid| if *role == PUBLIC { text("public") } else { text(role_name(reading.catalog, *role).unwrap_or_default()) };
+    let role = |role: &Oid| {
+        if *role == PUBLIC {
+            text("public")
+        } else {
+            text(role_name(reading.catalog, *role).unwrap_or_default())
+        }
+    };
     let row = |policy: &Arc<Policy>| {
         let (name, schema) = objects::by_oid(reading.catalog, policy.table)?;
         let command = match policy.command {

@@ -26,7 +26,8 @@ const HEAP: Oid = Oid(2);
 /// PostgreSQL's oid of the access method btree.
 pub(crate) const BTREE: Oid = Oid(403);
 
-/// The access methods that CREATE TABLE and CREATE INDEX know: PostgreSQL's oid, name, oid of the handler, kind.
+/// The access methods that CREATE TABLE and CREATE INDEX know: PostgreSQL's oid, name, oid of the
+/// handler, kind.
 const ACCESS_METHODS: &[(Oid, &str, u32, &str)] = &[
     (HEAP, "heap", 3, "t"),
     (BTREE, "btree", 330, "i"),
@@ -62,12 +63,19 @@ pub(crate) fn pg_class(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn pg_init_privs(reading: &Reading<'_>) -> Vec<Row> {
     const PG_CLASS: Oid = Oid(1259);
     const PG_NAMESPACE: Oid = Oid(2615);
-    let schemas = definitions::SCHEMAS.iter().map(|schema| (schema.oid, PG_NAMESPACE, ObjectClass::Schema));
+    let schemas =
+        definitions::SCHEMAS.iter().map(|schema| (schema.oid, PG_NAMESPACE, ObjectClass::Schema));
     let relations = objects::all(reading.catalog);
     let relations = relations.iter().map(|listed| (listed.oid(), PG_CLASS, ObjectClass::Table));
     let row = |(object, class, kind): (Oid, Oid, ObjectClass)| {
         let acl = privileges::system_acl(reading.catalog, kind, object)?;
-        Some(vec![oid(object), oid(class), Datum::Int4(0), text("i"), shown_acl(reading.catalog, &acl)])
+        Some(vec![
+            oid(object),
+            oid(class),
+            Datum::Int4(0),
+            text("i"),
+            shown_acl(reading.catalog, &acl),
+        ])
     };
     schemas.chain(relations).filter_map(row).collect()
 }
@@ -157,7 +165,9 @@ fn class_of(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_
 
 /// Foreign keys are triggers too, on both sides.
 fn has_triggers(reading: &Reading<'_>, table: &Table) -> bool {
-    !table.triggers.is_empty() || !table.foreign_keys.is_empty() || reading.catalog.referencing(table.oid).next().is_some()
+    !table.triggers.is_empty()
+        || !table.foreign_keys.is_empty()
+        || reading.catalog.referencing(table.oid).next().is_some()
 }
 
 fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_>) -> Row {
@@ -169,13 +179,16 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
     let class = class_of(reading, groups, listed);
     let row_security = reading.catalog.row_security(listed.oid());
     let is_populated = !matches!(listed, Listed::Table(table) if table.materialized.as_ref().is_some_and(|m| !m.is_populated));
-    let is_temporary = reading.catalog.schema(listed.schema()).is_some_and(|schema| schema.owner.is_some());
+    let is_temporary =
+        reading.catalog.schema(listed.schema()).is_some_and(|schema| schema.owner.is_some());
     vec![
         oid(listed.oid()),
         text(listed.name()),
         oid(listed.schema()),
         match listed {
-            Listed::Table(_) | Listed::View(_) | Listed::System(_) => oid(row_type_oids(listed.oid()).0),
+            Listed::Table(_) | Listed::View(_) | Listed::System(_) => {
+                oid(row_type_oids(listed.oid()).0)
+            }
             Listed::Composite(ty, _) => oid(ty.oid),
             Listed::Index(_) | Listed::Sequence(_) => NONE,
         }, // reltype
@@ -194,8 +207,8 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
         text(class.kind),
         count(class.columns),
         count(class.checks),
-        Datum::Bool(class.kind == "v"),                                       // relhasrules
-        Datum::Bool(has_keys),                                                // relhastriggers: foreign keys are triggers to PostgreSQL
+        Datum::Bool(class.kind == "v"), // relhasrules
+        Datum::Bool(has_keys),          // relhastriggers: foreign keys are triggers to PostgreSQL
         Datum::Bool(reading.catalog.children(listed.oid()).next().is_some()), // relhassubclass
         Datum::Bool(row_security.is_enabled),
         Datum::Bool(row_security.is_forced),
@@ -230,7 +243,9 @@ fn owner(reading: &Reading<'_>, listed: &Listed<'_>) -> Oid {
 fn relation_acl(reading: &Reading<'_>, listed: &Listed<'_>) -> Datum {
     match listed {
         Listed::Index(_) | Listed::Composite(..) => NULL,
-        Listed::Sequence(sequence) => said_acl(reading.catalog, ObjectClass::Sequence, sequence.oid),
+        Listed::Sequence(sequence) => {
+            said_acl(reading.catalog, ObjectClass::Sequence, sequence.oid)
+        }
         other => said_acl(reading.catalog, ObjectClass::Table, other.oid()),
     }
 }
@@ -246,14 +261,23 @@ pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
     let divided = reading.catalog.tables().filter(|table| table.is_divided());
     let row = |table: &std::sync::Arc<Table>| {
         let key = table.partition_key.as_ref()?;
-        let default = reading.catalog.children(table.oid).find(|child| child.partition_bound == Some(PartitionBound::Default));
+        let default = reading
+            .catalog
+            .children(table.oid)
+            .find(|child| child.partition_bound == Some(PartitionBound::Default));
         let strategy = match key.strategy {
             PartitionStrategy::List => "l",
             PartitionStrategy::Range => "r",
             PartitionStrategy::Hash => "h",
         };
         let default = default.map_or(NONE, |default| oid(default.oid));
-        Some(vec![oid(table.oid), text(strategy), count(key.columns.len()), default, int2s(key.columns.iter().copied())])
+        Some(vec![
+            oid(table.oid),
+            text(strategy),
+            count(key.columns.len()),
+            default,
+            int2s(key.columns.iter().copied()),
+        ])
     };
     divided.filter_map(row).collect()
 }
@@ -270,7 +294,8 @@ pub(crate) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = attributes(reading);
     for row in &mut rows {
         let (Datum::Oid(relation), Datum::Int2(attnum)) = (&row[0], &row[5]) else { continue };
-        let acl = reading.catalog.rights(Oid(*relation)).and_then(|rights| rights.columns.get(attnum));
+        let acl =
+            reading.catalog.rights(Oid(*relation)).and_then(|rights| rights.columns.get(attnum));
         if let Some(acl) = acl {
             row.push(shown_acl(reading.catalog, acl));
         }
@@ -278,9 +303,11 @@ pub(crate) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-/// The columns that pg_attribute lists. Their numbers must have no gaps, so a row id with columns after it is listed as a dropped column.
+/// The columns that pg_attribute lists. Their numbers must have no gaps, so a row id with columns
+/// after it is listed as a dropped column.
 fn listed_columns(table: &Table) -> &[Column] {
-    &table.columns[..table.columns.iter().rposition(|column| !column.hidden).map_or(0, |last| last + 1)]
+    &table.columns
+        [..table.columns.iter().rposition(|column| !column.hidden).map_or(0, |last| last + 1)]
 }
 
 fn attributes(reading: &Reading<'_>) -> Vec<Row> {
@@ -292,12 +319,15 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
                 for column in listed_columns(table) {
                     let shape = Attribute {
                         not_null: column.not_null && !column.dropped && !column.hidden,
-                        has_default: column.default.is_some() && !column.dropped && !column.generated.is_some_and(Generated::is_identity),
+                        has_default: column.default.is_some()
+                            && !column.dropped
+                            && !column.generated.is_some_and(Generated::is_identity),
                         dropped: column.dropped || column.hidden,
                         generated: column.generated.filter(|_| !column.dropped),
                     };
                     let inheritance = column.inheritance;
-                    let mut row = attribute(table.oid, &column.name, column.ty, column.attnum, shape);
+                    let mut row =
+                        attribute(table.oid, &column.name, column.ty, column.attnum, shape);
                     row[19] = Datum::Bool(!inheritance.is_inherited_only);
                     row[20] = Datum::Int4(i32::from(inheritance.parents));
                     if let Some(collation) = column.collation {
@@ -308,31 +338,57 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
             }
             Listed::View(view) => {
                 for ((at, (name, ty)), attnum) in view.columns.iter().enumerate().zip(1..) {
-                    let shape = Attribute { not_null: false, has_default: view.default_of(at).is_some(), dropped: false, generated: None };
+                    let shape = Attribute {
+                        not_null: false,
+                        has_default: view.default_of(at).is_some(),
+                        dropped: false,
+                        generated: None,
+                    };
                     rows.push(attribute(view.oid, name, *ty, attnum, shape));
                 }
             }
             Listed::Composite(ty, class) => {
-                let attributes = ty.rows().map(|rows| rows.definition().attributes.as_slice()).unwrap_or_default();
+                let attributes = ty
+                    .rows()
+                    .map(|rows| rows.definition().attributes.as_slice())
+                    .unwrap_or_default();
                 for (column, attnum) in attributes.iter().zip(1..) {
-                    let shape = Attribute { not_null: false, has_default: false, dropped: column.dropped, generated: None };
+                    let shape = Attribute {
+                        not_null: false,
+                        has_default: false,
+                        dropped: column.dropped,
+                        generated: None,
+                    };
                     rows.push(attribute(*class, &column.name, column.ty, attnum, shape));
                 }
             }
             Listed::Sequence(sequence) => {
                 for ((name, ty), attnum) in objects::SEQUENCE_COLUMNS.iter().zip(1..) {
-                    let shape = Attribute { not_null: true, has_default: false, dropped: false, generated: None };
+                    let shape = Attribute {
+                        not_null: true,
+                        has_default: false,
+                        dropped: false,
+                        generated: None,
+                    };
                     rows.push(attribute(sequence.oid, name, (*ty).into(), attnum, shape));
                 }
             }
             Listed::System(relation) => {
                 for (column, attnum) in relation.columns.iter().zip(1..) {
-                    let shape = Attribute { not_null: column.not_null, has_default: false, dropped: false, generated: None };
+                    let shape = Attribute {
+                        not_null: column.not_null,
+                        has_default: false,
+                        dropped: false,
+                        generated: None,
+                    };
                     let mut row = attribute(relation.oid, column.name, column.ty, attnum, shape);
-                    if let Some(ty) = column.listed_as.and_then(|name| pg_type::all().iter().find(|ty| ty.name == name)) {
+                    if let Some(ty) = column
+                        .listed_as
+                        .and_then(|name| pg_type::all().iter().find(|ty| ty.name == name))
+                    {
                         row[2] = oid(if column.ty.is_array { ty.array } else { ty.oid });
-                    } else if let Some(domain) =
-                        super::types::standard_domain(column.ty).filter(|_| relation.schema.oid == INFORMATION_SCHEMA)
+                    } else if let Some(domain) = super::types::standard_domain(column.ty)
+                        .filter(|_| relation.schema.oid == INFORMATION_SCHEMA)
                     {
                         row[2] = oid(domain);
                     }
@@ -346,7 +402,8 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
 
 fn index_attributes(index: &ListedIndex<'_>, rows: &mut Vec<Row>) {
     for ((name, ty), place) in index.named_columns().zip(1..) {
-        let shape = Attribute { not_null: false, has_default: false, dropped: false, generated: None };
+        let shape =
+            Attribute { not_null: false, has_default: false, dropped: false, generated: None };
         rows.push(attribute(index.oid, &name, ty, place, shape));
     }
 }
@@ -363,7 +420,11 @@ fn attribute(relation: Oid, name: &str, ty: SqlType, attnum: i16, shape: Attribu
     let is_enum = matches!(ty.scalar, Scalar::Enum(_)) && !ty.is_array;
     vec![
         oid(relation),
-        if shape.dropped { text(format!("........pg.dropped.{attnum}........")) } else { text(name) },
+        if shape.dropped {
+            text(format!("........pg.dropped.{attnum}........"))
+        } else {
+            text(name)
+        },
         if shape.dropped { NONE } else { oid(ty.oid()) },
         Datum::Int4(if shape.dropped { 0 } else { -1 }), // attstattarget
         Datum::Int2(facts.map_or(if is_enum { 4 } else { -1 }, |f| f.len)),
@@ -394,7 +455,9 @@ fn attribute(relation: Oid, name: &str, ty: SqlType, attnum: i16, shape: Attribu
 pub(crate) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
     let of_table = |table: &std::sync::Arc<Table>| {
         let parents = table.parents.iter().zip(1..);
-        parents.map(|(parent, number)| vec![oid(table.oid), oid(*parent), Datum::Int4(number), FALSE]).collect::<Vec<_>>()
+        parents
+            .map(|(parent, number)| vec![oid(table.oid), oid(*parent), Datum::Int4(number), FALSE])
+            .collect::<Vec<_>>()
     };
     let of_index = |index: ListedIndex<'_>| {
         let whole = objects::whole_of(reading.catalog, &index)?;
@@ -405,11 +468,13 @@ pub(crate) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
-    let class = |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
+    let class =
+        |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
     let (relation, namespace) = (class("pg_class"), class("pg_namespace"));
     let (types, constraint) = (class("pg_type"), class("pg_constraint"));
     let constraints = constraints::all(reading.catalog);
-    let triggers = definition_text::TriggerOwner::all(reading.catalog).flat_map(|owner| owner.triggers.iter().map(|trigger| trigger.oid));
+    let triggers = definition_text::TriggerOwner::all(reading.catalog)
+        .flat_map(|owner| owner.triggers.iter().map(|trigger| trigger.oid));
     let triggers: Vec<Oid> = triggers.collect();
     let trigger = class("pg_trigger");
     let policies: Vec<Oid> = reading.catalog.policies().map(|policy| policy.oid).collect();
@@ -438,14 +503,21 @@ pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
             class("pg_cast")
         } else if reading.catalog.extensions().any(|extension| extension.oid == comment.object) {
             class("pg_extension")
-        } else if let Some(object) = reading.catalog.search_objects().find(|object| object.oid == comment.object) {
+        } else if let Some(object) =
+            reading.catalog.search_objects().find(|object| object.oid == comment.object)
+        {
             class(if object.is_dictionary() { "pg_ts_dict" } else { "pg_ts_config" })
         } else if reading.catalog.statistics().any(|statistics| statistics.oid == comment.object) {
             class("pg_statistic_ext")
         } else {
             constraints.contains(&comment.object).then_some(constraint)?
         };
-        Some(vec![oid(comment.object), oid(of), Datum::Int4(i32::from(comment.attnum.max(0))), text(&comment.text)])
+        Some(vec![
+            oid(comment.object),
+            oid(of),
+            Datum::Int4(i32::from(comment.attnum.max(0))),
+            text(&comment.text),
+        ])
     });
     there.collect()
 }
@@ -454,8 +526,19 @@ pub(crate) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.tables() {
         for column in table.visible_columns() {
-            if let Some(default) = column.default.as_ref().filter(|_| !column.generated.is_some_and(Generated::is_identity)) {
-                let shown = definition_text::of_table(reading.system, table, default, Some(column.ty.without_typmod()), false).text;
+            if let Some(default) = column
+                .default
+                .as_ref()
+                .filter(|_| !column.generated.is_some_and(Generated::is_identity))
+            {
+                let shown = definition_text::of_table(
+                    reading.system,
+                    table,
+                    default,
+                    Some(column.ty.without_typmod()),
+                    false,
+                )
+                .text;
                 rows.push(vec![
                     oid(objects::default_oid(table.oid, column.attnum)),
                     oid(table.oid),
@@ -465,11 +548,22 @@ pub(crate) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
             }
         }
     }
-    for view in reading.catalog.views().filter(|view| reading.only.is_none_or(|only| only.contains(&view.oid))) {
+    for view in reading
+        .catalog
+        .views()
+        .filter(|view| reading.only.is_none_or(|only| only.contains(&view.oid)))
+    {
         for (at, (_, ty)) in view.columns.iter().enumerate() {
             if let (Some(default), Ok(attnum)) = (view.default_of(at), i16::try_from(at + 1)) {
-                let shown = definition_text::expression(reading.system, &[], default, Some(*ty), false).text;
-                rows.push(vec![oid(objects::default_oid(view.oid, attnum)), oid(view.oid), Datum::Int2(attnum), text(shown)]);
+                let shown =
+                    definition_text::expression(reading.system, &[], default, Some(*ty), false)
+                        .text;
+                rows.push(vec![
+                    oid(objects::default_oid(view.oid, attnum)),
+                    oid(view.oid),
+                    Datum::Int2(attnum),
+                    text(shown),
+                ]);
             }
         }
     }
@@ -480,9 +574,10 @@ pub(crate) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in reading.relations() {
         let (has_indexes, has_triggers) = match &listed {
-            Listed::Table(table) if table.materialized.is_none() => {
-                (!table.indexes.is_empty() || !table.uniques.is_empty(), has_triggers(reading, table))
-            }
+            Listed::Table(table) if table.materialized.is_none() => (
+                !table.indexes.is_empty() || !table.uniques.is_empty(),
+                has_triggers(reading, table),
+            ),
             Listed::System(relation) if !relation.is_view => (false, false),
             _ => continue,
         };
@@ -505,20 +600,42 @@ pub(crate) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
 /// The rows of the system's views are computed, so that they have no definition in SQL.
 pub(crate) fn pg_views(reading: &Reading<'_>) -> Vec<Row> {
     let system = definitions::all().iter().filter(|relation| relation.is_view);
-    let system =
-        system.map(|relation| vec![text(relation.schema.name), text(relation.name), text(owner_name(reading.catalog, relation.oid)), NULL]);
+    let system = system.map(|relation| {
+        vec![
+            text(relation.schema.name),
+            text(relation.name),
+            text(owner_name(reading.catalog, relation.oid)),
+            NULL,
+        ]
+    });
     let users = reading.catalog.views().map(|view| {
         let definition = view_text::of_view(reading.system, view, false);
-        vec![reading.schema(view.schema), text(&view.name), text(owner_name(reading.catalog, view.oid)), text(definition)]
+        vec![
+            reading.schema(view.schema),
+            text(&view.name),
+            text(owner_name(reading.catalog, view.oid)),
+            text(definition),
+        ]
     });
     system.chain(users).collect()
 }
 
 /// What a view shows is a rule that stands in the place of its rows.
 pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
-    let materialized = reading.catalog.tables().filter(|table| table.materialized.is_some()).map(|table| table.oid);
+    let materialized = reading
+        .catalog
+        .tables()
+        .filter(|table| table.materialized.is_some())
+        .map(|table| table.oid);
     let row = |view: Oid| {
-        let of = [oid(objects::rule_oid(view)), text("_RETURN"), oid(view), text("1"), text("O"), Datum::Bool(true)];
+        let of = [
+            oid(objects::rule_oid(view)),
+            text("_RETURN"),
+            oid(view),
+            text("1"),
+            text("O"),
+            Datum::Bool(true),
+        ];
         // The query is told by pg_get_viewdef: here it has no tree of nodes.
         of.into_iter().chain([text("<>"), text("<>")]).collect()
     };
@@ -526,9 +643,15 @@ pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 pub(crate) fn pg_matviews(reading: &Reading<'_>) -> Vec<Row> {
-    let materialized = reading.catalog.tables().filter_map(|table| Some((table, table.materialized.as_ref()?)));
+    let materialized =
+        reading.catalog.tables().filter_map(|table| Some((table, table.materialized.as_ref()?)));
     let row = |(table, materialized): (&std::sync::Arc<Table>, &catalog::objects::Materialized)| {
-        let definition = view_text::definition(reading.system, &materialized.query, &view_text::column_names(table), false);
+        let definition = view_text::definition(
+            reading.system,
+            &materialized.query,
+            &view_text::column_names(table),
+            false,
+        );
         let has_indexes = Datum::Bool(!table.indexes.is_empty());
         let populated = Datum::Bool(materialized.is_populated);
         vec![
@@ -547,23 +670,36 @@ pub(crate) fn pg_matviews(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn pg_indexes(reading: &Reading<'_>) -> Vec<Row> {
     let row = |index: ListedIndex<'_>| {
         let definition = definition_text::index(reading.system, &index, true, false);
-        vec![reading.schema(index.schema), text(&index.table.name), text(index.name), NULL, text(definition)]
+        vec![
+            reading.schema(index.schema),
+            text(&index.table.name),
+            text(index.name),
+            NULL,
+            text(definition),
+        ]
     };
     reading.indexes().map(row).collect()
 }
 
 pub(crate) fn pg_am(reading: &Reading<'_>) -> Vec<Row> {
-    let is_there = |name: &str| reading.system.settings.types.extensions().has(Extension::named(name));
+    let is_there =
+        |name: &str| reading.system.settings.types.extensions().has(Extension::named(name));
     ACCESS_METHODS
         .iter()
         .filter(|method| is_there(method.1))
-        .map(|(method, name, handler, kind)| vec![oid(*method), text(*name), Datum::Oid(*handler), text(*kind)])
+        .map(|(method, name, handler, kind)| {
+            vec![oid(*method), text(*name), Datum::Oid(*handler), text(*kind)]
+        })
         .collect()
 }
 
 /// Blocks are not counted: there are none.
 pub(crate) fn pg_statio_user_tables(reading: &Reading<'_>) -> Vec<Row> {
-    reading.catalog.tables().map(|table| vec![oid(table.oid), reading.schema(table.schema), text(&table.name)]).collect()
+    reading
+        .catalog
+        .tables()
+        .map(|table| vec![oid(table.oid), reading.schema(table.schema), text(&table.name)])
+        .collect()
 }
 
 /// The schema of types, collations and functions.
@@ -571,9 +707,11 @@ pub(crate) fn in_pg_catalog() -> Datum {
     oid(PG_CATALOG)
 }
 
-/// The keys of an index as pg_index has them: columns, then the bits of each (1: descending, 2: NULLs first).
+/// The keys of an index as pg_index has them: columns, then the bits of each (1: descending, 2:
+/// NULLs first).
 pub(crate) fn index_keys(index: &ListedIndex<'_>) -> (Datum, Datum) {
-    let bits = index.columns.iter().map(|c| i16::from(c.descending) | i16::from(c.nulls_first) << 1);
+    let bits =
+        index.columns.iter().map(|c| i16::from(c.descending) | i16::from(c.nulls_first) << 1);
     (int2s(index.attnums()), int2s(bits))
 }
 

@@ -18,8 +18,9 @@ pub(crate) fn is_tablespace(wanted: u32) -> bool {
 
 /// `{name=value, …}`.
 fn configuration(settings: Option<&std::sync::Arc<LoginSettings>>) -> Datum {
-    let values =
-        |settings: &std::sync::Arc<LoginSettings>| settings.values.iter().map(|(name, value)| text(format!("{name}={value}"))).collect();
+    let values = |settings: &std::sync::Arc<LoginSettings>| {
+        settings.values.iter().map(|(name, value)| text(format!("{name}={value}"))).collect()
+    };
     settings.map_or(NULL, |settings| Datum::Array(values(settings)))
 }
 
@@ -31,9 +32,21 @@ pub(crate) fn pg_authid(reading: &Reading<'_>) -> Vec<Row> {
     let row = |role: &Role| {
         let a = role.attributes;
         let mut row = vec![oid(role.oid), text(&role.name)];
-        let attributes = [a.superuser, a.inherit, a.create_role, a.create_database, a.login, a.replication, a.bypass_row_security];
+        let attributes = [
+            a.superuser,
+            a.inherit,
+            a.create_role,
+            a.create_database,
+            a.login,
+            a.replication,
+            a.bypass_row_security,
+        ];
         row.extend(attributes.map(Datum::Bool));
-        row.extend([Datum::Int4(role.connection_limit), role.password.as_ref().map_or(NULL, text), valid_until(role)]);
+        row.extend([
+            Datum::Int4(role.connection_limit),
+            role.password.as_ref().map_or(NULL, text),
+            valid_until(role),
+        ]);
         row
     };
     reading.catalog.roles().map(|role| row(role)).collect()
@@ -43,9 +56,20 @@ pub(crate) fn pg_roles(reading: &Reading<'_>) -> Vec<Row> {
     let row = |role: &Role| {
         let a = role.attributes;
         let mut row = vec![text(&role.name)];
-        row.extend([a.superuser, a.inherit, a.create_role, a.create_database, a.login, a.replication].map(Datum::Bool));
-        row.extend([Datum::Int4(role.connection_limit), text("********"), valid_until(role), Datum::Bool(a.bypass_row_security)]);
-        row.extend([configuration(reading.catalog.login_settings_of(Oid(0), role.oid)), oid(role.oid)]);
+        row.extend(
+            [a.superuser, a.inherit, a.create_role, a.create_database, a.login, a.replication]
+                .map(Datum::Bool),
+        );
+        row.extend([
+            Datum::Int4(role.connection_limit),
+            text("********"),
+            valid_until(role),
+            Datum::Bool(a.bypass_row_security),
+        ]);
+        row.extend([
+            configuration(reading.catalog.login_settings_of(Oid(0), role.oid)),
+            oid(role.oid),
+        ]);
         row
     };
     reading.catalog.roles().map(|role| row(role)).collect()
@@ -55,8 +79,14 @@ fn users(reading: &Reading<'_>, password: impl Fn(&Role) -> Datum) -> Vec<Row> {
     let row = |role: &std::sync::Arc<Role>| {
         let a = role.attributes;
         let mut row = vec![text(&role.name), oid(role.oid)];
-        row.extend([a.create_database, a.superuser, a.replication, a.bypass_row_security].map(Datum::Bool));
-        row.extend([password(role), valid_until(role), configuration(reading.catalog.login_settings_of(Oid(0), role.oid))]);
+        row.extend(
+            [a.create_database, a.superuser, a.replication, a.bypass_row_security].map(Datum::Bool),
+        );
+        row.extend([
+            password(role),
+            valid_until(role),
+            configuration(reading.catalog.login_settings_of(Oid(0), role.oid)),
+        ]);
         row
     };
     reading.catalog.roles().filter(|role| role.attributes.login).map(row).collect()
@@ -82,21 +112,37 @@ pub(crate) fn pg_auth_members(reading: &Reading<'_>) -> Vec<Row> {
     let of = |role: &std::sync::Arc<Role>| {
         let group = role.oid;
         let rows = role.members.iter();
-        rows.map(|member| vec![oid(group), oid(member.role), oid(member.grantor), Datum::Bool(member.admin)]).collect::<Vec<_>>()
+        rows.map(|member| {
+            vec![oid(group), oid(member.role), oid(member.grantor), Datum::Bool(member.admin)]
+        })
+        .collect::<Vec<_>>()
     };
     reading.catalog.roles().flat_map(of).collect()
 }
 
 pub(crate) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
-    let row = |settings: &std::sync::Arc<LoginSettings>| vec![oid(settings.database), oid(settings.role), configuration(Some(settings))];
-    reading.catalog.login_settings().map(row).chain(databases::pg_db_role_setting(reading)).collect()
+    let row = |settings: &std::sync::Arc<LoginSettings>| {
+        vec![oid(settings.database), oid(settings.role), configuration(Some(settings))]
+    };
+    reading
+        .catalog
+        .login_settings()
+        .map(row)
+        .chain(databases::pg_db_role_setting(reading))
+        .collect()
 }
 
 pub(crate) fn pg_default_acl(reading: &Reading<'_>) -> Vec<Row> {
     let said = reading.catalog.default_privileges();
     said.map(|said| {
         let kind = text(said.class.letter().to_string().replace('s', "S"));
-        vec![oid(said.oid), oid(said.role), oid(said.schema), kind, roles::shown_acl(reading.catalog, &said.acl)]
+        vec![
+            oid(said.oid),
+            oid(said.role),
+            oid(said.schema),
+            kind,
+            roles::shown_acl(reading.catalog, &said.acl),
+        ]
     })
     .collect()
 }

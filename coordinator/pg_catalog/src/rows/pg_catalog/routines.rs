@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use catalog::objects::privileges::ObjectClass;
-use catalog::objects::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step, Volatility};
+use catalog::objects::routines::{
+    AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step,
+    Volatility,
+};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
@@ -33,7 +36,13 @@ pub(crate) fn pg_proc(reading: &Reading<'_>) -> Vec<Row> {
 /// One row of pg_aggregate for each aggregate.
 pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
     // A step over a state of type internal is stored by its name alone.
-    let step = |step: &Step| oid(if step.oid == Oid(0) { functions::aggregate_step(&step.name).unwrap_or(step.oid) } else { step.oid });
+    let step = |step: &Step| {
+        oid(if step.oid == Oid(0) {
+            functions::aggregate_step(&step.name).unwrap_or(step.oid)
+        } else {
+            step.oid
+        })
+    };
     let row = |routine: &Arc<Routine>| {
         let aggregate = routine.aggregate.as_ref()?;
         let kind = match aggregate.kind {
@@ -41,11 +50,23 @@ pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
             AggregateKind::OrderedSet(_) => "o",
             AggregateKind::Hypothetical(_) => "h",
         };
-        let mut row = vec![oid(routine.oid), text(kind), count(aggregate.kind.direct_arguments()), step(&aggregate.transition)];
+        let mut row = vec![
+            oid(routine.oid),
+            text(kind),
+            count(aggregate.kind.direct_arguments()),
+            step(&aggregate.transition),
+        ];
         row.push(aggregate.last.as_ref().map_or(NONE, step));
         // Functions for parts of the rows, and for frames that move.
         row.extend(std::iter::repeat_n(NONE, 6));
-        row.extend([Datum::Bool(aggregate.last_takes_arguments), FALSE, text("r"), text("r"), NONE, oid(type_oid(&aggregate.state))]);
+        row.extend([
+            Datum::Bool(aggregate.last_takes_arguments),
+            FALSE,
+            text("r"),
+            text("r"),
+            NONE,
+            oid(type_oid(&aggregate.state)),
+        ]);
         row.extend([Datum::Int4(0), NONE, Datum::Int4(0)]);
         row.push(aggregate.initial.as_ref().map_or(NULL, |initial| text(&**initial)));
         Some(row)
@@ -56,20 +77,31 @@ pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
 fn row(catalog: &CatalogState, routine: &Routine) -> Row {
     let has = |word: &str| Datum::Bool(routine.options.iter().any(|option| option == word));
     let number = |word: &str, usual: f32| {
-        let given = routine.options.iter().find_map(|option| option.strip_prefix(word)?.trim().parse().ok());
+        let given = routine
+            .options
+            .iter()
+            .find_map(|option| option.strip_prefix(word)?.trim().parse().ok());
         Datum::Float4(given.unwrap_or(usual))
     };
     let inputs: Vec<&RoutineArgument> = routine.inputs().collect();
     let variadic = inputs.iter().find(|argument| argument.mode == ArgumentMode::Variadic);
-    let variadic = variadic.map_or(0, |argument| if let RoutineType::Value(ty) = &argument.ty { ty.element().oid().0 } else { 0 });
-    let all = |value: &dyn Fn(&RoutineArgument) -> Datum| Datum::Array(routine.arguments.iter().map(value).collect());
+    let variadic = variadic.map_or(0, |argument| {
+        if let RoutineType::Value(ty) = &argument.ty { ty.element().oid().0 } else { 0 }
+    });
+    let all = |value: &dyn Fn(&RoutineArgument) -> Datum| {
+        Datum::Array(routine.arguments.iter().map(value).collect())
+    };
     let has_outputs = routine.outputs().next().is_some() || variadic != 0;
     let has_names = routine.arguments.iter().any(|argument| argument.name.is_some());
-    let parallel = routine.options.iter().find_map(|option| option.strip_prefix("PARALLEL ")).map_or("u", |word| match word {
-        "SAFE" => "s",
-        "RESTRICTED" => "r",
-        _ => "u",
-    });
+    let parallel = routine
+        .options
+        .iter()
+        .find_map(|option| option.strip_prefix("PARALLEL "))
+        .map_or("u", |word| match word {
+            "SAFE" => "s",
+            "RESTRICTED" => "r",
+            _ => "u",
+        });
     vec![
         oid(routine.oid),
         text(&*routine.name),
@@ -105,7 +137,11 @@ fn row(catalog: &CatalogState, routine: &Routine) -> Row {
         Datum::Array(inputs.iter().map(|argument| oid(type_oid(&argument.ty))).collect()),
         if has_outputs { all(&|argument| oid(type_oid(&argument.ty))) } else { NULL },
         if has_outputs { all(&|argument| text(mode_letter(argument.mode))) } else { NULL },
-        if has_names { all(&|argument| text(argument.name.as_deref().unwrap_or_default())) } else { NULL },
+        if has_names {
+            all(&|argument| text(argument.name.as_deref().unwrap_or_default()))
+        } else {
+            NULL
+        },
         NULL, // proargdefaults
         NULL, // protrftypes
         text(&*routine.body),
@@ -118,7 +154,9 @@ fn row(catalog: &CatalogState, routine: &Routine) -> Row {
 
 /// What SET says of it: `{name=value, …}`.
 fn configuration(routine: &Routine) -> Datum {
-    let settings: Vec<Datum> =
-        routine_signatures::settings(routine).into_iter().map(|(name, value)| text(format!("{name}={value}"))).collect();
+    let settings: Vec<Datum> = routine_signatures::settings(routine)
+        .into_iter()
+        .map(|(name, value)| text(format!("{name}={value}")))
+        .collect();
     if settings.is_empty() { NULL } else { Datum::Array(settings.into_iter().collect()) }
 }

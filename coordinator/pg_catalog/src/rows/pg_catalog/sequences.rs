@@ -22,7 +22,8 @@ pub(crate) fn pg_sequence(reading: &Reading<'_>) -> Vec<Row> {
 
 /// Whether the user may do any of this with a sequence.
 pub(crate) fn is_open(reading: &Reading<'_>, sequence: Oid, any_of: Privileges) -> bool {
-    !allowed(reading.catalog, reading.system.settings.role, ObjectClass::Sequence, sequence, any_of).is_empty()
+    !allowed(reading.catalog, reading.system.settings.role, ObjectClass::Sequence, sequence, any_of)
+        .is_empty()
 }
 
 pub(crate) fn pg_sequences(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
@@ -34,8 +35,15 @@ pub(crate) fn pg_sequences(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                 Err(_) => None,
             };
             let is_read = is_open(&reading, s.oid, Privileges::SELECT.and(Privileges::USAGE));
-            let last = standing.filter(|standing| standing.is_called && is_read).map_or(NULL, |standing| Datum::Int8(standing.last));
-            let mut row = vec![reading.schema(s.schema), text(&s.name), text(owner_name(reading.catalog, s.oid)), oid(s.ty.oid())];
+            let last = standing
+                .filter(|standing| standing.is_called && is_read)
+                .map_or(NULL, |standing| Datum::Int8(standing.last));
+            let mut row = vec![
+                reading.schema(s.schema),
+                text(&s.name),
+                text(owner_name(reading.catalog, s.oid)),
+                oid(s.ty.oid()),
+            ];
             row.extend([s.start, s.min, s.max, s.increment].map(Datum::Int8));
             row.extend([Datum::Bool(s.cycle), Datum::Int8(s.cache), last]);
             rows.push(row);

@@ -30,7 +30,11 @@ pub(crate) fn pg_statistic_ext(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn columns(system: &SystemContext, wanted: u32) -> Option<String> {
     let statistics = system.catalog.statistics().find(|known| known.oid.0 == wanted)?;
     let table = system.catalog.table(statistics.table)?;
-    let named = statistics.columns.iter().filter_map(|attnum| table.column(*attnum)).map(|column| quote_ident(&column.name));
+    let named = statistics
+        .columns
+        .iter()
+        .filter_map(|attnum| table.column(*attnum))
+        .map(|column| quote_ident(&column.name));
     Some(named.collect::<Vec<_>>().join(", "))
 }
 
@@ -44,7 +48,12 @@ pub(crate) fn definition(system: &SystemContext, wanted: u32) -> Option<String> 
         _ => "mcv",
     });
     // All of them are what is meant when none is said.
-    let kinds = if statistics.kinds.len() == 3 { String::new() } else { format!(" ({})", words.collect::<Vec<_>>().join(", ")) };
-    let (name, table) = (names::qualified(schema, &statistics.name), system.relation_name(statistics.table)?);
+    let kinds = if statistics.kinds.len() == 3 {
+        String::new()
+    } else {
+        format!(" ({})", words.collect::<Vec<_>>().join(", "))
+    };
+    let (name, table) =
+        (names::qualified(schema, &statistics.name), system.relation_name(statistics.table)?);
     Some(format!("CREATE STATISTICS {name}{kinds} ON {} FROM {table}", columns(system, wanted)?))
 }

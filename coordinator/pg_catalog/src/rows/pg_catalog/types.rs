@@ -31,8 +31,8 @@ pub(crate) fn class_of(method: &str, name: Option<&str>, ty: SqlType) -> Oid {
     named.or_else(|| operator_classes::default_of(method, ty)).map_or(Oid(0), |class| class.oid)
 }
 
-/// Whether an object of the kind that a function's name tells (`pg_collation_is_visible`, `type`, `function`) has that oid; `None` when not.
-/// What exists in pg_catalog is visible.
+/// Whether an object of the kind that a function's name tells (`pg_collation_is_visible`, `type`,
+/// `function`) has that oid; `None` when not. What exists in pg_catalog is visible.
 pub(crate) fn is_known(kind: &str, wanted: u32) -> Option<bool> {
     let known = match kind {
         "pg_collation_is_visible" => built_in().iter().any(|c| c.definition().oid == Oid(wanted)),
@@ -56,14 +56,20 @@ pub(crate) fn pg_type(reading: &Reading<'_>) -> Vec<Row> {
         Some(row)
     });
     let own = own.chain(STANDARD_DOMAINS.into_iter().flat_map(standard_domain_rows));
-    own.chain(definitions::all().iter().flat_map(system_row_types)).chain(users.flat_map(|ty| user_type_rows(reading, ty))).collect()
+    own.chain(definitions::all().iter().flat_map(system_row_types))
+        .chain(users.flat_map(|ty| user_type_rows(reading, ty)))
+        .collect()
 }
 
 /// A domain of the information schema, and the type of its arrays.
 fn standard_domain_rows((name, own, scalar, typmod): (&'static str, Oid, Scalar, i32)) -> Vec<Row> {
-    let (Some(base), Some(arrays)) = (list::by_oid(scalar.oid()), list::by_oid(scalar.array_oid())) else { return Vec::new() };
+    let (Some(base), Some(arrays)) = (list::by_oid(scalar.oid()), list::by_oid(scalar.array_oid()))
+    else {
+        return Vec::new();
+    };
     let array = Oid(own.0 - 1);
-    let mut row = type_row(&list::PgType { oid: own, name, kind: "d", element: Oid(0), array, ..*base });
+    let mut row =
+        type_row(&list::PgType { oid: own, name, kind: "d", element: Oid(0), array, ..*base });
     let mut of_array = type_row(&list::PgType { oid: array, element: own, ..*arrays });
     (row[2], row[25], row[26]) = (oid(INFORMATION_SCHEMA), oid(base.oid), Datum::Int4(typmod));
     (of_array[1], of_array[2]) = (text(format!("_{name}")), oid(INFORMATION_SCHEMA));
@@ -72,18 +78,33 @@ fn standard_domain_rows((name, own, scalar, typmod): (&'static str, Oid, Scalar,
 
 /// The domain of the information schema that its columns of a type have.
 pub(crate) fn standard_domain(ty: SqlType) -> Option<Oid> {
-    let mut domains = STANDARD_DOMAINS.into_iter().filter(|domain| !ty.is_array && domain.2 == ty.scalar);
-    domains.clone().find(|domain| domain.3 == ty.typmod).or_else(|| domains.next()).map(|domain| domain.1)
+    let mut domains =
+        STANDARD_DOMAINS.into_iter().filter(|domain| !ty.is_array && domain.2 == ty.scalar);
+    domains
+        .clone()
+        .find(|domain| domain.3 == ty.typmod)
+        .or_else(|| domains.next())
+        .map(|domain| domain.1)
 }
 
 /// The type of a system relation's rows, and that of their arrays.
 fn system_row_types(relation: &SystemRelation) -> Vec<Row> {
     let (own, array) = row_type_oids(relation.oid);
-    let (Some(record), Some(records)) = (list::by_oid(Scalar::Record.oid()), list::by_oid(Scalar::Record.array_oid())) else {
+    let (Some(record), Some(records)) =
+        (list::by_oid(Scalar::Record.oid()), list::by_oid(Scalar::Record.array_oid()))
+    else {
         return Vec::new();
     };
-    let mut row = type_row(&list::PgType { oid: own, name: relation.name, kind: "c", category: "C", array, ..*record });
-    let mut of_array = type_row(&list::PgType { oid: array, kind: "b", category: "A", element: own, ..*records });
+    let mut row = type_row(&list::PgType {
+        oid: own,
+        name: relation.name,
+        kind: "c",
+        category: "C",
+        array,
+        ..*record
+    });
+    let mut of_array =
+        type_row(&list::PgType { oid: array, kind: "b", category: "A", element: own, ..*records });
     (row[2], row[11]) = (oid(relation.schema.oid), oid(relation.oid));
     (of_array[1], of_array[2]) = (text(format!("_{}", relation.name)), oid(relation.schema.oid));
     vec![row, of_array]
@@ -116,29 +137,62 @@ fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
     if ty.rows().is_some() {
         // record_in, record_out, record_recv, record_send
         let functions = [0, 2290, 2291, 2402, 2403, 0, 0, 0];
-        let row = list::PgType { len: -1, by_value: false, kind: "c", category: "C", align: "d", storage: "x", functions, ..common };
+        let row = list::PgType {
+            len: -1,
+            by_value: false,
+            kind: "c",
+            category: "C",
+            align: "d",
+            storage: "x",
+            functions,
+            ..common
+        };
         own = type_row(&row);
         own[11] = oid(relation_of_row_type(ty.oid).unwrap_or_else(|| row_type_oids(ty.oid).0));
     }
     if let UserTypeKind::Range(_) | UserTypeKind::Multirange(_) = ty.kind {
-        let like = if matches!(ty.kind, UserTypeKind::Range(_)) { Scalar::Range } else { Scalar::Multirange }(RangeKind::Num);
-        own = type_row(&list::PgType { oid: ty.oid, array: ty.array_oid, ..*list::by_oid(like.oid()).unwrap_or(&common) });
+        let like = if matches!(ty.kind, UserTypeKind::Range(_)) {
+            Scalar::Range
+        } else {
+            Scalar::Multirange
+        }(RangeKind::Num);
+        own = type_row(&list::PgType {
+            oid: ty.oid,
+            array: ty.array_oid,
+            ..*list::by_oid(like.oid()).unwrap_or(&common)
+        });
     }
     if let Some(domain) = ty.domain() {
         let facts = base.unwrap_or(&common);
         let [_, _, output, _, send, ..] = facts.functions;
         // domain_in, domain_recv
         let functions = [0, 2597, output, 2598, send, 0, 0, facts.functions[7]];
-        let row = list::PgType { oid: ty.oid, kind: "d", preferred: false, element: Oid(0), array: ty.array_oid, functions, ..*facts };
+        let row = list::PgType {
+            oid: ty.oid,
+            kind: "d",
+            preferred: false,
+            element: Oid(0),
+            array: ty.array_oid,
+            functions,
+            ..*facts
+        };
         own = type_row(&list::PgType {
-            collation: domain.alias.and_then(|alias| alias.definition().collation).map_or(row.collation, |of| of.definition().oid),
+            collation: domain
+                .alias
+                .and_then(|alias| alias.definition().collation)
+                .map_or(row.collation, |of| of.definition().oid),
             ..row
         });
         own[25] = oid(domain.base.oid());
         own[26] = Datum::Int4(domain.base.typmod);
         own[27] = Datum::Int4(i32::from(domain.base.is_array));
         own[24] = Datum::Bool(domain.not_null);
-        let shown = |stored: &str| text(definition_text::expression(reading.system, &[], stored, Some(domain.base), false).text);
+        let shown = |stored: &str| {
+            text(
+                definition_text::expression(reading.system, &[], stored, Some(domain.base), false)
+                    .text,
+            )
+        };
         // typdefaultbin, typdefault
         own.extend(std::iter::repeat_n(domain.default.as_deref().map_or(NULL, shown), 2));
     }
@@ -146,7 +200,9 @@ fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
     own[1] = text(ty.name.as_str());
     array[1] = text(format!("_{}", ty.name));
     // The type of a relation's rows belongs to the relation's owner.
-    let owned = relation_of_row_type(ty.oid).filter(|_| reading.catalog.user_type(ty.oid).is_none()).unwrap_or(ty.oid);
+    let owned = relation_of_row_type(ty.oid)
+        .filter(|_| reading.catalog.user_type(ty.oid).is_none())
+        .unwrap_or(ty.oid);
     for row in [&mut own, &mut array] {
         row[2] = oid(ty.schema);
         row[3] = oid(reading.catalog.owner(owned));
@@ -174,25 +230,38 @@ fn array_type(ty: &UserType, common: &list::PgType) -> list::PgType {
     }
 }
 
-/// What types are made of, and the functions that came with types of ranges: object, what it needs, and how, each with its catalog's name.
+/// What types are made of, and the functions that came with types of ranges: object, what it needs,
+/// and how, each with its catalog's name.
 pub(crate) fn dependencies(reading: &Reading<'_>) -> Vec<((&'static str, Oid), Oid, &'static str)> {
     let types = reading.catalog.user_types();
     let made = |ty: SqlType| types.by_either_oid(ty.oid()).map(|(ty, _)| ty.oid);
     let mut out = Vec::new();
     for ty in reading.catalog.all_user_types() {
         match &ty.kind {
-            UserTypeKind::Domain(domain) => out.extend(made(domain.base).map(|on| (("pg_type", ty.oid), on, "n"))),
+            UserTypeKind::Domain(domain) => {
+                out.extend(made(domain.base).map(|on| (("pg_type", ty.oid), on, "n")))
+            }
             UserTypeKind::Composite(of) => {
                 let relation = ("pg_class", row_type_oids(ty.oid).0);
                 out.push((relation, ty.oid, "i"));
-                out.extend(of.definition().visible().filter_map(|(_, column)| made(column.ty)).map(|on| (relation, on, "n")));
+                out.extend(
+                    of.definition()
+                        .visible()
+                        .filter_map(|(_, column)| made(column.ty))
+                        .map(|on| (relation, on, "n")),
+                );
             }
-            UserTypeKind::Range(of) => out.extend(made(of.definition().element).map(|on| (("pg_type", ty.oid), on, "n"))),
-            UserTypeKind::Multirange(of) => out.push((("pg_type", ty.oid), of.definition().range.oid, "i")),
+            UserTypeKind::Range(of) => {
+                out.extend(made(of.definition().element).map(|on| (("pg_type", ty.oid), on, "n")))
+            }
+            UserTypeKind::Multirange(of) => {
+                out.push((("pg_type", ty.oid), of.definition().range.oid, "i"))
+            }
             UserTypeKind::Enum(_) => {}
         }
     }
-    let constructors = reading.catalog.routines().filter_map(|routine| Some((routine.oid, constructed(routine)?)));
+    let constructors =
+        reading.catalog.routines().filter_map(|routine| Some((routine.oid, constructed(routine)?)));
     out.extend(constructors.map(|(routine, range)| (("pg_proc", routine), range, "i")));
     out
 }
@@ -203,14 +272,20 @@ pub(crate) fn pg_enum(reading: &Reading<'_>) -> Vec<Row> {
         let definition = of.definition();
         let row = |label: &EnumLabel| {
             let order = label.value as f64 / LABEL_DISTANCE as f64;
-            vec![oid(label.oid), oid(definition.oid), Datum::Float4(order as f32), text(label.name.as_str())]
+            vec![
+                oid(label.oid),
+                oid(definition.oid),
+                Datum::Float4(order as f32),
+                text(label.name.as_str()),
+            ]
         };
         definition.labels.iter().map(row).collect()
     };
     reading.catalog.all_user_types().flat_map(rows).collect()
 }
 
-/// PostgreSQL's own types of ranges: type, subtype, type of multiranges, operator class, canonical function, distance.
+/// PostgreSQL's own types of ranges: type, subtype, type of multiranges, operator class, canonical
+/// function, distance.
 const RANGES: [[u32; 6]; 6] = [
     [3904, 23, 4451, 1978, 3914, 3922],
     [3906, 1700, 4532, 3125, 0, 3924],
@@ -227,16 +302,27 @@ pub(crate) fn pg_range(reading: &Reading<'_>) -> Vec<Row> {
     let made = |ty: &Arc<UserType>| {
         let UserTypeKind::Range(of) = ty.kind else { return None };
         let (subtype, multirange) = (of.definition().element, of.definition().multirange.oid);
-        let usual = list::by_oid(subtype.without_alias().oid()).map_or(Oid(0), |facts| facts.collation);
-        let collation = of.definition().collation.map_or(usual, |collation| collation.definition().oid);
+        let usual =
+            list::by_oid(subtype.without_alias().oid()).map_or(Oid(0), |facts| facts.collation);
+        let collation =
+            of.definition().collation.map_or(usual, |collation| collation.definition().oid);
         let class = class_of("btree", None, subtype);
-        Some(vec![oid(ty.oid), oid(subtype.oid()), oid(multirange), oid(collation), oid(class), NONE, NONE])
+        Some(vec![
+            oid(ty.oid),
+            oid(subtype.oid()),
+            oid(multirange),
+            oid(collation),
+            oid(class),
+            NONE,
+            NONE,
+        ])
     };
     own.into_iter().chain(reading.catalog.all_user_types().filter_map(made)).collect()
 }
 
 fn type_row(ty: &list::PgType) -> Row {
-    let [subscript, input, output, receive, send, modifier_in, modifier_out, analyze] = ty.functions.map(Datum::Oid);
+    let [subscript, input, output, receive, send, modifier_in, modifier_out, analyze] =
+        ty.functions.map(Datum::Oid);
     vec![
         oid(ty.oid),
         text(ty.name),
@@ -282,7 +368,14 @@ pub(crate) fn pg_collation(reading: &Reading<'_>) -> Vec<Row> {
         let encoding = if matches!(name, "ucs_basic" | "C.utf8") { UTF8 } else { -1 };
         let schema = oid(collation.schema);
         let deterministic = Datum::Bool(collation.is_deterministic);
-        let names = [oid(collation.oid), text(name), schema, oid(reading.catalog.owner(collation.oid)), text(provider), deterministic];
+        let names = [
+            oid(collation.oid),
+            text(name),
+            schema,
+            oid(reading.catalog.owner(collation.oid)),
+            text(provider),
+            deterministic,
+        ];
         names.into_iter().chain([Datum::Int4(encoding), system.clone(), system, icu]).collect()
     };
     collations(reading).map(row).collect()
@@ -292,8 +385,13 @@ pub(crate) fn pg_collation(reading: &Reading<'_>) -> Vec<Row> {
 const UTF8: i32 = 6;
 
 /// All collations.
-pub(crate) fn collations<'a>(reading: &'a Reading<'_>) -> impl Iterator<Item = &'a CollationDefinition> {
-    built_in().iter().map(|collation| collation.definition()).chain(reading.catalog.collations().map(AsRef::as_ref))
+pub(crate) fn collations<'a>(
+    reading: &'a Reading<'_>,
+) -> impl Iterator<Item = &'a CollationDefinition> {
+    built_in()
+        .iter()
+        .map(|collation| collation.definition())
+        .chain(reading.catalog.collations().map(AsRef::as_ref))
 }
 
 pub(crate) fn pg_opclass(reading: &Reading<'_>) -> Vec<Row> {
@@ -407,12 +505,27 @@ const FAMILIES: &[(u32, &str)] = &[
 
 pub(crate) fn pg_opfamily(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(family, name): &(u32, &str)| {
-        let method = CLASSES.iter().find(|class| class.family.0 == *family).map_or("btree", |class| class.method);
-        vec![Datum::Oid(*family), oid(access_method(method)), text(*name), in_pg_catalog(), oid(OWNER_OID)]
+        let method = CLASSES
+            .iter()
+            .find(|class| class.family.0 == *family)
+            .map_or("btree", |class| class.method);
+        vec![
+            Datum::Oid(*family),
+            oid(access_method(method)),
+            text(*name),
+            in_pg_catalog(),
+            oid(OWNER_OID),
+        ]
     };
     let of_extension = |class: &OperatorClass| {
         let schema = reading.schema_of(Some(class.extension?))?;
-        Some(vec![oid(class.family), oid(access_method(class.method)), text(class.name), oid(schema), oid(OWNER_OID)])
+        Some(vec![
+            oid(class.family),
+            oid(access_method(class.method)),
+            text(class.name),
+            oid(schema),
+            oid(OWNER_OID),
+        ])
     };
     FAMILIES.iter().map(row).chain(CLASSES.iter().filter_map(of_extension)).collect()
 }
@@ -421,7 +534,17 @@ pub(crate) fn pg_language(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(number, name, is_procedural, is_trusted): (Oid, &str, bool, bool)| {
         let owner = oid(reading.catalog.owner(number));
         let acl = said_acl(reading.catalog, ObjectClass::Language, number);
-        vec![oid(number), text(name), owner, Datum::Bool(is_procedural), Datum::Bool(is_trusted), NONE, NONE, NONE, acl]
+        vec![
+            oid(number),
+            text(name),
+            owner,
+            Datum::Bool(is_procedural),
+            Datum::Bool(is_trusted),
+            NONE,
+            NONE,
+            NONE,
+            acl,
+        ]
     };
     LANGUAGES.map(row).into()
 }

@@ -1,4 +1,5 @@
-//! How statements, tables and indexes are used in the whole cluster. What PostgreSQL counts of blocks, its log and vacuuming is NULL.
+//! How statements, tables and indexes are used in the whole cluster. What PostgreSQL counts of
+//! blocks, its log and vacuuming is NULL.
 
 use std::collections::HashMap;
 
@@ -32,7 +33,12 @@ impl Uses {
 
     fn sum(&self, table: &Table, counts: impl Fn(Use) -> bool) -> Count {
         let mut sum = Count::default();
-        self.0.get(&table.oid.0).into_iter().flatten().filter(|(kind, _)| counts(*kind)).for_each(|(_, count)| sum += *count);
+        self.0
+            .get(&table.oid.0)
+            .into_iter()
+            .flatten()
+            .filter(|(kind, _)| counts(*kind))
+            .for_each(|(_, count)| sum += *count);
         sum
     }
 }
@@ -42,11 +48,26 @@ pub(crate) fn pg_stat_user_tables(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row
         let (sizes, uses) = tokio::join!(reading.sizes(), Uses::ask(reading));
         let row = |table: &Table| {
             let [scans, inserts, updates, deletes] =
-                [Use::Scan, Use::Insert, Use::Update, Use::Delete].map(|kind| uses.sum(table, |other| other == kind));
+                [Use::Scan, Use::Insert, Use::Update, Use::Delete]
+                    .map(|kind| uses.sum(table, |other| other == kind));
             let lookups = uses.sum(table, |kind| matches!(kind, Use::Key | Use::Index(_)));
             let mut row = vec![oid(table.oid), reading.schema(table.schema), text(&table.name)];
-            row.extend([scans.times, scans.rows, lookups.times, lookups.rows, inserts.rows, updates.rows, deletes.rows].map(big));
-            row.extend([NULL, sizes.relation(reading.catalog, table.storage).map_or(NULL, |size| big(size.rows))]);
+            row.extend(
+                [
+                    scans.times,
+                    scans.rows,
+                    lookups.times,
+                    lookups.rows,
+                    inserts.rows,
+                    updates.rows,
+                    deletes.rows,
+                ]
+                .map(big),
+            );
+            row.extend([
+                NULL,
+                sizes.relation(reading.catalog, table.storage).map_or(NULL, |size| big(size.rows)),
+            ]);
             row
         };
         reading.catalog.tables().map(|table| row(table)).collect()
@@ -58,11 +79,17 @@ pub(crate) fn pg_stat_user_indexes(reading: Reading<'_>) -> BoxFuture<'_, Vec<Ro
     async move {
         let uses = Uses::ask(reading).await;
         let row = |index: ListedIndex<'_>| {
-            let is_key = index.constraint.is_some_and(|key| key.enforced_by == Enforcement::TableKey);
-            let Count { times, rows } =
-                uses.sum(index.table, |kind| if is_key { kind == Use::Key } else { kind == Use::Index(index.oid.0) });
+            let is_key =
+                index.constraint.is_some_and(|key| key.enforced_by == Enforcement::TableKey);
+            let Count { times, rows } = uses.sum(index.table, |kind| {
+                if is_key { kind == Use::Key } else { kind == Use::Index(index.oid.0) }
+            });
             let names = [reading.schema(index.schema), text(&index.table.name), text(index.name)];
-            [oid(index.table.oid), oid(index.oid)].into_iter().chain(names).chain([times, rows, rows].map(big)).collect()
+            [oid(index.table.oid), oid(index.oid)]
+                .into_iter()
+                .chain(names)
+                .chain([times, rows, rows].map(big))
+                .collect()
         };
         objects::indexes(reading.catalog).map(row).collect()
     }
@@ -71,19 +98,44 @@ pub(crate) fn pg_stat_user_indexes(reading: Reading<'_>) -> BoxFuture<'_, Vec<Ro
 
 pub(crate) fn pg_stat_statements(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     let row = move |(key, totals): (StatementKey, StatementTotals)| {
-        let is_open =
-            [key.role, READ_ALL_STATS].into_iter().any(|other| reading.catalog.has_rights_of(reading.system.settings.role, other));
-        let (id, query) = if is_open { (Datum::Int8(key.id), text(&*totals.text)) } else { (NULL, text("<insufficient privilege>")) };
+        let is_open = [key.role, READ_ALL_STATS]
+            .into_iter()
+            .any(|other| reading.catalog.has_rights_of(reading.system.settings.role, other));
+        let (id, query) = if is_open {
+            (Datum::Int8(key.id), text(&*totals.text))
+        } else {
+            (NULL, text("<insufficient privilege>"))
+        };
         let calls = totals.calls as f64;
         let mean = totals.time / calls;
         let deviation = (totals.time_squared / calls - mean * mean).max(0.0).sqrt();
         let mut row = vec![oid(key.role), oid(key.database), TRUE, id, query];
         row.extend(std::iter::repeat_n(NULL, PLANNING_COLUMNS).chain([big(totals.calls)]));
-        row.extend([totals.time, totals.time_min, totals.time_max, mean, deviation].map(Datum::Float8));
-        row.extend(std::iter::once(big(totals.rows)).chain(std::iter::repeat_n(NULL, BLOCK_COLUMNS)));
-        let plan = totals.plan.filter(|plan| is_open && !plan.is_empty()).map_or(NULL, |plan| text(&*plan));
-        row.extend([Datum::Float8(totals.partitions as f64 / calls), big(totals.partitions_max), plan]);
+        row.extend(
+            [totals.time, totals.time_min, totals.time_max, mean, deviation].map(Datum::Float8),
+        );
+        row.extend(
+            std::iter::once(big(totals.rows)).chain(std::iter::repeat_n(NULL, BLOCK_COLUMNS)),
+        );
+        let plan = totals
+            .plan
+            .filter(|plan| is_open && !plan.is_empty())
+            .map_or(NULL, |plan| text(&*plan));
+        row.extend([
+            Datum::Float8(totals.partitions as f64 / calls),
+            big(totals.partitions_max),
+            plan,
+        ]);
         row
     };
-    async move { reading.statistics(StatisticsCall::Statements).await.statements.into_iter().map(row).collect() }.boxed()
+    async move {
+        reading
+            .statistics(StatisticsCall::Statements)
+            .await
+            .statements
+            .into_iter()
+            .map(row)
+            .collect()
+    }
+    .boxed()
 }

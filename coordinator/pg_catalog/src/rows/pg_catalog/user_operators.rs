@@ -16,10 +16,26 @@ pub(crate) fn operator_row(catalog: &CatalogState, operator: &Operator) -> Row {
         None => (NONE, NONE),
     };
     let kind = if operator.left.is_some() { "b" } else { "l" };
-    let mut row = vec![oid(operator.oid), text(&*operator.name), oid(operator.schema), oid(catalog.owner(operator.oid)), text(kind)];
+    let mut row = vec![
+        oid(operator.oid),
+        text(&*operator.name),
+        oid(operator.schema),
+        oid(catalog.owner(operator.oid)),
+        text(kind),
+    ];
     row.extend([Datum::Bool(operator.merges), Datum::Bool(operator.hashes)]);
-    row.extend([optional(operator.left.as_ref().map(type_oid)), oid(type_oid(&operator.right)), result]);
-    row.extend([optional(operator.commutator), optional(operator.negator), function, optional(operator.restrict), optional(operator.join)]);
+    row.extend([
+        optional(operator.left.as_ref().map(type_oid)),
+        oid(type_oid(&operator.right)),
+        result,
+    ]);
+    row.extend([
+        optional(operator.commutator),
+        optional(operator.negator),
+        function,
+        optional(operator.restrict),
+        optional(operator.join),
+    ]);
     row
 }
 
@@ -35,5 +51,12 @@ pub(crate) fn cast_row(cast: &Cast) -> Row {
         CastContext::Assignment => "a",
         CastContext::Explicit => "e",
     };
-    vec![oid(cast.oid), oid(cast.from.oid()), oid(cast.to.oid()), function, text(context), text(method)]
+    vec![
+        oid(cast.oid),
+        oid(cast.from.oid()),
+        oid(cast.to.oid()),
+        function,
+        text(context),
+        text(method),
+    ]
 }
