@@ -194,7 +194,7 @@ impl Backup {
             (0..self.manifest.pieces[range].len()).map(move |piece| (range, piece))
         });
         let read = move |(range, piece): (usize, usize)| async move {
-            let (file, place, wanted) = (
+            let (file, position, wanted) = (
                 piece_file(self.number, range, piece),
                 location.clone(),
                 self.plan.ranges[range].clone(),
@@ -202,7 +202,7 @@ impl Backup {
             let (name, first) = (file.clone(), (piece == 0).then(|| wanted.lo.clone()));
             // In a task, so that it goes on while the caller does something else.
             let rows = common::tasks::spawn("read_backup", async move {
-                Rows::read(&place, file, &wanted).await
+                Rows::read(&position, file, &wanted).await
             })
             .await;
             Ok((rows.map_err(|error| location.damaged(&name, error.to_string()))??, first))

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use catalog::backup::{Image, Revision};
 use common::ids::Timestamp;
 use rpc::identity::ClusterId;
-use rpc::upkeep_api::Versions;
+use rpc::maintenance_api::Versions;
 use serde::{Deserialize, Serialize};
 use storage::{Change, Record};
 
@@ -92,7 +92,7 @@ pub(crate) struct Piece {
     /// Of its backup.
     pub(crate) at: Timestamp,
     pub(crate) lo: Bytes,
-    /// As in [`rpc::upkeep_api::Exported`].
+    /// As in [`rpc::maintenance_api::Exported`].
     pub(crate) frame: Bytes,
     pub(crate) next: Option<Bytes>,
 }

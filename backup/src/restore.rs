@@ -15,7 +15,7 @@ use catalog::state::delta::Entry;
 use common::ids::{RelationId, Timestamp};
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt, TryStreamExt};
-use rpc::upkeep_api::Versions;
+use rpc::maintenance_api::Versions;
 use tokio::time::Instant;
 
 use crate::chain::{Backup, Backups, show_moment};
@@ -132,14 +132,14 @@ fn objects_at(
         None => state_of(&last.image.objects)?,
     };
     // Of each sequence the first stand that was noted after the snapshot.
-    let stands: HashMap<_, _> = last
+    let sequence_states: HashMap<_, _> = last
         .image
-        .stands
+        .sequence_states
         .iter()
-        .chain(later.iter().rev().flat_map(|revision| &revision.stands))
+        .chain(later.iter().rev().flat_map(|revision| &revision.sequence_states))
         .copied()
         .collect();
-    Ok(restored(&state, |sequence| stands.get(&sequence).copied())?)
+    Ok(restored(&state, |sequence| sequence_states.get(&sequence).copied())?)
 }
 
 /// Rows of one key space, in the order of their keys.

@@ -11,7 +11,7 @@ use catalog::state::CatalogState;
 use common::ids::{RelationId, Timestamp};
 use futures::future::OptionFuture;
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
-use rpc::upkeep_api::Versions;
+use rpc::maintenance_api::Versions;
 
 use crate::chain::{Backups, show_moment};
 use crate::cluster::Cluster;

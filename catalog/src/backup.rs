@@ -14,14 +14,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, RelationId, Timestamp};
 use rpc::identity::ClusterId;
-use rpc::upkeep_api::{Exported, Versions};
+use rpc::maintenance_api::{Exported, Versions};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::{Enforcement, IndexState, PartitionMap, Sequence, Table};
-use crate::sequences::Stand;
+use crate::sequences::SequenceState;
 use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::state::delta::{Delta, Entry};
@@ -101,7 +101,8 @@ pub struct Image {
     pub micros: i64,
     pub objects: Vec<Entry>,
     /// Read after the moment, so no value that was in use then is beyond them.
-    pub stands: Vec<(Oid, Stand)>,
+    #[serde(rename = "stands")]
+    pub sequence_states: Vec<(Oid, SequenceState)>,
     /// No object id is as high.
     pub ids: u64,
 }
@@ -115,7 +116,8 @@ pub struct Revision {
     /// changes.
     pub is_preparing: bool,
     /// Where the sequences stood that it changes or drops.
-    pub stands: Vec<(Oid, Stand)>,
+    #[serde(rename = "stands")]
+    pub sequence_states: Vec<(Oid, SequenceState)>,
     pub dropped_maps: Vec<PartitionMap>,
     /// Since the last revision: clock readings with the last timestamp at each, where the oracle
     /// was ahead of the clock, as it is after a failover.
@@ -187,10 +189,10 @@ pub fn copied<'a>(
 }
 
 /// What is restored of a state: its objects without temporary ones and unfinished indexes, and the
-/// key spaces to fill. `stand` finds where a sequence stood.
+/// key spaces to fill. `sequence_state` finds where a sequence stood.
 pub fn restored(
     state: &CatalogState,
-    stand: impl Fn(Oid) -> Option<Stand>,
+    sequence_state: impl Fn(Oid) -> Option<SequenceState>,
 ) -> Result<(Vec<Entry>, BTreeSet<RelationId>), CatalogError> {
     let state = state.apply(&state.abandoned(|_| false), Timestamp::MIN)?;
     let mut changes = Vec::new();
@@ -212,8 +214,8 @@ pub fn restored(
         }
     }
     for sequence in state.contents().sequences.values() {
-        let position = stand(sequence.oid)
-            .unwrap_or_else(|| Stand::first(sequence))
+        let position = sequence_state(sequence.oid)
+            .unwrap_or_else(|| SequenceState::first(sequence))
             .brought_up_to(sequence)
             .position;
         changes.push(Change::PutSequence(Sequence::clone(sequence).restarted(position)));

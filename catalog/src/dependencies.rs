@@ -72,7 +72,7 @@ impl Stamps<'_> {
         let contents = self.contents;
         let Some(schema) = schema else { return self.add(0) };
         self.add(contents.schemas.stamp(&schema));
-        self.add(contents.rights.stamp(&schema));
+        self.add(contents.privileges.stamp(&schema));
         // A key constraint has the name of an index.
         contents
             .tables
@@ -92,7 +92,7 @@ impl Stamps<'_> {
             if !self.seen.insert(oid) {
                 continue;
             }
-            self.add(contents.rights.stamp(&oid));
+            self.add(contents.privileges.stamp(&oid));
             if contents.tables.contains_key(&oid) {
                 self.add_table(oid);
                 waiting.extend(contents.tables.keys_of(Term::parent(oid)));
@@ -159,7 +159,7 @@ impl Stamps<'_> {
             };
             for parent in &table.parents {
                 self.add(contents.tables.stamp(parent));
-                self.add(contents.rights.stamp(parent));
+                self.add(contents.privileges.stamp(parent));
                 if table.partition_bound == Some(PartitionBound::Default) {
                     contents
                         .tables

@@ -57,7 +57,8 @@ pub async fn run(
     stop: CancellationToken,
 ) {
     let executor = executor::Executor::new(Arc::clone(&service), Arc::clone(&directory));
-    let (plans, formers) = (Box::pin(executor.run_plans()), Box::pin(executor.remove_formers()));
+    let (plans, retired_partitions) =
+        (Box::pin(executor.run_plans()), Box::pin(executor.remove_retired()));
     let policies = Box::pin(policies::watch(&service, directory.as_ref()));
-    stop.run_until_cancelled(futures::future::join3(plans, formers, policies)).await;
+    stop.run_until_cancelled(futures::future::join3(plans, retired_partitions, policies)).await;
 }

@@ -18,13 +18,13 @@ use crate::objects::{Sequence, SequencePosition};
 
 /// Where a sequence stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Stand {
+pub struct SequenceState {
     /// The generation of the sequence that this was brought up to.
     pub generation: u64,
     pub position: SequencePosition,
 }
 
-impl Stand {
+impl SequenceState {
     /// Where a sequence begins.
     pub fn first(sequence: &Sequence) -> Self {
         Self { generation: sequence.generation, position: sequence.restart.position }
@@ -58,9 +58,13 @@ impl Run {
 }
 
 /// The next values, at most `count`, and where the sequence stands behind them.
-pub fn take(sequence: &Sequence, stand: Stand, count: u32) -> Result<(Run, Stand), Report> {
-    let stand = stand.brought_up_to(sequence);
-    let SequencePosition { last, is_called } = stand.position;
+pub fn take(
+    sequence: &Sequence,
+    sequence_state: SequenceState,
+    count: u32,
+) -> Result<(Run, SequenceState), Report> {
+    let sequence_state = sequence_state.brought_up_to(sequence);
+    let SequencePosition { last, is_called } = sequence_state.position;
     let first = if is_called { next(sequence, last)? } else { last };
     let bound = if sequence.increment > 0 { sequence.max } else { sequence.min };
     let more = (i128::from(bound) - i128::from(first)) / i128::from(sequence.increment);
@@ -68,7 +72,7 @@ pub fn take(sequence: &Sequence, stand: Stand, count: u32) -> Result<(Run, Stand
     let count = count.max(1).min(more.saturating_add(1));
     let run = Run { generation: sequence.generation, first, count, increment: sequence.increment };
     let position = SequencePosition { last: run.last(), is_called: true };
-    Ok((run, Stand { generation: sequence.generation, position }))
+    Ok((run, SequenceState { generation: sequence.generation, position }))
 }
 
 /// The value after `last`.
@@ -144,26 +148,26 @@ mod tests {
     #[test]
     fn runs_end_at_the_bound() {
         let s = sequence(5, 5, 17, false);
-        let (run, stand) = take(&s, Stand::first(&s), 10).unwrap();
+        let (run, sequence_state) = take(&s, SequenceState::first(&s), 10).unwrap();
         assert_eq!((run.first, run.count, run.last()), (5, 3, 15));
         assert_eq!(
-            take(&s, stand, 1).unwrap_err().message,
+            take(&s, sequence_state, 1).unwrap_err().message,
             "nextval: reached maximum value of sequence \"s\" (17)"
         );
         let down = sequence(-1, i64::MIN, i64::MIN + 1, true);
-        let (run, stand) = take(&down, Stand::first(&down), 10).unwrap();
+        let (run, sequence_state) = take(&down, SequenceState::first(&down), 10).unwrap();
         assert_eq!((run.first, run.count), (i64::MIN + 1, 2));
-        assert_eq!(take(&down, stand, 1).unwrap().0.first, i64::MIN + 1);
+        assert_eq!(take(&down, sequence_state, 1).unwrap().0.first, i64::MIN + 1);
     }
 
     #[test]
     fn a_restart_counts_from_its_generation() {
         let s = sequence(1, 1, 100, false);
-        let (_, stand) = take(&s, Stand::first(&s), 10).unwrap();
+        let (_, sequence_state) = take(&s, SequenceState::first(&s), 10).unwrap();
         let altered = Sequence { generation: 2, increment: 2, ..s.clone() };
-        assert_eq!(take(&altered, stand, 1).unwrap().0.first, 12);
+        assert_eq!(take(&altered, sequence_state, 1).unwrap().0.first, 12);
         let set = set(&altered, 50, true).unwrap();
-        assert_eq!((take(&set, stand, 1).unwrap().0.first, set.generation), (52, 3));
+        assert_eq!((take(&set, sequence_state, 1).unwrap().0.first, set.generation), (52, 3));
         assert!(super::set(&altered, 0, true).is_err());
     }
 }

@@ -40,7 +40,7 @@ use self::workers::{Nodes, WORKER_SILENCE};
 use crate::error::{CatalogError, Mismatch};
 use crate::objects::{ClusterSettings, Coordinator, Sequence, SequencePosition};
 use crate::oracle::Oracle;
-use crate::sequences::{self, Stand};
+use crate::sequences::{self, SequenceState};
 use crate::state::CatalogState;
 use crate::state::changes::{self, Change};
 use crate::store::replicated::{Contents, Sink};
@@ -100,7 +100,7 @@ pub struct CatalogService {
     /// Locked before `proposals`.
     nodes: Mutex<Nodes>,
     /// Where the sequences stand that were ever asked.
-    stands: Mutex<HashMap<Oid, Stand>>,
+    sequence_states: Mutex<HashMap<Oid, SequenceState>>,
     heard: Mutex<HashMap<WorkerId, Duration>>,
     /// When coordinators were heard of, and when this node looked last for silent ones.
     heard_coordinators: Mutex<(HashMap<String, Duration>, Duration)>,
@@ -132,7 +132,7 @@ impl CatalogService {
     }
 
     fn new(store: Arc<dyn Backend>, stored: Stored, clock: Arc<dyn Clock>) -> Arc<Self> {
-        let Stored { state, stands, nodes, runs, mut proposals, revisions } = stored;
+        let Stored { state, sequence_states, nodes, runs, mut proposals, revisions } = stored;
         let state = Arc::new(state);
         proposals.sort_unstable_by_key(|(_, version)| *version);
         Arc::new(Self {
@@ -150,7 +150,7 @@ impl CatalogService {
             ids: Numbers::new(&*store, Counter::Ids),
             session_numbers: Numbers::new(&*store, Counter::Sessions),
             nodes: Mutex::new(Nodes::new(nodes)),
-            stands: Mutex::new(stands),
+            sequence_states: Mutex::new(sequence_states),
             heard: Mutex::default(),
             heard_coordinators: Mutex::default(),
             decided: Mutex::default(),
@@ -279,15 +279,15 @@ impl CatalogService {
             })?;
         }
         // The state is read under the lock, so that no stand goes back to an older generation.
-        let mut stands = self.stands.lock();
+        let mut sequence_states = self.sequence_states.lock();
         let state = self.state();
         let sequence = state.sequence(oid).ok_or_else(|| sequences::missing(oid))?;
-        let stand = stands
+        let sequence_state = sequence_states
             .get(&oid)
             .copied()
-            .unwrap_or_else(|| Stand::first(&sequence))
+            .unwrap_or_else(|| SequenceState::first(&sequence))
             .brought_up_to(&sequence);
-        let SequencePosition { last, is_called } = stand.position;
+        let SequencePosition { last, is_called } = sequence_state.position;
         let answer = SequenceAnswer {
             version: state.version(),
             generation: sequence.generation,
@@ -299,19 +299,21 @@ impl CatalogService {
         match call {
             SequenceCall::Set { .. } | SequenceCall::Read => Ok(answer),
             SequenceCall::Take(count) => {
-                let (run, stand) = sequences::take(&sequence, stand, *count)?;
-                self.store.set_stand(oid, stand)?;
-                stands.insert(oid, stand);
+                let (run, sequence_state) = sequences::take(&sequence, sequence_state, *count)?;
+                self.store.set_sequence_state(oid, sequence_state)?;
+                sequence_states.insert(oid, sequence_state);
                 Ok(SequenceAnswer { value: run.first, is_called: true, count: run.count, ..answer })
             }
             SequenceCall::GiveBack { generation, end, last: back } => {
                 if *generation != sequence.generation || !is_called || last != *end {
                     return Ok(answer);
                 }
-                let stand =
-                    Stand { position: SequencePosition { last: *back, is_called: true }, ..stand };
-                self.store.set_stand(oid, stand)?;
-                stands.insert(oid, stand);
+                let sequence_state = SequenceState {
+                    position: SequencePosition { last: *back, is_called: true },
+                    ..sequence_state
+                };
+                self.store.set_sequence_state(oid, sequence_state)?;
+                sequence_states.insert(oid, sequence_state);
                 Ok(SequenceAnswer { value: *back, ..answer })
             }
         }
@@ -493,7 +495,7 @@ impl CatalogApi for CatalogService {
         Ok(self.place_replicas()?)
     }
 
-    async fn votes_decided(
+    async fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,

@@ -392,20 +392,20 @@ impl CatalogState {
             .maps
             .get(&relation)?
             .partitions
-            .get(*self.derived.places.get(&relation)?.get(&id)?)
+            .get(*self.derived.positions.get(&relation)?.get(&id)?)
     }
 
     /// The keys of a partition, also of a former one.
     pub fn range_of(&self, relation: RelationId, id: PartitionId) -> Option<KeyRange> {
         let current = self
             .derived
-            .places
+            .positions
             .get(&relation)
-            .and_then(|places| places.get(&id))
+            .and_then(|positions| positions.get(&id))
             .zip(self.derived.bounds.get(&relation));
         current
-            .map(|(place, bounds)| bounds.range(*place))
-            .or_else(|| Some(self.former(id)?.placed.range()))
+            .map(|(position, bounds)| bounds.range(*position))
+            .or_else(|| Some(self.retired(id)?.placed.range()))
     }
 
     /// When this version was made.

@@ -4,7 +4,7 @@
 //! | key of an entry | value (MessagePack with named fields) |
 //! | --- | --- |
 //! | kind and id, as `table/16384` | the object ([`crate::state::delta`]) |
-//! | `stand/OID` | where a sequence stands |
+//! | `sequence_state/OID` | where a sequence stands |
 //! | `node/WORKER` | [`NodeRecord`] |
 //! | `proposal/SLOT` | the id and the version of a recent proposal |
 //! | `revision/VERSION` | a [`crate::backup::Revision`], while a backup holds it |
@@ -43,7 +43,7 @@ use self::file::DiskFile;
 use self::load::{Loaded, load};
 use self::marks::Marks;
 use crate::error::CatalogError;
-use crate::sequences::Stand;
+use crate::sequences::SequenceState;
 use crate::state::CatalogState;
 use crate::state::delta::{Delta, Entry};
 
@@ -90,7 +90,7 @@ pub(crate) trait Backend: Send + Sync + std::fmt::Debug {
             .iter()
             .filter(|entry| entry.value.is_none())
             .filter_map(|entry| entry.key.strip_prefix("sequence/"));
-        let stands: Vec<Entry> =
+        let sequence_states: Vec<Entry> =
             dropped.map(|oid| Entry { key: format!("stand/{oid}"), value: None }).collect();
         let objects = delta
             .entries
@@ -98,11 +98,15 @@ pub(crate) trait Backend: Send + Sync + std::fmt::Debug {
             .filter(|entry| !entry.key.strip_prefix("coordinator/").is_some_and(is_transient));
         let proposal = (proposal != 0)
             .then(|| entry("proposal", head.version.0 % PROPOSALS_KEPT, &(proposal, head.version)));
-        self.write(Some(head), objects.chain(stands).chain(proposal).chain(more).collect())
+        self.write(Some(head), objects.chain(sequence_states).chain(proposal).chain(more).collect())
     }
 
-    fn set_stand(&self, sequence: Oid, stand: Stand) -> Result<(), CatalogError> {
-        self.write(None, vec![entry("stand", sequence, &stand)])
+    fn set_sequence_state(
+        &self,
+        sequence: Oid,
+        sequence_state: SequenceState,
+    ) -> Result<(), CatalogError> {
+        self.write(None, vec![entry("stand", sequence, &sequence_state)])
     }
 
     fn set_nodes(&self, nodes: &[(WorkerId, NodeRecord)]) -> Result<(), CatalogError> {
@@ -146,7 +150,7 @@ pub struct Store {
 #[derive(Debug)]
 pub struct Stored {
     pub(crate) state: CatalogState,
-    pub(crate) stands: HashMap<Oid, Stand>,
+    pub(crate) sequence_states: HashMap<Oid, SequenceState>,
     pub(crate) nodes: HashMap<WorkerId, NodeRecord>,
     /// The last version of each earlier run.
     pub(crate) runs: HashMap<RunId, CatalogVersion>,
@@ -238,7 +242,12 @@ impl Store {
                 .snapshot()
                 .entries
                 .into_iter()
-                .chain(stored.stands.iter().map(|(oid, stand)| entry("stand", oid, stand)))
+                .chain(
+                    stored
+                        .sequence_states
+                        .iter()
+                        .map(|(oid, sequence_state)| entry("stand", oid, sequence_state)),
+                )
                 .collect(),
         };
         let header = Header {
@@ -349,7 +358,7 @@ impl Stored {
     fn of(state: CatalogState) -> Self {
         Self {
             state,
-            stands: HashMap::new(),
+            sequence_states: HashMap::new(),
             nodes: HashMap::new(),
             runs: HashMap::new(),
             proposals: Vec::new(),

@@ -68,7 +68,7 @@ impl TransactionState {
         take_over!(
             schemas, tables, indexes, maps, sequences, views, statistics, policies, comments
         );
-        take_over!(rights, login_settings, default_privileges, coordinators);
+        take_over!(privileges, login_settings, default_privileges, coordinators);
         Some(
             Self { transaction: self.transaction, before: Arc::clone(&self.before), after }
                 .at_version_of(public),

@@ -407,13 +407,14 @@ fn a_binding_depends_on_what_it_looked_up() {
     let name = |name: &str| Lookup::Name { schema: "public".to_owned(), name: name.to_owned() };
     let dependencies = Dependencies::new(&state, [name("t20000"), name("t20012")].into(), true);
     let holds = |changes: &[Change]| dependencies.hold_in(&apply(&state, changes));
-    let rights =
-        |oid| Change::from(RoleChange::PutRights(ObjectPrivileges::of_owner(Oid(oid), BOOTSTRAP)));
+    let privileges = |oid| {
+        Change::from(RoleChange::PutPrivileges(ObjectPrivileges::of_owner(Oid(oid), BOOTSTRAP)))
+    };
     let (used, other) = (state.table(Oid(20_000)).unwrap(), state.table(Oid(20_004)).unwrap());
     assert!(holds(&create(20_008)) && holds(&[Change::DropTable(other.oid)]));
     assert!(holds(&[
         Change::CreateIndex(index(20_008, &other)),
-        rights(20_004),
+        privileges(20_004),
         Change::RaiseEpochs(other.storage)
     ]));
     assert!(!holds(&create(20_012)), "a name that was not found");
@@ -421,7 +422,7 @@ fn a_binding_depends_on_what_it_looked_up() {
         !holds(&[Change::CreateIndex(index(20_008, &used))])
             && !holds(&[Change::RaiseEpochs(used.storage)])
     );
-    assert!(!holds(&[rights(20_000)]) && !holds(&[rights(PUBLIC_SCHEMA.0)]));
+    assert!(!holds(&[privileges(20_000)]) && !holds(&[privileges(PUBLIC_SCHEMA.0)]));
     assert!(!holds(&[Change::AlterTable(Table {
         parents: vec![used.oid],
         ..Table::clone(&other)

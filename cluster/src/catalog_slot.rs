@@ -32,7 +32,7 @@ use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::{CATALOG_ADDRESSES, Context};
-use crate::seat::{Seat, Tenure};
+use crate::leader_slot::{LeaderService, LeaderSlot};
 use crate::steering;
 
 const PREFIX: &str = "catalog/";
@@ -56,14 +56,14 @@ pub(crate) struct Serving {
 /// What a copy of the catalog needs of its process. It runs before the process has joined the
 /// cluster.
 #[derive(Clone)]
-pub(crate) struct Surroundings {
+pub(crate) struct ReplicaContext {
     pub(crate) store: Arc<Store>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) joined: Arc<SetOnce<Arc<Context>>>,
 }
 
-impl Surroundings {
+impl ReplicaContext {
     /// Runs a catalog's plans until its tenure has `ended`, once this process can reach the groups.
     fn rebalance(&self, service: &Arc<CatalogService>, ended: &CancellationToken) {
         let (joined, service, ended) =
@@ -81,31 +81,31 @@ impl Surroundings {
 #[derive(Debug)]
 pub(crate) struct CatalogSlot {
     pub(crate) key: ReplicaKey,
-    pub(crate) seat: Seat<Serving>,
+    pub(crate) leader_slot: LeaderSlot<Serving>,
     /// Empty until the catalog is replicated.
     pub(crate) replica: OnceLock<Arc<Replica>>,
 }
 
 impl CatalogSlot {
     pub(crate) fn new(key: ReplicaKey) -> Arc<Self> {
-        Arc::new(Self { key, seat: Seat::new(GROUP), replica: OnceLock::new() })
+        Arc::new(Self { key, leader_slot: LeaderSlot::new(GROUP), replica: OnceLock::new() })
     }
 
     /// Serves from a store of its own until a second copy is wanted, and then as [`Self::run`].
     pub(crate) async fn run_alone(
         &self,
-        around: &Surroundings,
+        around: &ReplicaContext,
         (files, service): (Arc<CatalogStore>, Arc<CatalogService>),
         stop: &CancellationToken,
     ) -> Result<(), Report> {
         loop {
-            let tenure =
-                self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
+            let leader =
+                self.leader_slot.open(Serving { service: Arc::clone(&service), sink: None }, None);
             common::tasks::spawn(
                 "watch_workers",
-                Arc::clone(&service).watch_workers(tenure.ended.clone()),
+                Arc::clone(&service).watch_workers(leader.ended.clone()),
             );
-            around.rebalance(&service, &tenure.ended);
+            around.rebalance(&service, &leader.ended);
             let wanted = async {
                 let context = around.joined.wait().await;
                 context.await_replication(GROUP).await;
@@ -116,7 +116,7 @@ impl CatalogSlot {
                 context
             };
             let wanted = stop.run_until_cancelled(wanted).await;
-            self.seat.close();
+            self.leader_slot.close();
             service.shut_down();
             let Some(context) = wanted else { return Ok(()) };
             files.set_retired(true);
@@ -134,15 +134,15 @@ impl CatalogSlot {
                 }
             }
             files.set_retired(false);
-            self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
+            self.leader_slot.open(Serving { service: Arc::clone(&service), sink: None }, None);
             stop.run_until_cancelled(tokio::time::sleep(RETRY_PAUSE)).await;
-            self.seat.close();
+            self.leader_slot.close();
         }
     }
 
     /// Writes what a retired store holds into a new engine, and makes that a group of one.
     async fn convert(
-        around: &Surroundings,
+        around: &ReplicaContext,
         files: &CatalogStore,
     ) -> Result<(Stored, Arc<Engine>), Report> {
         let stored = Stored { key: FIRST, shards: 1, generation: Some(1) };
@@ -168,7 +168,7 @@ impl CatalogSlot {
     /// Runs the replica until `stop`, and serves whenever it leads.
     pub(crate) async fn run(
         &self,
-        around: &Surroundings,
+        around: &ReplicaContext,
         stored: Stored,
         engine: Option<Arc<Engine>>,
         peer: Peer,
@@ -195,7 +195,7 @@ impl CatalogSlot {
     /// One term.
     async fn serve(
         &self,
-        around: &Surroundings,
+        around: &ReplicaContext,
         replica: &Replica,
         leadership: &Arc<Leadership>,
         stop: &CancellationToken,
@@ -212,19 +212,19 @@ impl CatalogSlot {
             Arc::clone(&sink) as Arc<dyn Sink>,
             Arc::clone(&around.clock),
         );
-        let tenure = self.seat.open(
+        let leader = self.leader_slot.open(
             Serving { service: Arc::clone(&service), sink: Some(sink) },
             Some(Arc::clone(leadership)),
         );
         common::tasks::spawn(
             "watch_workers",
-            Arc::clone(&service).watch_workers(tenure.ended.clone()),
+            Arc::clone(&service).watch_workers(leader.ended.clone()),
         );
-        around.rebalance(&service, &tenure.ended);
+        around.rebalance(&service, &leader.ended);
         tracing::info!("this node leads the catalog");
         let steered = async {
             let context = around.joined.wait().await;
-            steering::steer(replica, &context.view, &context.leaving, &tenure.stays, &|_| {
+            steering::steer(replica, &context.view, &context.leaving, &leader.stays, &|_| {
                 std::future::ready(true).boxed()
             })
             .await
@@ -235,7 +235,7 @@ impl CatalogSlot {
             () = stop.cancelled() => None,
             successor = Box::pin(steered) => Some(successor),
         };
-        self.seat.close();
+        self.leader_slot.close();
         service.shut_down();
         _ = tokio::time::timeout(FLUSH_WAIT, leadership.applied(leadership.propose([]))).await;
         leadership.end();
@@ -251,7 +251,7 @@ impl CatalogSlot {
 
     /// Whether a node that is leaving has nothing to hand over here.
     pub(crate) fn has_left(&self) -> bool {
-        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.seat.stays())
+        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.leader_slot.stays())
     }
 
     /// See [`rpc::host_api::HostApi::call_catalog`].
@@ -260,8 +260,8 @@ impl CatalogSlot {
         context: CatalogContext,
         call: CatalogCall,
     ) -> Answer<CatalogReply> {
-        let tenure = self.seat.current()?;
-        let service = &tenure.service.service;
+        let leader = self.leader_slot.current()?;
+        let service = &leader.service.service;
         let is_timestamp = matches!(call, CatalogCall::Timestamps { .. });
         let may_repeat = !matches!(
             call,
@@ -278,7 +278,7 @@ impl CatalogSlot {
             }
             (Ok(()), call) => call.run(service.as_ref()).await,
         };
-        match tenure.is_committed(is_timestamp).await {
+        match leader.is_committed(is_timestamp).await {
             true => reply,
             false if may_repeat => Err(RpcError::NotLeader(GROUP).into()),
             false => Err(RpcError::LeaderLost(GROUP).into()),
@@ -287,23 +287,23 @@ impl CatalogSlot {
 
     /// See [`rpc::host_api::HostApi::watch_catalog`].
     pub(crate) async fn watch(&self, context: CatalogContext) -> Answer<UpdateStream> {
-        let tenure = self.seat.current()?;
+        let leader = self.leader_slot.current()?;
         let is_known =
-            context.seen.map_or(Ok(()), |seen| tenure.service.service.require_position(seen));
-        if !tenure.is_committed(false).await {
+            context.seen.map_or(Ok(()), |seen| leader.service.service.require_position(seen));
+        if !leader.is_committed(false).await {
             return Err(RpcError::NotLeader(GROUP).into());
         }
         is_known?;
-        let updates = tenure
+        let updates = leader
             .service
             .service
             .watch()
             .await?
-            .take_until(tenure.ended.clone().cancelled_owned());
+            .take_until(leader.ended.clone().cancelled_owned());
         let committed = updates.then(move |update| {
-            let tenure = Arc::clone(&tenure);
+            let leader = Arc::clone(&leader);
             async move {
-                if tenure.is_committed(false).await {
+                if leader.is_committed(false).await {
                     update
                 } else {
                     Err(RpcError::NotLeader(GROUP).into())
@@ -314,7 +314,7 @@ impl CatalogSlot {
     }
 }
 
-impl Tenure<Serving> {
+impl LeaderService<Serving> {
     /// Waits until what the service has computed so far may be returned: all of it, or only
     /// timestamps.
     async fn is_committed(&self, only_oracle: bool) -> bool {

@@ -19,7 +19,7 @@ use worker::{ReplicatedLog, Worker, WorkerError};
 
 use self::calls::{Follower, Serving};
 use crate::context::Context;
-use crate::seat::Seat;
+use crate::leader_slot::LeaderSlot;
 use crate::steering::{self, DRAIN_FIRST, MOVE_PAUSE, MOVE_PAUSE_MAX};
 
 /// Between closed timestamps.
@@ -32,7 +32,7 @@ const FLUSH_WAIT: Duration = Duration::from_millis(300);
 pub(crate) struct GroupSlot {
     pub(crate) key: ReplicaKey,
     context: Arc<Context>,
-    pub(crate) seat: Seat<Serving>,
+    pub(crate) leader_slot: LeaderSlot<Serving>,
     /// Empty until the group is replicated.
     pub(crate) replica: OnceLock<Arc<Replica>>,
     follower: Follower,
@@ -43,7 +43,7 @@ impl GroupSlot {
         Arc::new(Self {
             key,
             context,
-            seat: Seat::new(key.group),
+            leader_slot: LeaderSlot::new(key.group),
             replica: OnceLock::new(),
             follower: Follower::default(),
         })
@@ -57,17 +57,17 @@ impl GroupSlot {
         worker: Arc<Worker>,
         stop: &CancellationToken,
     ) -> Result<(), Report> {
-        let tenure = self.seat.open(Serving::new(Arc::clone(&worker)), None);
+        let leader = self.leader_slot.open(Serving::new(Arc::clone(&worker)), None);
         let is_wanted = stop.run_until_cancelled(async {
             self.context.await_replication(self.key.group).await;
             let mut pause = MOVE_PAUSE;
-            while !tenure.service.drain(DRAIN_FIRST).await {
+            while !leader.service.drain(DRAIN_FIRST).await {
                 tokio::time::sleep(pause).await;
                 pause = (MOVE_PAUSE_MAX / 4).min(2 * pause);
             }
         });
         let is_wanted = is_wanted.await.is_some();
-        self.seat.close();
+        self.leader_slot.close();
         if !is_wanted {
             worker.shut_down().await;
             return Ok(());
@@ -117,18 +117,18 @@ impl GroupSlot {
         let engine = replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
         let log = Arc::new(TermLog { group, leadership: Arc::clone(leadership) });
         let worker = Box::pin(Worker::serve(group, engine, Some(log), environment.clone())).await?;
-        let tenure =
-            self.seat.open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
+        let leader =
+            self.leader_slot.open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
         tracing::info!(%group, "this node leads the group");
-        let drain = |limit| tenure.service.drain(limit).boxed();
+        let drain = |limit| leader.service.drain(limit).boxed();
         let successor = tokio::select! {
             biased;
             () = leadership.ended() => None,
             () = stop.cancelled() => None,
-            successor = Box::pin(steering::steer(replica, view, leaving, &tenure.stays, &drain)) => Some(successor),
+            successor = Box::pin(steering::steer(replica, view, leaving, &leader.stays, &drain)) => Some(successor),
             never = announce(replica, &worker) => match never {},
         };
-        self.seat.close();
+        self.leader_slot.close();
         let mut stopped = std::pin::pin!(worker.stop());
         if tokio::time::timeout(FLUSH_WAIT, &mut stopped).await.is_err() {
             leadership.end();
@@ -144,7 +144,7 @@ impl GroupSlot {
 
     /// Whether a node that is leaving has nothing to hand over here.
     pub(crate) fn has_left(&self) -> bool {
-        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.seat.stays())
+        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.leader_slot.stays())
     }
 }
 

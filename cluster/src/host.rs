@@ -42,7 +42,7 @@ use tokio_util::sync::CancellationToken;
 use worker::Environment;
 use worker::identity::{Description, Identity, Keepers, Registered};
 
-use crate::catalog_slot::{self, CatalogSlot, Surroundings};
+use crate::catalog_slot::{self, CatalogSlot, ReplicaContext};
 use crate::context::{CATALOG_ADDRESSES, Context, memory_share};
 use crate::gossip;
 use crate::group_slot::GroupSlot;
@@ -102,7 +102,7 @@ struct Running {
 pub struct Host {
     options: HostOptions,
     membership: Membership,
-    around: Surroundings,
+    around: ReplicaContext,
     catalog: ArcSwapOption<CatalogSlot>,
     groups: ArcSwap<BTreeMap<GroupId, Arc<GroupSlot>>>,
     running: Mutex<BTreeMap<ReplicaKey, Running>>,
@@ -140,7 +140,7 @@ impl Host {
             replica.is_some() || store.journal().get::<Vec<String>>(CATALOG_ADDRESSES)?.is_some();
         let own = if has_moved { None } else { own_catalog()? };
         let host = Arc::new(Self {
-            around: Surroundings { store, transport, clock, joined: Arc::new(SetOnce::new()) },
+            around: ReplicaContext { store, transport, clock, joined: Arc::new(SetOnce::new()) },
             is_founder: own.is_some(),
             options,
             membership,

@@ -9,7 +9,7 @@
 //! | `catalog_slot` | a copy of the catalog, and the service that runs while it leads |
 //! | `context` | what the slots share once the host has joined |
 //! | `gossip` | the health and load of all nodes |
-//! | `seat` | the door between calls and whoever serves a group now |
+//! | `leader_slot` | the door between calls and whoever serves a group now |
 //! | `steering` | what a leader does beside serving: membership changes, and handing over |
 //! | [`recovery`] | `partita recover` |
 //!
@@ -26,8 +26,8 @@ mod context;
 mod gossip;
 mod group_slot;
 pub mod host;
+mod leader_slot;
 pub mod recovery;
-mod seat;
 mod steering;
 pub mod view;
 

@@ -86,16 +86,16 @@ impl Array {
     }
 
     /// Where the element of these subscripts is; `None` outside of the array.
-    pub fn place(&self, subscripts: &[i32]) -> Option<usize> {
+    pub fn position(&self, subscripts: &[i32]) -> Option<usize> {
         if subscripts.len() != self.dimensions.len() || subscripts.is_empty() {
             return None;
         }
-        let mut place = 0;
+        let mut position = 0;
         for (dimension, subscript) in self.dimensions.iter().zip(subscripts) {
-            place =
-                place * usize::try_from(dimension.length).ok()? + dimension.offset(*subscript)?;
+            position = position * usize::try_from(dimension.length).ok()?
+                + dimension.offset(*subscript)?;
         }
-        Some(place)
+        Some(position)
     }
 }
 

@@ -39,10 +39,10 @@ pub async fn serve(
 ) {
     let console =
         Arc::new(Console { node: Arc::clone(&node), hosts, sessions: Sessions::default() });
-    let (router, places) =
+    let (router, positions) =
         (routes::router(Arc::clone(&console)), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     let accepting = async {
-        while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        while let Ok(position) = Arc::clone(&positions).acquire_owned().await {
             let Ok((stream, _)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
@@ -56,7 +56,7 @@ pub async fn serve(
                 if let Some(Ok(Err(error))) = served.await {
                     tracing::debug!(%error, "an HTTP connection has ended");
                 }
-                drop(place);
+                drop(position);
             });
         }
     };

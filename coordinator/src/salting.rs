@@ -14,7 +14,7 @@ use executor::hosts::SaltChange;
 use partition::hot_keys::Kind;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use txn::upkeep::load::Load;
+use txn::maintenance::load::Load;
 
 use crate::dispatcher::Dispatcher;
 use crate::own_session::OwnSession;

@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::target_table::check_parameters;
 use sqlparser::ast::Statement;
-use syntax::literals::{self, Lifted, Literal, Which};
+use syntax::literals::{self, Literal, Parameterised, Which};
 use syntax::parse::{ParsedStatement, Syntax, parse_statements};
 use types::value::text_input;
 
@@ -45,7 +45,7 @@ struct Entries {
     parsed: Generations<Arc<str>, Arc<[ParsedStatement]>>,
     by_key: Generations<CacheKey, Arc<Cached<Arc<Binding>>>>,
     /// Statements without their literals ([`syntax::literals`]); `None`: the literals are needed.
-    lifted: Generations<CacheKey, Arc<Cached<Option<Arc<Binding>>>>>,
+    parameterised: Generations<CacheKey, Arc<Cached<Option<Arc<Binding>>>>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -213,11 +213,13 @@ impl StatementCache {
         session: &SessionState,
         text: &str,
     ) -> Option<(Arc<Prepared>, Vec<Datum>)> {
-        match literals::lift(text, Which::All) {
+        match literals::parameterise(text, Which::All) {
             Some(all) if all.are_compared => self.of_template(session, all),
             all => {
                 let by_key = all.and_then(|all| self.of_template(session, all));
-                by_key.or_else(|| self.of_template(session, literals::lift(text, Which::Compared)?))
+                by_key.or_else(|| {
+                    self.of_template(session, literals::parameterise(text, Which::Compared)?)
+                })
             }
         }
     }
@@ -225,42 +227,46 @@ impl StatementCache {
     fn of_template(
         &self,
         session: &SessionState,
-        lifted: Lifted,
+        parameterised: Parameterised,
     ) -> Option<(Arc<Prepared>, Vec<Datum>)> {
-        let declared = lifted.literals.iter().map(|literal| match literal {
+        let declared = parameterised.literals.iter().map(|literal| match literal {
             Literal::Int4(_) => Some(Scalar::Int4.into()),
             Literal::Int8(_) => Some(Scalar::Int8.into()),
             Literal::Unknown(_) => None,
         });
         let view = session.view();
-        let key =
-            CacheKey::new(session, &view, lifted.template.as_str().into(), declared.collect());
-        let known = self.0.lock().lifted.get(&key);
+        let key = CacheKey::new(
+            session,
+            &view,
+            parameterised.template.as_str().into(),
+            declared.collect(),
+        );
+        let known = self.0.lock().parameterised.get(&key);
         let binding = match known.filter(|known| known.holds_in(view.state())) {
             Some(known) => known.outcome.clone(),
             None => {
                 tracing::debug!(version = %view.state().version(), "statement cache miss");
                 let log = key.log();
-                let binding = bind_lifted(session, &view, &key, &log, lifted.are_compared);
+                let binding =
+                    bind_parameterised(session, &view, &key, &log, parameterised.are_compared);
                 if let Some(cached) =
                     Cached::new(session, &view, &log, binding.as_deref(), binding.clone())
                 {
-                    self.0.lock().lifted.insert(key, cached);
+                    self.0.lock().parameterised.insert(key, cached);
                 }
                 binding
             }
         }?;
         let prepared = Arc::new(Prepared::new(view, binding));
-        let values =
-            lifted.literals.into_iter().zip(&prepared.bound.parameters).map(|(literal, ty)| {
-                match literal {
-                    Literal::Int4(value) => Some(Datum::Int4(value)),
-                    Literal::Int8(value) => Some(Datum::Int8(value)),
-                    Literal::Unknown(text) => {
-                        text_input::parse(&text, *ty, &session.input_format()).ok()
-                    }
+        let values = parameterised.literals.into_iter().zip(&prepared.bound.parameters).map(
+            |(literal, ty)| match literal {
+                Literal::Int4(value) => Some(Datum::Int4(value)),
+                Literal::Int8(value) => Some(Datum::Int8(value)),
+                Literal::Unknown(text) => {
+                    text_input::parse(&text, *ty, &session.input_format()).ok()
                 }
-            });
+            },
+        );
         let values = values.collect::<Option<Vec<_>>>()?;
         check_parameters(&prepared.bound.parameters, &values, || session.expression_settings())
             .ok()?;
@@ -270,7 +276,7 @@ impl StatementCache {
 
 /// Binds a text without literals; `None` unless it is a read or change by key, or looks rows up by
 /// values that `are_compared`.
-fn bind_lifted(
+fn bind_parameterised(
     session: &SessionState,
     view: &Arc<SchemaView>,
     key: &CacheKey,

@@ -66,9 +66,9 @@ pub use self::tls::{Tls, TlsFiles};
 use crate::session::Session;
 use txn::advisory_locks::keep_sessions;
 use txn::keep_alive::keep_transactions_alive;
-use txn::peers::tell_alive;
+use txn::peers::send_heartbeats;
 use txn::schema_changes::tend_schema_changes;
-use txn::snapshots::tell_oldest;
+use txn::snapshots::report_oldest_snapshot;
 
 /// A client has this long to prove who it is.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -124,11 +124,14 @@ async fn accept_clients(
         "schema_changes",
         tend_schema_changes(Arc::clone(coordinator), stop.clone()),
     );
-    common::tasks::spawn("alive", tell_alive(Arc::clone(coordinator), stop.clone()));
-    common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn("alive", send_heartbeats(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn(
+        "oldest_snapshot",
+        report_oldest_snapshot(Arc::clone(coordinator), stop.clone()),
+    );
     common::tasks::spawn(
         "check_indexes",
-        txn::upkeep::index_check::check_indexes(Arc::clone(coordinator), stop.clone()),
+        txn::maintenance::index_check::check_indexes(Arc::clone(coordinator), stop.clone()),
     );
     common::tasks::spawn("auto_salt", crate::salting::watch(Arc::clone(&dispatcher), stop.clone()));
     common::tasks::spawn(
@@ -137,7 +140,7 @@ async fn accept_clients(
     );
     common::tasks::spawn(
         "timeline",
-        txn::upkeep::timeline::keep(Arc::clone(coordinator), stop.clone()),
+        txn::maintenance::timeline::keep(Arc::clone(coordinator), stop.clone()),
     );
     let clients = TaskTracker::new();
     let unauthenticated = Arc::new(Unauthenticated::default());

@@ -8,7 +8,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, Subquery};
 
-use crate::lifted::LiftedFunction;
+use crate::vectorised::VectorisedFunction;
 
 /// What visiting a part of an expression costs, in [`interrupt::ticks`].
 const PART_TICKS: usize = 8;
@@ -34,14 +34,14 @@ const UNGUARDED: [&str; 11] = [
 pub fn needs_guard(expr: &Expr) -> bool {
     has_part(expr, |part| match part {
         Expr::ScalarFunction(call) => {
-            let function = call.func.inner().downcast_ref::<LiftedFunction>();
+            let function = call.func.inner().downcast_ref::<VectorisedFunction>();
             function.is_some_and(|function| !is_unguarded(function))
         }
         _ => false,
     })
 }
 
-fn is_unguarded(function: &LiftedFunction) -> bool {
+fn is_unguarded(function: &VectorisedFunction) -> bool {
     let joins_texts = function.is("||")
         && function.arg_types().iter().all(|ty| ty.scalar == Scalar::Text && !ty.is_array);
     function.is_key() || joins_texts || UNGUARDED.iter().any(|name| function.is(name))
@@ -51,7 +51,9 @@ fn is_unguarded(function: &LiftedFunction) -> bool {
 /// text that is read as another type, a user's function.
 pub fn fails_readily(part: &Expr) -> bool {
     let Expr::ScalarFunction(call) = part else { return false };
-    let Some(function) = call.func.inner().downcast_ref::<LiftedFunction>() else { return false };
+    let Some(function) = call.func.inner().downcast_ref::<VectorisedFunction>() else {
+        return false;
+    };
     let is_one_of = |names: &[&str]| names.iter().any(|name| function.is(name));
     let varies = |expr: &Expr| expr.any_column_refs() || expr.contains_outer();
     is_one_of(&["/", "%", "decimal_remainder"]) && call.args.last().is_some_and(varies)
@@ -70,8 +72,8 @@ pub fn is_null_call(call: &ScalarFunction) -> bool {
         && call
             .func
             .inner()
-            .downcast_ref::<LiftedFunction>()
-            .is_some_and(LiftedFunction::passes_null)
+            .downcast_ref::<VectorisedFunction>()
+            .is_some_and(VectorisedFunction::passes_null)
 }
 
 /// The operand for a CASE of these conditions. DataFusion tries those of a CASE without one while
@@ -85,7 +87,10 @@ pub fn case_operand<'a>(conditions: impl IntoIterator<Item = &'a Expr>) -> Optio
 
 /// Whether a function may write or read the names of objects, which a coordinator alone knows.
 pub fn names_objects(function: &ScalarUDF) -> bool {
-    function.inner().downcast_ref::<LiftedFunction>().is_some_and(LiftedFunction::names_objects)
+    function
+        .inner()
+        .downcast_ref::<VectorisedFunction>()
+        .is_some_and(VectorisedFunction::names_objects)
 }
 
 /// Whether an expression calls a function that waits: only a plan computes these.

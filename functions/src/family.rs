@@ -12,7 +12,7 @@ use datafusion::logical_expr::Expr;
 
 use crate::collation::Derivation;
 use crate::definition::Definition;
-use crate::lifted::LiftedFunction;
+use crate::vectorised::VectorisedFunction;
 
 /// The definitions of one file, indexed on first use.
 pub(crate) struct Family {
@@ -52,6 +52,8 @@ impl Family {
                 .collect()
         });
         let definition = by_key.get(key).unwrap_or_else(|| unreachable!("no definition of {key}"));
-        LiftedFunction::new(definition, arg_types, result).collated(collation.collation()).of(args)
+        VectorisedFunction::new(definition, arg_types, result)
+            .collated(collation.collation())
+            .of(args)
     }
 }

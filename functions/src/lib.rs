@@ -9,7 +9,7 @@
 //! | `library`, `operators`, `casts`, `aggregates`, `windows` | the built-in definitions |
 //! | [`domains`] | the checks of casts to domains |
 //! | [`answers`] | results of user-defined functions for checks, generated columns and index entries |
-//! | `definition`, `family`, `lifted`, `udf_names` | a function's signature and body, calls of it, its DataFusion UDF, and that UDF's name in plans |
+//! | `definition`, `family`, `vectorised`, `udf_names` | a function's signature and body, calls of it, its DataFusion UDF, and that UDF's name in plans |
 //! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
 //! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
 //! | [`effects`] | which expressions may fail or have side effects |
@@ -39,7 +39,6 @@ mod family;
 mod kernels;
 pub mod large_values;
 mod library;
-mod lifted;
 mod literals;
 mod operators;
 pub mod resolve;
@@ -49,6 +48,7 @@ pub mod sizes;
 pub mod typed_expr;
 mod udf_names;
 pub mod user_casts;
+mod vectorised;
 mod windows;
 
 pub use effects::is_required_row;
@@ -56,6 +56,6 @@ pub use library::system::catalog_information::{
     CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row,
 };
 pub use library::text::operators::{with_native_operators, with_own_operators};
-pub use lifted::{DescribedCall, described_call, described_types};
+pub use vectorised::{DescribedCall, described_call, described_types};
 
-pub use library::system::transaction_ids::{catalog_place, row_place, row_stamp};
+pub use library::system::transaction_ids::{catalog_position, row_position, row_stamp};

@@ -14,8 +14,8 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use imbl::OrdMap;
 
-use crate::lifted::LiftedFunction;
 use crate::user_casts::UserCasts;
+use crate::vectorised::VectorisedFunction;
 
 /// An argument or a result: a type, or a polymorphic one by its name.
 #[derive(Clone, Debug)]
@@ -260,7 +260,7 @@ pub struct Invocation {
 /// The expression as a call of a function that a user made, if it is one.
 pub fn as_call(expr: &Expr) -> Option<RoutineCall<'_>> {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return None };
-    let function = func.inner().downcast_ref::<LiftedFunction>()?;
+    let function = func.inner().downcast_ref::<VectorisedFunction>()?;
     function.routine().map(|(oid, returns_set, is_strict)| RoutineCall {
         invocation: function.invocation(oid),
         is_strict,

@@ -95,7 +95,7 @@ impl Reader<'_> {
     /// The count of an array's elements, `marks` bytes of 1, and the elements.
     fn elements(&mut self, out: &mut Vec<u8>, marks: usize) -> Option<()> {
         self.take("[").then_some(())?;
-        let place = begin_count(out);
+        let position = begin_count(out);
         out.extend(std::iter::repeat_n(1, marks));
         let mut count = 0_u32;
         while !self.take("]") {
@@ -103,14 +103,14 @@ impl Reader<'_> {
             self.value(out)?;
             count += 1;
         }
-        end_count(out, place, count);
+        end_count(out, position, count);
         Some(())
     }
 
     fn members(&mut self, out: &mut Vec<u8>) -> Option<()> {
         self.take("{").then_some(())?;
         out.push(OBJECT);
-        let place = begin_count(out);
+        let position = begin_count(out);
         let mut count = 0_u32;
         while !self.take("}") {
             (count == 0 || self.take(", ")).then_some(())?;
@@ -119,7 +119,7 @@ impl Reader<'_> {
             self.value(out)?;
             count += 1;
         }
-        end_count(out, place, count);
+        end_count(out, position, count);
         Some(())
     }
 
@@ -159,8 +159,8 @@ fn begin_count(out: &mut Vec<u8>) -> usize {
     out.len() - 4
 }
 
-fn end_count(out: &mut [u8], place: usize, count: u32) {
-    out[place..place + 4].copy_from_slice(&count.to_be_bytes());
+fn end_count(out: &mut [u8], position: usize, count: u32) {
+    out[position..position + 4].copy_from_slice(&count.to_be_bytes());
 }
 
 /// The text of what [`encode`] wrote, and how many bytes it took. Numbers have the digits that they

@@ -15,7 +15,6 @@
 
 pub mod balance;
 pub mod bounds;
-pub mod cut;
 pub mod error;
 pub mod hash;
 pub mod hot_keys;
@@ -27,3 +26,4 @@ pub mod range_set;
 pub mod replicas;
 pub mod routing_map;
 pub mod salt;
+pub mod split_point;

@@ -33,7 +33,7 @@ use crate::exec::system_rows;
 use crate::exec::yielding::{CheckpointExec, written_condition};
 use crate::optimizer::apply::ApplyKind;
 use crate::optimizer::equivalences::VaryingExec;
-use crate::statistics::Facts;
+use crate::statistics::PlanStatistics;
 use crate::statistics::estimates::Estimator;
 
 mod expressions;
@@ -87,8 +87,11 @@ pub fn lines(plan: &Arc<dyn ExecutionPlan>, analyzed: bool) -> Vec<String> {
 }
 
 /// The same with the rows that its operators are expected to give.
-pub(crate) fn estimated_lines(plan: &Arc<dyn ExecutionPlan>, facts: &Facts) -> Vec<String> {
-    lines_with(plan, Counts::Estimated(Estimator::new(facts)))
+pub(crate) fn estimated_lines(
+    plan: &Arc<dyn ExecutionPlan>,
+    plan_statistics: &PlanStatistics,
+) -> Vec<String> {
+    lines_with(plan, Counts::Estimated(Estimator::new(plan_statistics)))
 }
 
 fn lines_with(plan: &Arc<dyn ExecutionPlan>, mut counts: Counts<'_>) -> Vec<String> {

@@ -169,9 +169,11 @@ impl Planner {
         context: &Arc<StatementContext>,
     ) -> Result<Arc<dyn ExecutionPlan>, Report> {
         let tables = if has_keyed_join(plan) { tables(plan) } else { BTreeSet::new() };
-        let (facts, mut state) =
-            (self.statistics.facts(context, tables, false).await, self.state_for(context));
-        state.config_mut().options_mut().extensions.insert(facts);
+        let (plan_statistics, mut state) = (
+            self.statistics.plan_statistics(context, tables, false).await,
+            self.state_for(context),
+        );
+        state.config_mut().options_mut().extensions.insert(plan_statistics);
         state.query_planner().create_physical_plan(plan, &state).await.map_err(|e| report(&e))
     }
 
@@ -181,8 +183,8 @@ impl Planner {
         plan: &LogicalPlan,
         context: &Arc<StatementContext>,
     ) -> Result<Vec<String>, Report> {
-        let facts = self.statistics.facts(context, tables(plan), true).await;
-        Ok(explain::estimated_lines(&self.physical(plan, context).await?, &facts))
+        let plan_statistics = self.statistics.plan_statistics(context, tables(plan), true).await;
+        Ok(explain::estimated_lines(&self.physical(plan, context).await?, &plan_statistics))
     }
 
     /// Starts the operators; batches come as they are asked for.

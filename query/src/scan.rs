@@ -52,7 +52,8 @@ pub enum ScanColumn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeColumn {
     /// Place among the output columns.
-    pub place: usize,
+    #[serde(rename = "place")]
+    pub position: usize,
     pub descending: bool,
     pub nulls_first: bool,
 }
@@ -82,10 +83,13 @@ impl ScanSpec {
     /// The order of merged streams of that schema.
     pub fn merge_order(&self, schema: &SchemaRef) -> Option<LexOrdering> {
         LexOrdering::new(self.merge.iter().filter_map(|column| {
-            let field = schema.fields().get(column.place)?;
+            let field = schema.fields().get(column.position)?;
             let options =
                 SortOptions { descending: column.descending, nulls_first: column.nulls_first };
-            Some(PhysicalSortExpr::new(Arc::new(Column::new(field.name(), column.place)), options))
+            Some(PhysicalSortExpr::new(
+                Arc::new(Column::new(field.name(), column.position)),
+                options,
+            ))
         }))
     }
 

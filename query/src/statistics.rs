@@ -36,7 +36,7 @@ pub struct Statistics {
 
 /// What one plan is made with. Physical rules find it in DataFusion's options.
 #[derive(Clone, Debug)]
-pub(crate) struct Facts {
+pub(crate) struct PlanStatistics {
     /// The rows of each table, and its sample, which may be empty.
     pub(crate) tables: Arc<HashMap<RelationId, (u64, StoredRows)>>,
     pub(crate) joins: JoinSettings,
@@ -54,12 +54,12 @@ impl Statistics {
     }
 
     /// Tables are sampled if one is large, or if `is_explained`.
-    pub(crate) async fn facts(
+    pub(crate) async fn plan_statistics(
         &self,
         context: &StatementContext,
         tables: BTreeSet<Oid>,
         is_explained: bool,
-    ) -> Facts {
+    ) -> PlanStatistics {
         let (reader, joins, catalog) = (&context.reader(), context.joins, &context.catalog);
         let size = |table: Arc<Table>| async move {
             if is_explained {
@@ -97,7 +97,7 @@ impl Statistics {
                 .all(|host| host.is_removed || host.protocol >= Share::FIRST_PROTOCOL)
             && (joins.large_rows == 0
                 || catalog.live_groups().any(|group| !context.directory.is_local(group.id)));
-        Facts {
+        PlanStatistics {
             tables,
             joins,
             is_large,
@@ -107,7 +107,7 @@ impl Statistics {
     }
 }
 
-impl Facts {
+impl PlanStatistics {
     /// Those of the plan that is being made.
     pub(crate) fn of(options: &ConfigOptions) -> Result<&Self> {
         options
@@ -117,7 +117,7 @@ impl Facts {
     }
 }
 
-impl ExtensionOptions for Facts {
+impl ExtensionOptions for PlanStatistics {
     fn as_any(&self) -> &dyn Any {
         self
     }
@@ -139,6 +139,6 @@ impl ExtensionOptions for Facts {
     }
 }
 
-impl ConfigExtension for Facts {
+impl ConfigExtension for PlanStatistics {
     const PREFIX: &'static str = "partita_statistics";
 }

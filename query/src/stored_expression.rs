@@ -1,8 +1,9 @@
 //! Expressions that the catalog keeps for those who cannot bind SQL: what indexes compute of a row,
 //! and which rows they have.
 //!
-//! An expression is bound once, when its index is made, over columns `t.<place in the stored row>`.
-//! The catalog keeps it as DataFusion's logical expression in protobuf, beside its text.
+//! An expression is bound once, when its index is made, over columns
+//! `t.<position in the stored row>`. The catalog keeps it as DataFusion's logical expression in
+//! protobuf, beside its text.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -75,7 +76,7 @@ pub fn decode(code: &[u8]) -> Result<Expr, Report> {
 }
 
 /// The places in the stored row that an expression reads.
-pub fn places(expr: &Expr) -> BTreeSet<usize> {
+pub fn positions(expr: &Expr) -> BTreeSet<usize> {
     expr.column_refs().into_iter().filter_map(|column| column.name.parse().ok()).collect()
 }
 
@@ -166,7 +167,7 @@ impl IndexedValues {
             };
             Ok(Source::Computed {
                 expression: Arc::new(expression),
-                reads: places(&expr).into_iter().collect(),
+                reads: positions(&expr).into_iter().collect(),
             })
         };
         let sources = index.columns.iter().map(|column| match &column.expression {
@@ -186,9 +187,9 @@ impl IndexedValues {
     }
 
     /// The places in the stored row that are read.
-    pub fn places(&self) -> impl Iterator<Item = usize> {
+    pub fn positions(&self) -> impl Iterator<Item = usize> {
         self.sources.iter().chain(&self.predicate).flat_map(|source| match source {
-            Source::Stored(place) => std::slice::from_ref(place).iter().copied(),
+            Source::Stored(position) => std::slice::from_ref(position).iter().copied(),
             Source::Computed { reads, .. } => reads.iter().copied(),
         })
     }
@@ -215,7 +216,7 @@ impl IndexedValues {
 impl fmt::Debug for IndexedValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("IndexedValues")
-            .field("places", &self.places().collect::<Vec<_>>())
+            .field("places", &self.positions().collect::<Vec<_>>())
             .finish_non_exhaustive()
     }
 }
@@ -223,7 +224,7 @@ impl fmt::Debug for IndexedValues {
 impl Source {
     fn value(&self, stored: &[Datum]) -> Result<Datum, Report> {
         match self {
-            Self::Stored(place) => Ok(stored[*place].clone()),
+            Self::Stored(position) => Ok(stored[*position].clone()),
             Self::Computed { expression, .. } => expression.evaluate(&[stored], &[]),
         }
     }

@@ -16,13 +16,13 @@ use crate::error::RpcError;
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::host_api::Members;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
+use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse, Span};
-use crate::upkeep_api::{UpkeepReply, UpkeepRequest};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
     IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
-    PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext, StorageTask,
-    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext,
+    StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 
 /// Carries out calls that are given as values.
@@ -41,19 +41,19 @@ pub struct ByValue<T>(pub T);
 macro_rules! calls {
     (
         $api:ident, $call:ident, $reply:ident, $streams:path;
-        $($variant:ident $method:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*
+        $($(#[$attribute:meta])* $variant:ident $method:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*
         => $($other:item)*
     ) => {
         #[doc = concat!("A call of [`", stringify!($api), "`].")]
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum $call {
-            $($variant { $($argument: $type),* },)*
+            $($(#[$attribute])* $variant { $($argument: $type),* },)*
         }
 
         #[doc = concat!("The answer to a [`", stringify!($call), "`].")]
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum $reply {
-            $($variant($answer),)*
+            $($(#[$attribute])* $variant($answer),)*
         }
 
         impl $call {
@@ -114,7 +114,8 @@ calls! {
     Commit commit(request: CommitRequest) -> CommitResponse;
     Prepare prepare(request: PrepareRequest) -> PrepareResponse;
     Decide decide(transaction: TransactionId, outcome: Outcome) -> ();
-    VoteOf vote_of(transaction: TransactionId) -> Vote;
+    #[serde(rename = "VoteOf")]
+    PrepareOutcomeOf prepare_outcome_of(transaction: TransactionId) -> PrepareOutcome;
     KeepAlive keep_alive(transactions: Vec<TransactionId>) -> ();
     IndexFeed index_feed(request: IndexFeedRequest) -> Timestamp;
     IndexFresh index_fresh(version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32, keys: Option<Vec<Span>>) -> bool;
@@ -123,7 +124,8 @@ calls! {
     Handover handover(request: HandoverRequest) -> HandoverReply;
     Sizes sizes(partitions: Vec<(RelationId, PartitionId)>) -> Vec<PartitionSize>;
     Maintain maintain(task: StorageTask) -> ();
-    Upkeep upkeep(request: UpkeepRequest) -> UpkeepReply;
+    #[serde(rename = "Upkeep")]
+    Maintenance maintenance(request: MaintenanceRequest) -> MaintenanceReply;
     =>
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
         self.0.fragment(request).await
@@ -143,7 +145,8 @@ calls! {
     Backup backup(call: Bytes) -> Bytes;
     RemoveWorker remove_worker(worker: WorkerId) -> CatalogVersion;
     CoordinatorAlive coordinator_alive(name: String, address: String) -> ();
-    VotesDecided votes_decided(group: GroupId, up_to: Timestamp) -> Vec<(GroupId, Timestamp)>;
+    #[serde(rename = "VotesDecided")]
+    PreparesDecided prepares_decided(group: GroupId, up_to: Timestamp) -> Vec<(GroupId, Timestamp)>;
     OldestSnapshot oldest_snapshot(node: String, oldest: Timestamp) -> Timestamp;
     =>
     async fn watch(&self) -> Answer<UpdateStream> {

@@ -161,7 +161,7 @@ pub trait CatalogApi: Send + Sync {
     /// Tells that every vote of a group below `up_to` has its decision there; learns the same of
     /// all groups that have told since the catalog began. A group that has committed below them all
     /// needs to remember that no more.
-    async fn votes_decided(
+    async fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,

@@ -5,7 +5,7 @@
 //! | [`worker_api`] | what a group's leader does for coordinators and other groups |
 //! | [`reads`] | the messages of its batched lookups |
 //! | [`handover_api`] | what it does when partitions move, split or merge |
-//! | [`upkeep_api`] | what it does for those who look after its tables |
+//! | [`maintenance_api`] | what it does for those who look after its tables |
 //! | [`catalog_api`] | what the catalog does for everybody |
 //! | [`coordinator_api`] | what a coordinator does for other coordinators |
 //! | [`statistics`] | the counts that coordinators exchange |
@@ -31,8 +31,8 @@ pub mod hedging;
 pub mod host_api;
 pub mod identity;
 pub mod locks;
+pub mod maintenance_api;
 pub mod reads;
 pub mod route;
 pub mod statistics;
-pub mod upkeep_api;
 pub mod worker_api;

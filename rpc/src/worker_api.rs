@@ -22,8 +22,9 @@
 //!    write that was answered, because every later one gets a higher one from the oracle. The locks
 //!    that were taken since go, too ([`LockRequest::stage`]).
 //! 3. Who meets an undecided vote (a reader, or a participant whose coordinator is gone) asks every
-//!    named participant by [`WorkerApi::vote_of`]; a participant that has not voted answers
-//!    *forbidden* and will refuse that vote for ever, so the outcome is the same for everybody.
+//!    named participant by [`WorkerApi::prepare_outcome_of`]; a participant that has not voted
+//!    answers *forbidden* and will refuse that vote for ever, so the outcome is the same for
+//!    everybody.
 //!
 //! A serializable transaction's commit or vote carries what it has read ([`Validation`]); a group
 //! where it has only read votes too.
@@ -53,8 +54,8 @@ use serde::{Deserialize, Serialize};
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
+use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse, Span};
-use crate::upkeep_api::{UpkeepReply, UpkeepRequest};
 
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
@@ -401,7 +402,8 @@ pub struct PrepareRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PrepareResponse {
     /// Durable; the commit timestamp will not be below this.
-    Voted(Timestamp),
+    #[serde(rename = "Voted")]
+    Prepared(Timestamp),
     Refused(WriteOutcome),
 }
 
@@ -414,7 +416,7 @@ pub enum Outcome {
 
 /// What a participant knows of its own vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Vote {
+pub enum PrepareOutcome {
     Prepared(Timestamp),
     Decided(Outcome),
     /// It had not voted and never will.
@@ -593,7 +595,7 @@ pub trait WorkerApi: Send + Sync {
     /// Ends a transaction here and frees its locks; of an unknown transaction, does nothing.
     async fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answer<()>;
     /// Tells the vote, or forbids it.
-    async fn vote_of(&self, transaction: TransactionId) -> Answer<Vote>;
+    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome>;
     /// Keeps a transaction's participant alive; one that is not heard of for a while is aborted.
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()>;
     /// Takes a batch of an asynchronous index's changes; answers the watermark that is durable now.
@@ -624,7 +626,7 @@ pub trait WorkerApi: Send + Sync {
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply>;
 
     /// Reports, checks or waits for somebody who looks after the group's tables.
-    async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply>;
+    async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply>;
     /// Sizes of partitions (estimates).
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>)
     -> Answer<Vec<PartitionSize>>;

@@ -19,8 +19,8 @@ use rpc::catalog_api::{
 use rpc::error::RpcError;
 use rpc::worker_api::Answer;
 
+use crate::injected_bugs::InjectedBug;
 use crate::network::{Link, Network};
-use crate::plants::Plant;
 use crate::registry::Registry;
 
 /// A client of one node.
@@ -60,8 +60,8 @@ impl CatalogApi for CatalogClient {
         let first = self
             .call("timestamps", move |catalog| async move { catalog.timestamps(count).await })
             .await?;
-        let goes_back =
-            self.network.plant() == Some(Plant::OracleGoesBack) && self.network.chance.permille(50);
+        let goes_back = self.network.bug() == Some(InjectedBug::OracleGoesBack)
+            && self.network.random.permille(50);
         Ok(if goes_back { Timestamp(first.0.saturating_sub(40_000 << 10)) } else { first })
     }
 
@@ -113,13 +113,13 @@ impl CatalogApi for CatalogClient {
         .await
     }
 
-    async fn votes_decided(
+    async fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,
     ) -> Answer<Vec<(GroupId, Timestamp)>> {
         self.call("votes_decided", move |catalog| async move {
-            catalog.votes_decided(group, up_to).await
+            catalog.prepares_decided(group, up_to).await
         })
         .await
     }

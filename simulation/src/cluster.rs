@@ -23,14 +23,14 @@ use tokio_util::sync::CancellationToken;
 use txn::coordinator::CoordinatorOptions;
 use txn::keep_alive::keep_transactions_alive;
 use txn::schema_changes::tend_schema_changes;
-use txn::snapshots::tell_oldest;
+use txn::snapshots::report_oldest_snapshot;
 use worker::{Environment, Worker};
 
 use crate::catalog_client::{CatalogClient, CatalogFile};
 use crate::disk::{DiskOwner, SimulatedDisk};
-use crate::network::{Link, Network, Place, Restart};
+use crate::injected_bugs::InjectedBug;
+use crate::network::{Address, Link, Network, Restart};
 use crate::nodes::{self, Nodes};
-use crate::plants::Plant;
 use crate::registry::Registry;
 use crate::worker_client::Directory;
 
@@ -65,38 +65,38 @@ pub(crate) struct Cluster {
     pub(crate) registry: Arc<Registry>,
     clock: Arc<dyn Clock>,
     pub(crate) catalog_files: [CatalogFile; 2],
-    coordinators: Mutex<BTreeMap<Place, (SimulatedNode, Arc<Dispatcher>)>>,
+    coordinators: Mutex<BTreeMap<Address, (SimulatedNode, Arc<Dispatcher>)>>,
 }
 
 /// A worker's disk tells the network of its node's end.
 struct Owner {
     network: Arc<Network>,
-    place: Place,
+    address: Address,
 }
 
 impl DiskOwner for Owner {
     fn dies(&self) {
-        self.network.kill(self.place);
+        self.network.kill(self.address);
     }
 
     fn is_broken(&self) {
-        let (network, place, node) =
-            (Arc::clone(&self.network), self.place, self.network.at(self.place));
-        let pause = network.chance.millis(BROKEN_PAUSE_MS);
-        network.note_broken(place);
-        network.trace.note("broken", [0; 3], || format!("{place:?}"));
+        let (network, address, node) =
+            (Arc::clone(&self.network), self.address, self.network.at(self.address));
+        let pause = network.random.millis(BROKEN_PAUSE_MS);
+        network.note_broken(address);
+        network.trace.note("broken", [0; 3], || format!("{address:?}"));
         common::simulation::as_node(None, || {
             common::tasks::spawn("restart_broken", async move {
                 tokio::time::sleep(pause).await;
-                if network.at(place) == node {
-                    network.kill(place);
+                if network.at(address) == node {
+                    network.kill(address);
                 }
             })
         });
     }
 
     fn sync_lies(&self) -> bool {
-        self.network.plant() == Some(Plant::SyncLies)
+        self.network.bug() == Some(InjectedBug::SyncLies)
     }
 }
 
@@ -120,65 +120,65 @@ impl Cluster {
         if topology != Topology::Unreplicated {
             return nodes::found(&cluster).await.map(|()| cluster);
         }
-        for place in cluster.places() {
-            if let Place::Worker(_) = place {
-                cluster.add_disk(place);
+        for address in cluster.addresses() {
+            if let Address::Worker(_) = address {
+                cluster.add_disk(address);
             }
-            cluster.begin(place).await?;
+            cluster.begin(address).await?;
         }
         Ok(cluster)
     }
 
     /// Gives a place an empty disk.
-    pub(crate) fn add_disk(&self, place: Place) {
-        let owner = Owner { network: Arc::clone(&self.network), place };
+    pub(crate) fn add_disk(&self, address: Address) {
+        let owner = Owner { network: Arc::clone(&self.network), address };
         self.network
-            .add_disk(place, SimulatedDisk::new(self.network.chance.clone(), Arc::new(owner)));
+            .add_disk(address, SimulatedDisk::new(self.network.random.clone(), Arc::new(owner)));
     }
 
     /// All places.
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub(crate) fn addresses(&self) -> Vec<Address> {
         match self.topology {
-            Topology::Unreplicated => [Place::Catalog]
+            Topology::Unreplicated => [Address::Catalog]
                 .into_iter()
-                .chain((1..=WORKERS).map(Place::Worker))
+                .chain((1..=WORKERS).map(Address::Worker))
                 .chain(self.entrances())
                 .collect(),
-            Topology::Replicated | Topology::Growing => self.nodes.places(),
+            Topology::Replicated | Topology::Growing => self.nodes.addresses(),
         }
     }
 
     /// The places that serve clients.
-    pub(crate) fn entrances(&self) -> Vec<Place> {
+    pub(crate) fn entrances(&self) -> Vec<Address> {
         match self.topology {
-            Topology::Unreplicated => (1..=COORDINATORS).map(Place::Coordinator).collect(),
-            Topology::Replicated | Topology::Growing => self.nodes.places(),
+            Topology::Unreplicated => (1..=COORDINATORS).map(Address::Coordinator).collect(),
+            Topology::Replicated | Topology::Growing => self.nodes.addresses(),
         }
     }
 
     /// A coordinator that is there, and its life.
-    pub(crate) fn coordinator(&self, place: Place) -> Option<(SimulatedNode, Arc<Dispatcher>)> {
-        let found = self.coordinators.lock().get(&place).cloned();
-        found.filter(|(node, _)| self.network.at(place) == Some(*node))
+    pub(crate) fn coordinator(&self, address: Address) -> Option<(SimulatedNode, Arc<Dispatcher>)> {
+        let found = self.coordinators.lock().get(&address).cloned();
+        found.filter(|(node, _)| self.network.at(address) == Some(*node))
     }
 
     /// Whether all nodes are there.
     pub(crate) fn is_whole(&self) -> bool {
-        self.places().into_iter().all(|place| self.network.is_serving(place))
-            && self.entrances().into_iter().all(|place| self.coordinator(place).is_some())
+        self.addresses().into_iter().all(|address| self.network.is_serving(address))
+            && self.entrances().into_iter().all(|address| self.coordinator(address).is_some())
     }
 
     async fn restart(self: Arc<Self>, mut restarts: mpsc::UnboundedReceiver<Restart>) {
-        while let Some(Restart { place, after }) = restarts.recv().await {
+        while let Some(Restart { address, after }) = restarts.recv().await {
             let cluster = Arc::clone(&self);
             common::tasks::spawn("restart", async move {
                 tokio::time::sleep(after).await;
-                if let Err(error) = cluster.begin(place).await {
+                if let Err(error) = cluster.begin(address).await {
                     cluster.network.trace.note("start failed", [0; 3], || {
-                        format!("{place:?}: {error} {:?}", error.detail)
+                        format!("{address:?}: {error} {:?}", error.detail)
                     });
                     tokio::time::sleep(START_PAUSE).await;
-                    cluster.network.kill(place);
+                    cluster.network.kill(address);
                 }
             });
         }
@@ -186,17 +186,17 @@ impl Cluster {
 
     /// Begins a life, and waits until it serves; not so for a node of a replicated cluster, which
     /// may have to wait for others.
-    pub(crate) async fn begin(self: &Arc<Self>, place: Place) -> Result<(), Report> {
-        let node = self.network.begin_life(place);
+    pub(crate) async fn begin(self: &Arc<Self>, address: Address) -> Result<(), Report> {
+        let node = self.network.begin_life(address);
         let (started, starting) = tokio::sync::oneshot::channel();
         let cluster = Arc::clone(self);
         Network::start(node, "start", async move {
             let begun = in_node(Some(node), async {
-                match place {
-                    Place::Catalog => cluster.begin_catalog(node),
-                    Place::Worker(number) => Box::pin(cluster.begin_worker(number, node)).await,
-                    Place::Coordinator(_) => cluster.begin_coordinator(place, node).await,
-                    Place::Node(_) => nodes::begin(&cluster, place, node).await,
+                match address {
+                    Address::Catalog => cluster.begin_catalog(node),
+                    Address::Worker(number) => Box::pin(cluster.begin_worker(number, node)).await,
+                    Address::Coordinator(_) => cluster.begin_coordinator(address, node).await,
+                    Address::Node(_) => nodes::begin(&cluster, address, node).await,
                 }
             });
             let begun = begun.await;
@@ -219,7 +219,7 @@ impl Cluster {
             Arc::clone(&service).watch_workers(CancellationToken::new()),
         );
         let directory =
-            self.directory_of(Link { from: Place::Catalog, caller: node, to: Place::Catalog });
+            self.directory_of(Link { from: Address::Catalog, caller: node, to: Address::Catalog });
         common::tasks::spawn(
             "rebalance",
             catalog::rebalance::run(Arc::clone(&service), directory, CancellationToken::new()),
@@ -229,7 +229,7 @@ impl Cluster {
     }
 
     fn catalog_of(&self, link: Link) -> Arc<dyn CatalogApi> {
-        let link = Link { to: Place::Catalog, ..link };
+        let link = Link { to: Address::Catalog, ..link };
         Arc::new(CatalogClient {
             network: Arc::clone(&self.network),
             registry: Arc::clone(&self.registry),
@@ -246,9 +246,11 @@ impl Cluster {
     }
 
     /// The disk of a place, as a new life finds it.
-    pub(crate) fn storage(&self, place: Place) -> Result<EngineOptions, Report> {
-        let disk =
-            self.network.disk(place).ok_or_else(|| Report::internal("a worker without a disk"))?;
+    pub(crate) fn storage(&self, address: Address) -> Result<EngineOptions, Report> {
+        let disk = self
+            .network
+            .disk(address)
+            .ok_or_else(|| Report::internal("a worker without a disk"))?;
         Ok(EngineOptions {
             shards: 2,
             segment_bytes: SEGMENT_BYTES,
@@ -261,12 +263,12 @@ impl Cluster {
     }
 
     async fn begin_worker(&self, number: u32, node: SimulatedNode) -> Result<(), Report> {
-        let place = Place::Worker(number);
-        self.registry.remove_worker(place);
-        let link = Link { from: place, caller: node, to: place };
+        let address = Address::Worker(number);
+        self.registry.remove_worker(address);
+        let link = Link { from: address, caller: node, to: address };
         let catalog = self.catalog_of(link);
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
-        let options = self.storage(place)?;
+        let options = self.storage(address)?;
         let directory = self.directory_of(link);
         let opened = Worker::open(
             options,
@@ -274,18 +276,22 @@ impl Cluster {
             Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) },
         );
         let worker = opened.await?;
-        self.registry.set_worker(place, worker.group(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
+        self.registry.set_worker(
+            address,
+            worker.group(),
+            Arc::clone(&worker) as Arc<dyn WorkerApi>,
+        );
         Ok(())
     }
 
-    async fn begin_coordinator(&self, place: Place, node: SimulatedNode) -> Result<(), Report> {
-        self.coordinators.lock().remove(&place);
-        let link = Link { from: place, caller: node, to: place };
+    async fn begin_coordinator(&self, address: Address, node: SimulatedNode) -> Result<(), Report> {
+        self.coordinators.lock().remove(&address);
+        let link = Link { from: address, caller: node, to: address };
         let catalog = self.catalog_of(link);
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
         let directory = self.directory_of(link);
         self.serve_clients(
-            (place, node),
+            (address, node),
             Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) },
         )
         .map(drop)
@@ -294,7 +300,7 @@ impl Cluster {
     /// Starts the coordinator of a life.
     pub(crate) fn serve_clients(
         &self,
-        (place, node): (Place, SimulatedNode),
+        (address, node): (Address, SimulatedNode),
         environment: Environment,
     ) -> Result<Arc<Dispatcher>, Report> {
         let Environment { catalog, cache, directory, clock } = environment;
@@ -313,8 +319,11 @@ impl Cluster {
             "schema_changes",
             tend_schema_changes(Arc::clone(coordinator), stop.clone()),
         );
-        common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop));
-        self.coordinators.lock().insert(place, (node, Arc::clone(&dispatcher)));
+        common::tasks::spawn(
+            "oldest_snapshot",
+            report_oldest_snapshot(Arc::clone(coordinator), stop),
+        );
+        self.coordinators.lock().insert(address, (node, Arc::clone(&dispatcher)));
         Ok(dispatcher)
     }
 }

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use rpc::worker_api::{GetRequest, LockWait, PartitionRef, ReadAt, ReadContext};
 
 use crate::cluster::Cluster;
-use crate::network::Place;
+use crate::network::Address;
 use crate::session::Connection;
 
 /// Its rows are one family for each worker, in several shards.
@@ -45,7 +45,7 @@ pub(crate) fn tables() -> Vec<String> {
 
 struct Counter {
     id: i32,
-    place: Place,
+    address: Address,
     request: GetRequest,
 }
 
@@ -99,8 +99,8 @@ impl Observer {
 fn read(cluster: &Cluster, counter: &Counter) -> Option<i32> {
     let worker = cluster
         .registry
-        .worker(counter.place)
-        .filter(|_| cluster.network.is_serving(counter.place))?;
+        .worker(counter.address)
+        .filter(|_| cluster.network.is_serving(counter.address))?;
     let found = worker.get(counter.request.clone()).now_or_never()?.ok()?.pop()?;
     // A row that is missing is less than any.
     let Some(found) = found else { return Some(-1) };
@@ -128,17 +128,17 @@ fn counter(cluster: &Cluster, state: &CatalogState, table: &str, id: i32) -> Opt
         partition: PartitionRef { id: owner.id, epoch: owner.epoch, shard: owner.shard },
         keys: vec![key.into()],
     };
-    Some(Counter { id, place: cluster.registry.place(owner.group)?, request })
+    Some(Counter { id, address: cluster.registry.address(owner.group)?, request })
 }
 
 /// Starts the observer. Answers the statements that increment one family each.
 pub(crate) fn watch(cluster: &Arc<Cluster>) -> Result<Vec<String>, String> {
     let state = cluster.registry.catalog().ok_or("the catalog is away")?.state();
-    let mut by_family: BTreeMap<(&'static str, Option<Place>), Vec<Counter>> = BTreeMap::new();
+    let mut by_family: BTreeMap<(&'static str, Option<Address>), Vec<Counter>> = BTreeMap::new();
     for (table, id) in [LOCAL, SHARED].into_iter().flat_map(|table| IDS.map(|id| (table, id))) {
         let counter = counter(cluster, &state, table, id).ok_or("a counter has no owner")?;
         by_family
-            .entry((table, (table == LOCAL).then_some(counter.place)))
+            .entry((table, (table == LOCAL).then_some(counter.address)))
             .or_default()
             .push(counter);
     }
@@ -159,22 +159,22 @@ pub(crate) fn watch(cluster: &Arc<Cluster>) -> Result<Vec<String>, String> {
 
 /// Runs some of those statements, by themselves or in blocks. Their outcomes do not matter.
 pub(crate) async fn increment(cluster: Arc<Cluster>, statements: Vec<String>) {
-    let (chance, observer) = (&cluster.network.chance, &cluster.network.observer);
+    let (random, observer) = (&cluster.network.random, &cluster.network.observer);
     for _ in 0..INCREMENTS {
-        tokio::time::sleep(chance.millis(200)).await;
-        let Ok(connection) = Connection::open(&cluster, Place::Coordinator(1), &[]) else {
+        tokio::time::sleep(random.millis(200)).await;
+        let Ok(connection) = Connection::open(&cluster, Address::Coordinator(1), &[]) else {
             continue;
         };
-        let statement = chance.pick(&statements).as_str();
+        let statement = random.pick(&statements).as_str();
         for text in
-            if chance.permille(300) { vec!["begin", statement, "commit"] } else { vec![statement] }
+            if random.permille(300) { vec!["begin", statement, "commit"] } else { vec![statement] }
         {
             connection.run(text).await;
         }
         // Decisions are still on their way.
         for _ in 0..3 {
             observer.observe();
-            tokio::time::sleep(chance.delay().max(Duration::from_millis(1)) / 2).await;
+            tokio::time::sleep(random.delay().max(Duration::from_millis(1)) / 2).await;
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use storage::disk::{DirectoryLock, Disk, DiskFile};
 
-use crate::chance::Chance;
+use crate::random::RandomSource;
 
 #[derive(Clone, Debug)]
 enum Change {
@@ -89,7 +89,7 @@ pub(crate) trait DiskOwner: Send + Sync {
 #[derive(Clone)]
 pub(crate) struct SimulatedDisk {
     state: Arc<Mutex<State>>,
-    chance: Chance,
+    random: RandomSource,
     owner: Arc<dyn DiskOwner>,
     /// The life that this handle belongs to.
     life: u32,
@@ -102,8 +102,8 @@ impl std::fmt::Debug for SimulatedDisk {
 }
 
 impl SimulatedDisk {
-    pub(crate) fn new(chance: Chance, owner: Arc<dyn DiskOwner>) -> Self {
-        Self { state: Arc::default(), chance, owner, life: 0 }
+    pub(crate) fn new(random: RandomSource, owner: Arc<dyn DiskOwner>) -> Self {
+        Self { state: Arc::default(), random, owner, life: 0 }
     }
 
     /// The power goes: whoever uses the disk now can do so no longer.
@@ -115,7 +115,7 @@ impl SimulatedDisk {
     pub(crate) fn after_crash(&self) -> Self {
         let mut state = self.state.lock();
         state.life += 1;
-        let kept = self.chance.below(state.unsynced_names.len() as u64 + 1);
+        let kept = self.random.below(state.unsynced_names.len() as u64 + 1);
         for change in std::mem::take(&mut state.unsynced_names).iter().take(index(kept)) {
             change.apply(&mut state.durable_names);
         }
@@ -133,14 +133,14 @@ impl SimulatedDisk {
             return;
         }
         let (kept_permille, is_torn) =
-            (*self.chance.pick(&[0, 500, 1_000]), self.chance.permille(500));
+            (*self.random.pick(&[0, 500, 1_000]), self.random.permille(500));
         for change in std::mem::take(&mut file.unsynced) {
-            if !self.chance.permille(kept_permille) {
+            if !self.random.permille(kept_permille) {
                 continue;
             }
             match change {
-                Change::Write { offset, mut bytes } if is_torn && self.chance.permille(300) => {
-                    bytes.truncate(index(self.chance.below(bytes.len() as u64 + 1)));
+                Change::Write { offset, mut bytes } if is_torn && self.random.permille(300) => {
+                    bytes.truncate(index(self.random.below(bytes.len() as u64 + 1)));
                     Change::Write { offset, bytes }.apply(&mut file.durable);
                 }
                 whole => whole.apply(&mut file.durable),
@@ -152,7 +152,7 @@ impl SimulatedDisk {
     /// Begins an operation: none of a life that has ended, and maybe the last one of this.
     fn step(&self) -> io::Result<()> {
         self.check()?;
-        if self.chance.per_million(self.chance.weather().disk_death_per_million) {
+        if self.random.per_million(self.random.fault_rates().disk_death_per_million) {
             self.owner.dies();
             return Err(dead());
         }
@@ -227,7 +227,7 @@ impl DiskFile for SimulatedFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.disk.step()?;
-        if self.disk.chance.per_million(self.disk.chance.weather().sync_error_per_million) {
+        if self.disk.random.per_million(self.disk.random.fault_rates().sync_error_per_million) {
             self.disk.owner.is_broken();
             return Err(io::Error::other("the disk has failed to sync"));
         }

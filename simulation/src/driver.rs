@@ -130,18 +130,18 @@ impl Totals {
 
 /// What a seed is repeated with.
 fn options(arguments: &Arguments) -> String {
-    let climate = arguments
-        .climate
+    let fault_profile = arguments
+        .fault_profile
         .to_possible_value()
         .map_or_else(String::new, |name| format!("--climate {} ", name.get_name()));
-    let plant = arguments
-        .plant
-        .and_then(|plant| Some(format!("--plant {} ", plant.to_possible_value()?.get_name())));
+    let bug = arguments
+        .bug
+        .and_then(|bug| Some(format!("--plant {} ", bug.to_possible_value()?.get_name())));
     let topology = arguments
         .cluster
         .to_possible_value()
         .map_or_else(String::new, |name| format!("--cluster {} ", name.get_name()));
-    topology + &climate + &plant.unwrap_or_default()
+    topology + &fault_profile + &bug.unwrap_or_default()
 }
 
 fn start(
@@ -186,14 +186,14 @@ fn one(
     }
     interposed::limit_processor_time(SEED_PROCESSOR_SECONDS);
     interposed::seed(seed);
-    cluster.network.chance.reseed(seed);
-    cluster.network.set_plant(arguments.plant);
+    cluster.network.random.reseed(seed);
+    cluster.network.set_bug(arguments.bug);
     cluster.network.trace.begin(arguments.trace);
     let done = runtime.block_on(async {
         let run = match cluster.topology {
-            Topology::Unreplicated => scenario::run(cluster, arguments.climate).boxed_local(),
+            Topology::Unreplicated => scenario::run(cluster, arguments.fault_profile).boxed_local(),
             Topology::Replicated | Topology::Growing => {
-                replicated::run(cluster, arguments.climate).boxed_local()
+                replicated::run(cluster, arguments.fault_profile).boxed_local()
             }
         };
         tokio::time::timeout(SEED_LIMIT, run).await

@@ -17,14 +17,14 @@ use rpc::host_api::{
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
 use crate::cluster::Cluster;
-use crate::network::{Link, Place};
+use crate::network::{Address, Link};
 use crate::nodes;
 
 const PREFIX: &str = "node:";
 
 /// The address of a node.
-pub(crate) fn address(place: Place) -> String {
-    if let Place::Node(number) = place { format!("{PREFIX}{number}") } else { String::new() }
+pub(crate) fn rpc_address(address: Address) -> String {
+    if let Address::Node(number) = address { format!("{PREFIX}{number}") } else { String::new() }
 }
 
 /// The hosts as one life sees them, and as [`HostApi`] the one that its link leads to.
@@ -48,12 +48,12 @@ impl Transport for SimulatedTransport {
         })?;
         Ok(Arc::new(Self {
             cluster: Arc::clone(&self.cluster),
-            from: Link { to: Place::Node(number), ..self.from },
+            from: Link { to: Address::Node(number), ..self.from },
         }))
     }
 
     fn is_local(&self, other: &str) -> bool {
-        other == address(self.from.from)
+        other == rpc_address(self.from.from)
     }
 }
 
@@ -95,7 +95,7 @@ impl HostApi for SimulatedTransport {
             WorkerCall::Commit { .. } => "commit",
             WorkerCall::Prepare { .. } => "prepare",
             WorkerCall::Decide { .. } => "decide",
-            WorkerCall::VoteOf { .. } => "vote_of",
+            WorkerCall::PrepareOutcomeOf { .. } => "vote_of",
             _ => "call",
         };
         self.send(name, move |host| async move { host.call(to, call).await }).await

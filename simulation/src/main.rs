@@ -5,10 +5,10 @@
 //! workers' commit pipeline, votes, recovery, locks, deadlock finder and validation, the storage
 //! engine, the catalog and its oracle. What is simulated is what lies around: the clock and
 //! everything random ([`interposed`]), the [`network`] (as an implementation of `rpc`'s traits),
-//! the workers' [`disk`]s. [`chance`] decides how long each message and each sync takes, what gets
+//! the workers' [`disk`]s. [`random`] decides how long each message and each sync takes, what gets
 //! lost, and who dies at which step; [`workload`] is what clients do, [`scenario`] one seed from
 //! beginning to end, [`history`] what must hold of what the clients saw, [`counters`] of what is
-//! read in the middle of a commit. [`plants`] are faults that show that the simulation finds
+//! read in the middle of a commit. [`injected_bugs`] are faults that show that the simulation finds
 //! faults. [`replicated`] runs the same clients against nodes that replicate by Raft. In both,
 //! [`moves`] moves, splits and merges partitions.
 //!
@@ -25,18 +25,18 @@
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
 
 mod catalog_client;
-mod chance;
 mod cluster;
 mod counters;
 mod disk;
 mod driver;
 mod history;
 mod host_client;
+mod injected_bugs;
 mod interposed;
 mod moves;
 mod network;
 mod nodes;
-mod plants;
+mod random;
 mod registry;
 mod replicated;
 mod scenario;
@@ -51,10 +51,10 @@ use std::sync::Arc;
 
 use clap::Parser;
 
-use crate::chance::{Chance, Climate};
 use crate::cluster::{Cluster, Topology};
+use crate::injected_bugs::InjectedBug;
 use crate::network::{Hooks, Network};
-use crate::plants::Plant;
+use crate::random::{FaultProfile, RandomSource};
 use crate::session::Connection;
 use crate::trace::Trace;
 
@@ -86,11 +86,11 @@ pub(crate) struct Arguments {
     #[arg(long, value_enum, default_value_t = Topology::Unreplicated)]
     cluster: Topology,
     /// Which kinds of trouble there are.
-    #[arg(long, value_enum, default_value_t = Climate::Any)]
-    climate: Climate,
+    #[arg(long = "climate", value_name = "CLIMATE", value_enum, default_value_t = FaultProfile::Any)]
+    fault_profile: FaultProfile,
     /// A fault that is planted.
-    #[arg(long, value_enum)]
-    plant: Option<Plant>,
+    #[arg(long = "plant", value_name = "PLANT", value_enum)]
+    bug: Option<InjectedBug>,
 }
 
 fn main() -> ExitCode {
@@ -101,7 +101,7 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.to_string()),
     };
-    let (network, restarts) = Network::new(Chance::new(0), Trace::new());
+    let (network, restarts) = Network::new(RandomSource::new(0), Trace::new());
     common::simulation::install(Rc::new(Hooks(Arc::clone(&network))));
     let cluster = runtime.block_on(async {
         let cluster = Cluster::start(arguments.cluster, network, restarts)
@@ -130,9 +130,9 @@ async fn prepare(cluster: &Arc<Cluster>) -> Result<(), String> {
         replicated::relations::tables()
     };
     let mut statements = [workload::tables(), own].concat();
-    for place in cluster.entrances() {
+    for address in cluster.entrances() {
         let connection =
-            Connection::open(cluster, place, &[]).map_err(|error| error.to_string())?;
+            Connection::open(cluster, address, &[]).map_err(|error| error.to_string())?;
         for text in
             std::mem::take(&mut statements).iter().map(String::as_str).chain(workload::WARM_UP)
         {

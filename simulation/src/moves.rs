@@ -15,9 +15,9 @@ use common::ids::RelationId;
 use coordinator::dispatcher::Dispatcher;
 use tokio::task::JoinHandle;
 
-use crate::chance::{Chance, Climate};
 use crate::cluster::Cluster;
 use crate::network::Network;
+use crate::random::{FaultProfile, RandomSource};
 
 /// The relations that are moved, as far as they exist. The counters are read at fixed places.
 const RELATIONS: [&str; 7] =
@@ -32,34 +32,37 @@ const RUNNING_MAX: usize = 3;
 const END_LIMIT: Duration = Duration::from_secs(120);
 
 /// Starts the operator, in some seeds. It goes on until it is aborted.
-pub(crate) fn start(cluster: &Arc<Cluster>, climate: Climate) -> Option<JoinHandle<()>> {
-    let is_wanted = climate == Climate::Moves
-        || (climate == Climate::Any && cluster.network.chance.permille(300));
+pub(crate) fn start(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Option<JoinHandle<()>> {
+    let is_wanted = fault_profile == FaultProfile::Moves
+        || (fault_profile == FaultProfile::Any && cluster.network.random.permille(300));
     is_wanted.then(|| common::tasks::spawn("moves", operate(Arc::clone(cluster))))
 }
 
 async fn operate(cluster: Arc<Cluster>) {
-    let chance = &cluster.network.chance;
+    let random = &cluster.network.random;
     loop {
-        if let Some((node, dispatcher)) = cluster.coordinator(*chance.pick(&cluster.entrances())) {
+        if let Some((node, dispatcher)) = cluster.coordinator(*random.pick(&cluster.entrances())) {
             let cluster = Arc::clone(&cluster);
             Network::start(node, "operator", async move {
-                let done = request(&cluster.network.chance, &dispatcher).await;
+                let done = request(&cluster.network.random, &dispatcher).await;
                 cluster.network.trace.note("moves", [0; 3], || format!("{done:?}"));
             });
         }
-        tokio::time::sleep(chance.millis(PAUSE_MS_MAX)).await;
+        tokio::time::sleep(random.millis(PAUSE_MS_MAX)).await;
     }
 }
 
 /// Makes or cancels one plan; `None` if that was refused, or its outcome is not known.
-async fn request(chance: &Chance, dispatcher: &Dispatcher) -> Option<(PlanId, Option<Draft>)> {
+async fn request(
+    random: &RandomSource,
+    dispatcher: &Dispatcher,
+) -> Option<(PlanId, Option<Draft>)> {
     let coordinator = &dispatcher.coordinator;
     let state = coordinator.state_for_plans().await.ok()?;
     let running = running(&state);
     if running.len() >= RUNNING_MAX {
-        let plan = *chance.pick(&running);
-        return if chance.permille(200) {
+        let plan = *random.pick(&running);
+        return if random.permille(200) {
             coordinator.cancel_plan(plan).await.ok().map(|()| (plan, None))
         } else {
             None
@@ -70,14 +73,14 @@ async fn request(chance: &Chance, dispatcher: &Dispatcher) -> Option<(PlanId, Op
     };
     let relations: Vec<RelationId> =
         state.partition_maps().map(|map| map.relation).filter(is_moved).collect();
-    let relation = *chance.pick(&relations);
+    let relation = *random.pick(&relations);
     let (map, key) = (state.partition_map(relation)?, &state.partitioned(relation)?.1.key);
-    let partition = chance.pick(&map.partitions);
-    let draft = match chance.below(5) {
+    let partition = random.pick(&map.partitions);
+    let draft = match random.below(5) {
         0 => planning::split_at(
             &state,
             relation,
-            vec![key.key(&[Datum::Int4(i32::try_from(chance.below(VALUES)).ok()?)]).ok()?.into()],
+            vec![key.key(&[Datum::Int4(i32::try_from(random.below(VALUES)).ok()?)]).ok()?.into()],
         ),
         1 => planning::merge_at(&state, relation, vec![partition.lower.clone()]),
         _ => {
@@ -86,7 +89,7 @@ async fn request(chance: &Chance, dispatcher: &Dispatcher) -> Option<(PlanId, Op
                 &state,
                 coordinator.directory.as_ref(),
                 partition.number(),
-                chance.pick(&homes).0,
+                random.pick(&homes).0,
             )
             .await
             .ok()?
@@ -105,10 +108,9 @@ pub(crate) async fn end(cluster: &Cluster, operator: Option<JoinHandle<()>>) -> 
     let Some(operator) = operator else { return Ok(()) };
     operator.abort();
     let left = || {
-        let states = cluster
-            .entrances()
-            .into_iter()
-            .filter_map(|place| Some(cluster.coordinator(place)?.1.coordinator.cache.current()));
+        let states = cluster.entrances().into_iter().filter_map(|address| {
+            Some(cluster.coordinator(address)?.1.coordinator.cache.current())
+        });
         let state = states.max_by_key(|state| state.version())?;
         Some((running(&state), state.handovers().cloned().collect::<Vec<_>>()))
     };

@@ -11,7 +11,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use common::error::Report;
-use common::simulation::{InjectedBug, SimulatedNode, Simulation, as_node};
+use common::simulation::{InjectedBug as NodeBug, SimulatedNode, Simulation, as_node};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
@@ -21,10 +21,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::chance::Chance;
 use crate::counters::Observer;
 use crate::disk::SimulatedDisk;
-use crate::plants::Plant;
+use crate::injected_bugs::InjectedBug;
+use crate::random::RandomSource;
 use crate::trace::Trace;
 
 /// Until a caller learns that a connection has broken, at most.
@@ -39,7 +39,7 @@ const RESEND: Duration = Duration::from_millis(200);
 
 /// Where a node is, through all its lives.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Place {
+pub(crate) enum Address {
     Catalog,
     Worker(u32),
     Coordinator(u32),
@@ -47,7 +47,7 @@ pub(crate) enum Place {
     Node(u32),
 }
 
-impl Place {
+impl Address {
     fn number(self) -> u64 {
         match self {
             Self::Catalog => 0,
@@ -60,20 +60,20 @@ impl Place {
 
 /// A node that shall be started again.
 pub(crate) struct Restart {
-    pub(crate) place: Place,
+    pub(crate) address: Address,
     pub(crate) after: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Nodes {
     next: u32,
-    living: BTreeMap<Place, SimulatedNode>,
+    living: BTreeMap<Address, SimulatedNode>,
     /// Those that can be called.
     serving: BTreeSet<SimulatedNode>,
     tasks: BTreeMap<SimulatedNode, Vec<AbortHandle>>,
-    disks: BTreeMap<Place, SimulatedDisk>,
+    disks: BTreeMap<Address, SimulatedDisk>,
     /// The second of each pair does not hear the first.
-    cut: BTreeSet<(Place, Place)>,
+    cut: BTreeSet<(Address, Address)>,
     /// Those that stand still, and their tasks that want to run.
     paused: BTreeMap<SimulatedNode, Vec<Waker>>,
     /// The rates of clocks that are not true.
@@ -84,10 +84,10 @@ struct Nodes {
 
 /// The network and the nodes that are on it.
 pub(crate) struct Network {
-    pub(crate) chance: Chance,
+    pub(crate) random: RandomSource,
     pub(crate) trace: Trace,
     pub(crate) observer: Observer,
-    plant: Mutex<Option<Plant>>,
+    bug: Mutex<Option<InjectedBug>>,
     nodes: Mutex<Nodes>,
     restarts: mpsc::UnboundedSender<Restart>,
 }
@@ -101,9 +101,9 @@ impl std::fmt::Debug for Network {
 /// Who calls whom.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Link {
-    pub(crate) from: Place,
+    pub(crate) from: Address,
     pub(crate) caller: SimulatedNode,
-    pub(crate) to: Place,
+    pub(crate) to: Address,
 }
 
 /// What becomes of a message pair.
@@ -119,16 +119,16 @@ struct Fate {
 
 impl Network {
     pub(crate) fn new(
-        chance: Chance,
+        random: RandomSource,
         trace: Trace,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Restart>) {
         let (restarts, restarting) = mpsc::unbounded_channel();
         (
             Arc::new(Self {
-                chance,
+                random,
                 trace,
                 observer: Observer::default(),
-                plant: Mutex::default(),
+                bug: Mutex::default(),
                 nodes: Mutex::default(),
                 restarts,
             }),
@@ -137,33 +137,33 @@ impl Network {
     }
 
     /// Which fault was planted.
-    pub(crate) fn plant(&self) -> Option<Plant> {
-        *self.plant.lock()
+    pub(crate) fn bug(&self) -> Option<InjectedBug> {
+        *self.bug.lock()
     }
 
-    pub(crate) fn set_plant(&self, plant: Option<Plant>) {
-        *self.plant.lock() = plant;
+    pub(crate) fn set_bug(&self, bug: Option<InjectedBug>) {
+        *self.bug.lock() = bug;
     }
 
     /// Begins a life.
-    pub(crate) fn begin_life(&self, place: Place) -> SimulatedNode {
+    pub(crate) fn begin_life(&self, address: Address) -> SimulatedNode {
         let mut nodes = self.nodes.lock();
         nodes.next += 1;
         let node = SimulatedNode(nodes.next);
-        nodes.living.insert(place, node);
-        self.trace.note("begins", [place.number(), u64::from(node.0), 0], || {
-            format!("{place:?} as {node:?}")
+        nodes.living.insert(address, node);
+        self.trace.note("begins", [address.number(), u64::from(node.0), 0], || {
+            format!("{address:?} as {node:?}")
         });
         node
     }
 
     /// The disk of a place.
-    pub(crate) fn disk(&self, place: Place) -> Option<SimulatedDisk> {
-        self.nodes.lock().disks.get(&place).cloned()
+    pub(crate) fn disk(&self, address: Address) -> Option<SimulatedDisk> {
+        self.nodes.lock().disks.get(&address).cloned()
     }
 
-    pub(crate) fn add_disk(&self, place: Place, disk: SimulatedDisk) {
-        self.nodes.lock().disks.insert(place, disk);
+    pub(crate) fn add_disk(&self, address: Address, disk: SimulatedDisk) {
+        self.nodes.lock().disks.insert(address, disk);
     }
 
     /// From now on it can be called.
@@ -177,51 +177,51 @@ impl Network {
     }
 
     /// Who lives there now.
-    pub(crate) fn at(&self, place: Place) -> Option<SimulatedNode> {
-        self.nodes.lock().living.get(&place).copied()
+    pub(crate) fn at(&self, address: Address) -> Option<SimulatedNode> {
+        self.nodes.lock().living.get(&address).copied()
     }
 
     /// Whether it can be called.
-    pub(crate) fn is_serving(&self, place: Place) -> bool {
+    pub(crate) fn is_serving(&self, address: Address) -> bool {
         let nodes = self.nodes.lock();
-        nodes.living.get(&place).is_some_and(|node| nodes.serving.contains(node))
+        nodes.living.get(&address).is_some_and(|node| nodes.serving.contains(node))
     }
 
     /// Ends a life: nothing of it happens any more. It begins another one some time later.
-    pub(crate) fn kill(&self, place: Place) {
+    pub(crate) fn kill(&self, address: Address) {
         let away_ms_max =
-            if matches!(place, Place::Node(_)) { REPLICATED_AWAY_MS_MAX } else { AWAY_MS_MAX };
+            if matches!(address, Address::Node(_)) { REPLICATED_AWAY_MS_MAX } else { AWAY_MS_MAX };
         self.kill_for(
-            place,
-            self.chance.millis(if self.chance.permille(300) { 50 } else { away_ms_max }),
+            address,
+            self.random.millis(if self.random.permille(300) { 50 } else { away_ms_max }),
         );
     }
 
     /// Likewise, and the next life begins `after` this time.
-    pub(crate) fn kill_for(&self, place: Place, after: Duration) {
+    pub(crate) fn kill_for(&self, address: Address, after: Duration) {
         let tasks = {
             let mut nodes = self.nodes.lock();
-            let Some(node) = nodes.living.remove(&place) else { return };
+            let Some(node) = nodes.living.remove(&address) else { return };
             nodes.serving.remove(&node);
-            if let Some(disk) = nodes.disks.get(&place) {
+            if let Some(disk) = nodes.disks.get(&address) {
                 disk.cut_off();
             }
             nodes.tasks.remove(&node).unwrap_or_default()
         };
-        self.trace.note("dies", [place.number(), 0, 0], || format!("{place:?}"));
+        self.trace.note("dies", [address.number(), 0, 0], || format!("{address:?}"));
         tasks.iter().for_each(AbortHandle::abort);
         // Nobody listens any more at the very end.
-        let _ended = self.restarts.send(Restart { place, after });
+        let _ended = self.restarts.send(Restart { address, after });
     }
 
     /// Two places stop hearing each other, or hear each other again.
-    pub(crate) fn cut(&self, a: Place, b: Place, is_cut: bool) {
+    pub(crate) fn cut(&self, a: Address, b: Address, is_cut: bool) {
         self.cut_one_way(a, b, is_cut);
         self.cut_one_way(b, a, is_cut);
     }
 
     /// What one place sends to another is lost, or arrives again.
-    pub(crate) fn cut_one_way(&self, from: Place, to: Place, is_cut: bool) {
+    pub(crate) fn cut_one_way(&self, from: Address, to: Address, is_cut: bool) {
         self.trace.note("cut", [from.number(), to.number(), u64::from(is_cut)], || {
             format!("{from:?} → {to:?} {is_cut}")
         });
@@ -241,14 +241,14 @@ impl Network {
         paused.into_values().flatten().for_each(Waker::wake);
     }
 
-    fn is_cut(&self, from: Place, to: Place) -> bool {
+    fn is_cut(&self, from: Address, to: Address) -> bool {
         self.nodes.lock().cut.contains(&(from, to))
     }
 
     /// No task of that life runs until [`Self::mend`]; its clock goes on.
-    pub(crate) fn pause(&self, place: Place) {
-        self.trace.note("pauses", [place.number(), 0, 0], || format!("{place:?}"));
-        if let Some(node) = self.at(place) {
+    pub(crate) fn pause(&self, address: Address) {
+        self.trace.note("pauses", [address.number(), 0, 0], || format!("{address:?}"));
+        if let Some(node) = self.at(address) {
             self.nodes.lock().paused.entry(node).or_default();
         }
     }
@@ -259,8 +259,8 @@ impl Network {
     }
 
     /// Notes that a sync of the disk at that place has failed.
-    pub(crate) fn note_broken(&self, place: Place) {
-        let node = self.at(place);
+    pub(crate) fn note_broken(&self, address: Address) {
+        let node = self.at(address);
         self.nodes.lock().broken.extend(node);
     }
 
@@ -284,7 +284,7 @@ impl Network {
                     () = sender.closed() => return,
                     item = items.next() => item,
                 };
-                tokio::time::sleep(network.chance.delay()).await;
+                tokio::time::sleep(network.random.delay()).await;
                 while network.is_cut(link.to, link.from) {
                     tokio::time::sleep(RESEND).await;
                 }
@@ -310,29 +310,29 @@ impl Network {
 
     /// A step at which either side may die.
     fn step(&self, link: Link) {
-        let often = self.chance.weather().crash_per_million;
-        if self.chance.per_million(often) {
+        let often = self.random.fault_rates().crash_per_million;
+        if self.random.per_million(often) {
             self.kill(link.to);
         }
-        if self.chance.per_million(often / 2) {
+        if self.random.per_million(often / 2) {
             self.kill(link.from);
         }
     }
 
     fn fate(&self, link: Link, name: &str) -> Fate {
-        let (chance, weather) = (&self.chance, self.chance.weather());
+        let (random, fault_rates) = (&self.random, self.random.fault_rates());
         let is_cut = self.is_cut(link.from, link.to);
         Fate {
-            request: chance.delay(),
-            is_request_lost: is_cut || chance.permille(weather.lost_permille),
-            answer: if name == "prepare" && chance.permille(weather.slow_vote_permille) {
-                chance.millis(weather.slow_ms_max)
+            request: random.delay(),
+            is_request_lost: is_cut || random.permille(fault_rates.lost_permille),
+            answer: if name == "prepare" && random.permille(fault_rates.slow_vote_permille) {
+                random.millis(fault_rates.slow_ms_max)
             } else {
-                chance.delay()
+                random.delay()
             },
-            is_answer_lost: chance.permille(weather.lost_permille),
-            broken: chance.millis(if chance.permille(500) { 20 } else { BROKEN_MS_MAX }),
-            is_cancel_heard: !is_cut && !chance.permille(weather.lost_permille * 10),
+            is_answer_lost: random.permille(fault_rates.lost_permille),
+            broken: random.millis(if random.permille(500) { 20 } else { BROKEN_MS_MAX }),
+            is_cancel_heard: !is_cut && !random.permille(fault_rates.lost_permille * 10),
         }
     }
 
@@ -357,7 +357,7 @@ impl Network {
         let peer = format!("{:?}", link.to);
         let fate = self.fate(link, name);
         let called = self.at(link.to).filter(|_| self.is_serving(link.to));
-        let Some(called) = called.filter(|_| !(fate.is_request_lost && self.chance.permille(300)))
+        let Some(called) = called.filter(|_| !(fate.is_request_lost && self.random.permille(300)))
         else {
             tokio::time::sleep(fate.request).await;
             return Err(
@@ -400,7 +400,7 @@ impl Network {
             if !fate.is_cancel_heard {
                 std::future::pending::<()>().await;
             }
-            tokio::time::sleep(self.chance.delay()).await;
+            tokio::time::sleep(self.random.delay()).await;
         };
         let result = tokio::select! {
             biased;
@@ -465,22 +465,22 @@ impl Simulation for Hooks {
     }
 
     fn blocking_time(&self) -> Duration {
-        self.0.chance.millis(self.0.chance.weather().disk_ms_max)
+        self.0.random.millis(self.0.random.fault_rates().disk_ms_max)
     }
 
     fn preempted(&self) {
         self.0.observer.observe();
     }
 
-    fn has_bug(&self, bug: InjectedBug) -> bool {
-        let plant = match bug {
-            InjectedBug::CommitVisibleInPart => Plant::CommitVisibleInPart,
-            InjectedBug::FailedSyncAborts => Plant::FailedSyncAborts,
-            InjectedBug::LeaseNeverExpires => Plant::LeaseNeverExpires,
-            InjectedBug::LeaderServesEarly => Plant::LeaderServesEarly,
-            InjectedBug::VotesAfterRestart => Plant::VotesAfterRestart,
+    fn has_bug(&self, bug: NodeBug) -> bool {
+        let injected = match bug {
+            NodeBug::CommitVisibleInPart => InjectedBug::CommitVisibleInPart,
+            NodeBug::FailedSyncAborts => InjectedBug::FailedSyncAborts,
+            NodeBug::LeaseNeverExpires => InjectedBug::LeaseNeverExpires,
+            NodeBug::LeaderServesEarly => InjectedBug::LeaderServesEarly,
+            NodeBug::VotesAfterRestart => InjectedBug::VotesAfterRestart,
         };
-        self.0.plant() == Some(plant)
+        self.0.bug() == Some(injected)
     }
 
     fn is_paused(&self, node: SimulatedNode, task: &Waker) -> bool {

@@ -16,14 +16,14 @@ use parking_lot::Mutex;
 use rpc::grpc::Membership;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
-use txn::peers::tell_alive;
+use txn::peers::send_heartbeats;
 use worker::Environment;
 
 use crate::catalog_client::CatalogFile;
 use crate::cluster::Cluster;
-use crate::host_client::{SimulatedTransport, address};
-use crate::network::{Link, Place};
-use crate::plants::Plant;
+use crate::host_client::{SimulatedTransport, rpc_address};
+use crate::injected_bugs::InjectedBug;
+use crate::network::{Address, Link};
 use crate::scenario;
 
 /// The nodes that a cluster begins with, and the most that it gets.
@@ -61,22 +61,22 @@ pub(crate) struct Life {
 /// The nodes.
 #[derive(Default)]
 pub(crate) struct Nodes {
-    directories: Mutex<BTreeMap<Place, Directory>>,
+    directories: Mutex<BTreeMap<Address, Directory>>,
     /// The last life of each place; it may have ended.
-    lives: Mutex<BTreeMap<Place, Life>>,
+    lives: Mutex<BTreeMap<Address, Life>>,
     /// The newest catalog state that was found at any node.
     newest: Mutex<Option<Arc<CatalogState>>>,
     violation: SetOnce<String>,
 }
 
 impl Nodes {
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub(crate) fn addresses(&self) -> Vec<Address> {
         self.directories.lock().keys().copied().collect()
     }
 
     /// The worker that the directory at a place is, once it has joined.
-    pub(crate) fn id(&self, place: Place) -> Option<WorkerId> {
-        self.directories.lock().get(&place)?.id
+    pub(crate) fn id(&self, address: Address) -> Option<WorkerId> {
+        self.directories.lock().get(&address)?.id
     }
 
     /// The newest catalog state that any node has seen.
@@ -104,24 +104,24 @@ impl Nodes {
 }
 
 /// The life at a place, if it goes on.
-pub(crate) fn life(cluster: &Cluster, place: Place) -> Option<Life> {
-    let last = cluster.nodes.lives.lock().get(&place).cloned();
-    last.filter(|life| cluster.network.at(place) == Some(life.node))
+pub(crate) fn life(cluster: &Cluster, address: Address) -> Option<Life> {
+    let last = cluster.nodes.lives.lock().get(&address).cloned();
+    last.filter(|life| cluster.network.at(address) == Some(life.node))
 }
 
 /// The places that hold the lease of a group, each by its own clock.
-pub(crate) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Place> {
-    let holds = |place: &Place, life: &Life| {
+pub(crate) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Address> {
+    let holds = |address: &Address, life: &Life| {
         as_node(Some(life.node), || life.host.leads(group))
-            && cluster.network.at(*place) == Some(life.node)
+            && cluster.network.at(*address) == Some(life.node)
     };
     cluster
         .nodes
         .lives
         .lock()
         .iter()
-        .filter(|(place, life)| holds(place, life))
-        .map(|(place, _)| *place)
+        .filter(|(address, life)| holds(address, life))
+        .map(|(address, _)| *address)
         .collect()
 }
 
@@ -136,60 +136,65 @@ pub(crate) async fn found(cluster: &Arc<Cluster>) -> Result<(), Report> {
 
 /// Starts one more node, unless there are enough.
 pub(crate) fn add(cluster: &Arc<Cluster>) {
-    let places = cluster.nodes.places();
-    let Some(place) = (1..=NODES_MAX).map(Place::Node).find(|place| !places.contains(place)) else {
+    let addresses = cluster.nodes.addresses();
+    let Some(address) =
+        (1..=NODES_MAX).map(Address::Node).find(|address| !addresses.contains(address))
+    else {
         return;
     };
     cluster
         .nodes
         .directories
         .lock()
-        .insert(place, Directory { is_founder: places.is_empty(), id: None });
-    cluster.add_disk(place);
-    cluster.network.begin_life(place);
-    cluster.network.kill_for(place, Duration::ZERO);
+        .insert(address, Directory { is_founder: addresses.is_empty(), id: None });
+    cluster.add_disk(address);
+    cluster.network.begin_life(address);
+    cluster.network.kill_for(address, Duration::ZERO);
 }
 
 /// Kills a node, and replaces its disk by an empty one.
-pub(crate) fn wipe(cluster: &Cluster, place: Place) {
-    cluster.network.trace.note("wiped", [0; 3], || format!("{place:?}"));
-    cluster.network.kill(place);
-    cluster.add_disk(place);
-    cluster.nodes.directories.lock().insert(place, Directory::default());
+pub(crate) fn wipe(cluster: &Cluster, address: Address) {
+    cluster.network.trace.note("wiped", [0; 3], || format!("{address:?}"));
+    cluster.network.kill(address);
+    cluster.add_disk(address);
+    cluster.nodes.directories.lock().insert(address, Directory::default());
 }
 
 /// Gives the clock of each node that runs a new rate.
 pub(crate) fn drift(cluster: &Cluster) {
     cluster
         .nodes
-        .places()
+        .addresses()
         .into_iter()
-        .filter_map(|place| cluster.network.at(place))
+        .filter_map(|address| cluster.network.at(address))
         .for_each(|node| choose_rate(cluster, node));
 }
 
 fn choose_rate(cluster: &Cluster, node: SimulatedNode) {
     let network = &cluster.network;
     let rates: &[f64] =
-        if network.plant() == Some(Plant::ClocksDiverge) { &DIVERGING_RATES } else { &RATES };
-    network.set_rate(node, *network.chance.pick(rates));
+        if network.bug() == Some(InjectedBug::ClocksDiverge) { &DIVERGING_RATES } else { &RATES };
+    network.set_rate(node, *network.random.pick(rates));
 }
 
 /// Opens the host of a life, and lets it join.
 pub(crate) async fn begin(
     cluster: &Arc<Cluster>,
-    place: Place,
+    address: Address,
     node: SimulatedNode,
 ) -> Result<(), Report> {
     choose_rate(cluster, node);
-    let directory = cluster.nodes.directories.lock().get(&place).cloned().unwrap_or_default();
+    let directory = cluster.nodes.directories.lock().get(&address).cloned().unwrap_or_default();
     let options = HostOptions {
-        storage: storage::EngineOptions { segment_bytes: SEGMENT_BYTES, ..cluster.storage(place)? },
+        storage: storage::EngineOptions {
+            segment_bytes: SEGMENT_BYTES,
+            ..cluster.storage(address)?
+        },
         memory_bytes: MEMORY_BYTES,
-        address: address(place),
+        address: rpc_address(address),
         sql_address: String::new(),
         zone: String::new(),
-        join: (1..=NODES_FIRST).map(|number| address(Place::Node(number))).collect(),
+        join: (1..=NODES_FIRST).map(|number| rpc_address(Address::Node(number))).collect(),
         runs_catalog: true,
         is_complete: directory.id.is_some(),
         replicas: 1,
@@ -205,11 +210,11 @@ pub(crate) async fn begin(
     };
     let transport = Arc::new(SimulatedTransport {
         cluster: Arc::clone(cluster),
-        from: Link { from: place, caller: node, to: place },
+        from: Link { from: address, caller: node, to: address },
     });
     let clock: Arc<dyn Clock> = Arc::new(SkewedClock {
         truth: SystemClock::new(),
-        ahead: cluster.network.chance.millis(SKEW_MS_MAX),
+        ahead: cluster.network.random.millis(SKEW_MS_MAX),
     });
     let opened = Box::pin(Host::open(
         options,
@@ -219,50 +224,50 @@ pub(crate) async fn begin(
         own_catalog,
     ))
     .await;
-    let host = opened.inspect_err(|error| note_failure(cluster, place, node, error))?;
+    let host = opened.inspect_err(|error| note_failure(cluster, address, node, error))?;
     let life = Life { node, host, view: None, leave: CancellationToken::new() };
-    let before = cluster.nodes.lives.lock().insert(place, life.clone());
+    let before = cluster.nodes.lives.lock().insert(address, life.clone());
     drop(before);
-    common::tasks::spawn("node", live(Arc::clone(cluster), place, life, clock));
+    common::tasks::spawn("node", live(Arc::clone(cluster), address, life, clock));
     Ok(())
 }
 
 /// A host whose storage fails without a fault of the disk has a bug.
-fn note_failure(cluster: &Cluster, place: Place, node: SimulatedNode, error: &Report) {
+fn note_failure(cluster: &Cluster, address: Address, node: SimulatedNode, error: &Report) {
     if cluster.network.is_sound(node) {
-        cluster.nodes.violate(format!("{place:?} has failed: {error} {:?}", error.detail));
+        cluster.nodes.violate(format!("{address:?} has failed: {error} {:?}", error.detail));
     }
 }
 
-async fn live(cluster: Arc<Cluster>, place: Place, life: Life, clock: Arc<dyn Clock>) {
+async fn live(cluster: Arc<Cluster>, address: Address, life: Life, clock: Arc<dyn Clock>) {
     let ended = tokio::select! {
         biased;
         error = life.host.failed() => {
-            note_failure(&cluster, place, life.node, &error);
+            note_failure(&cluster, address, life.node, &error);
             Err(error)
         }
-        ended = Box::pin(serve(&cluster, place, &life, clock)) => ended,
+        ended = Box::pin(serve(&cluster, address, &life, clock)) => ended,
     };
     if cluster.network.is_dead(life.node) {
         return;
     }
-    cluster.network.trace.note("stops", [0; 3], || format!("{place:?}: {ended:?}"));
+    cluster.network.trace.note("stops", [0; 3], || format!("{address:?}: {ended:?}"));
     let has_left = |id| {
         cluster.nodes.state().is_ok_and(|state| {
             state.worker(id).is_some() && state.hosts().all(|host| host.id != id)
         })
     };
-    if cluster.nodes.id(place).is_some_and(has_left) {
-        wipe(&cluster, place)
+    if cluster.nodes.id(address).is_some_and(has_left) {
+        wipe(&cluster, address)
     } else {
-        cluster.network.kill(place)
+        cluster.network.kill(address)
     }
 }
 
 /// Ends as the process would.
 async fn serve(
     cluster: &Arc<Cluster>,
-    place: Place,
+    address: Address,
     life: &Life,
     clock: Arc<dyn Clock>,
 ) -> Result<(), Report> {
@@ -270,16 +275,16 @@ async fn serve(
     if cluster.network.is_dead(life.node) {
         return Ok(());
     }
-    cluster.nodes.directories.lock().entry(place).or_default().id = life.host.id();
-    cluster.nodes.lives.lock().insert(place, Life { view: Some(view.clone()), ..life.clone() });
+    cluster.nodes.directories.lock().entry(address).or_default().id = life.host.id();
+    cluster.nodes.lives.lock().insert(address, Life { view: Some(view.clone()), ..life.clone() });
     let (cache, directory) = (Arc::clone(&view.cache), Arc::clone(&view.directory));
     let dispatcher = cluster.serve_clients(
-        (place, life.node),
+        (address, life.node),
         Environment { catalog: view.catalog(), cache, directory, clock },
     )?;
     common::tasks::spawn(
         "alive",
-        tell_alive(Arc::clone(&dispatcher.coordinator), life.leave.clone()),
+        send_heartbeats(Arc::clone(&dispatcher.coordinator), life.leave.clone()),
     );
     if let Some(error) = life.leave.run_until_cancelled(view.cache.failed()).await {
         return Err(error);

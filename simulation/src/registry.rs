@@ -8,14 +8,14 @@ use common::ids::{GroupId, TransactionId};
 use parking_lot::Mutex;
 use rpc::worker_api::WorkerApi;
 
-use crate::network::Place;
+use crate::network::Address;
 
 #[derive(Default)]
 struct State {
     catalog: Option<Arc<CatalogService>>,
-    workers: BTreeMap<Place, Arc<dyn WorkerApi>>,
-    places: BTreeMap<GroupId, Place>,
-    kept_alive: BTreeSet<(Place, TransactionId)>,
+    workers: BTreeMap<Address, Arc<dyn WorkerApi>>,
+    addresses: BTreeMap<GroupId, Address>,
+    kept_alive: BTreeSet<(Address, TransactionId)>,
 }
 
 /// The registry.
@@ -31,33 +31,33 @@ impl Registry {
         self.0.lock().catalog = catalog;
     }
 
-    pub(crate) fn worker(&self, place: Place) -> Option<Arc<dyn WorkerApi>> {
-        self.0.lock().workers.get(&place).cloned()
+    pub(crate) fn worker(&self, address: Address) -> Option<Arc<dyn WorkerApi>> {
+        self.0.lock().workers.get(&address).cloned()
     }
 
-    pub(crate) fn set_worker(&self, place: Place, id: GroupId, worker: Arc<dyn WorkerApi>) {
+    pub(crate) fn set_worker(&self, address: Address, id: GroupId, worker: Arc<dyn WorkerApi>) {
         let mut state = self.0.lock();
-        state.workers.insert(place, worker);
-        state.places.insert(id, place);
+        state.workers.insert(address, worker);
+        state.addresses.insert(id, address);
     }
 
-    pub(crate) fn remove_worker(&self, place: Place) {
-        let removed = self.0.lock().workers.remove(&place);
+    pub(crate) fn remove_worker(&self, address: Address) {
+        let removed = self.0.lock().workers.remove(&address);
         // Its end is not to be met with the registry locked.
         drop(removed);
     }
 
     /// The places of workers by their ids.
-    pub(crate) fn place(&self, id: GroupId) -> Option<Place> {
-        self.0.lock().places.get(&id).copied()
+    pub(crate) fn address(&self, id: GroupId) -> Option<Address> {
+        self.0.lock().addresses.get(&id).copied()
     }
 
     /// A planted fault: somebody keeps this transaction's participant alive.
-    pub(crate) fn keep_alive_forever(&self, place: Place, transaction: TransactionId) {
-        self.0.lock().kept_alive.insert((place, transaction));
+    pub(crate) fn keep_alive_forever(&self, address: Address, transaction: TransactionId) {
+        self.0.lock().kept_alive.insert((address, transaction));
     }
 
-    pub(crate) fn kept_alive(&self) -> Vec<(Place, TransactionId)> {
+    pub(crate) fn kept_alive(&self) -> Vec<(Address, TransactionId)> {
         self.0.lock().kept_alive.iter().copied().collect()
     }
 }

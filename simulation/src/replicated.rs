@@ -22,10 +22,10 @@ use catalog::objects::ClusterSettings;
 use tokio::time::Instant;
 
 use self::relations::Relations;
-use crate::chance::{Climate, Weather};
 use crate::cluster::{Cluster, Topology};
 use crate::history::History;
 use crate::moves;
+use crate::random::{FaultProfile, FaultRates};
 use crate::scenario::{self, CLIENTS_LIMIT, Passed};
 use crate::workload::{Client, Plan};
 
@@ -39,32 +39,35 @@ const SETTLE_POLL: Duration = Duration::from_millis(300);
 const STEPS_FACTOR: u32 = 8;
 
 /// Runs the seed for which the chance was prepared. An error says what must not be.
-pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String> {
+pub(crate) async fn run(
+    cluster: &Arc<Cluster>,
+    fault_profile: FaultProfile,
+) -> Result<Passed, String> {
     tokio::select! {
         biased;
         why = cluster.nodes.violated() => Err(why),
-        passed = Box::pin(seed(cluster, climate)) => passed,
+        passed = Box::pin(seed(cluster, fault_profile)) => passed,
     }
 }
 
-async fn seed(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String> {
-    let (network, chance) = (&cluster.network, &cluster.network.chance);
+async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<Passed, String> {
+    let (network, random) = (&cluster.network, &cluster.network.random);
     let plan = Plan {
-        clients: 2 + chance.below(3),
-        transactions: 4 + chance.below(6),
+        clients: 2 + random.below(3),
+        transactions: 4 + random.below(6),
         pause_ms_max: 800,
-        ..Plan::choose(chance, climate)
+        ..Plan::choose(random, fault_profile)
     };
-    let mut weather = chance.choose_weather(climate);
+    let mut fault_rates = random.choose_fault_rates(fault_profile);
     for often in [
-        &mut weather.crash_per_million,
-        &mut weather.disk_death_per_million,
-        &mut weather.sync_error_per_million,
+        &mut fault_rates.crash_per_million,
+        &mut fault_rates.disk_death_per_million,
+        &mut fault_rates.sync_error_per_million,
     ] {
         *often /= STEPS_FACTOR;
     }
-    network.trace.note("plan", [0; 3], || format!("{plan:?} {weather:?} {:?}", network.plant()));
-    chance.set_weather(weather);
+    network.trace.note("plan", [0; 3], || format!("{plan:?} {fault_rates:?} {:?}", network.bug()));
+    random.set_fault_rates(fault_rates);
     nodes::drift(cluster);
     let (history, relations) = (Arc::<History>::default(), Arc::new(Relations::new(cluster)));
     let client = |number| Client {
@@ -76,16 +79,16 @@ async fn seed(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String
     let mut clients: Vec<_> = (1..=plan.clients)
         .map(|number| common::tasks::spawn("client", client(number).run()))
         .collect();
-    let has_relations = climate != Climate::Failovers
-        && chance.permille(if climate == Climate::Moves { 700 } else { 300 });
+    let has_relations = fault_profile != FaultProfile::Failovers
+        && random.permille(if fault_profile == FaultProfile::Moves { 700 } else { 300 });
     if has_relations {
         clients.extend(relations.start());
     }
-    let operator = moves::start(cluster, climate);
+    let operator = moves::start(cluster, fault_profile);
     let trouble =
-        futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, climate));
-    _ = tokio::time::timeout(TROUBLE + chance.millis(TROUBLE_MS_MORE), Box::pin(trouble)).await;
-    chance.set_weather(Weather { delay_ms_max: 1, ..Weather::default() });
+        futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, fault_profile));
+    _ = tokio::time::timeout(TROUBLE + random.millis(TROUBLE_MS_MORE), Box::pin(trouble)).await;
+    random.set_fault_rates(FaultRates { delay_ms_max: 1, ..FaultRates::default() });
     network.mend();
     network.trace.note("calm", [0; 3], String::new);
     let ended = tokio::time::timeout(CLIENTS_LIMIT, futures::future::try_join_all(clients)).await;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use rpc::worker_api::WorkerApi;
 
-use crate::chance::{Climate, Weather};
 use crate::cluster::{Cluster, WORKERS};
 use crate::counters;
 use crate::history::History;
 use crate::moves;
-use crate::network::Place;
+use crate::network::Address;
+use crate::random::{FaultProfile, FaultRates};
 use crate::session::{Connection, Table};
 use crate::workload::{self, BALANCE, CODES, Client, KEYS, Plan};
 
@@ -35,16 +35,20 @@ pub(crate) struct Passed {
 }
 
 /// Runs the seed for which the chance was prepared. An error says what must not be.
-pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String> {
-    let chance = &cluster.network.chance;
-    let (plan, weather) = (Plan::choose(chance, climate), chance.choose_weather(climate));
+pub(crate) async fn run(
+    cluster: &Arc<Cluster>,
+    fault_profile: FaultProfile,
+) -> Result<Passed, String> {
+    let random = &cluster.network.random;
+    let (plan, fault_rates) =
+        (Plan::choose(random, fault_profile), random.choose_fault_rates(fault_profile));
     cluster
         .network
         .trace
-        .note("plan", [0; 3], || format!("{plan:?} {weather:?} {:?}", cluster.network.plant()));
+        .note("plan", [0; 3], || format!("{plan:?} {fault_rates:?} {:?}", cluster.network.bug()));
     let history = Arc::<History>::default();
     let increments = plan.has_counters.then(|| counters::watch(cluster)).transpose()?;
-    chance.set_weather(weather);
+    random.set_fault_rates(fault_rates);
     let kept = common::tasks::spawn("kept", workload::keep_alive_forever(Arc::clone(cluster)));
     let nemesis = [
         common::tasks::spawn("crashes", crashes(Arc::clone(cluster))),
@@ -59,12 +63,12 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
     clients.extend(increments.map(|statements| {
         common::tasks::spawn("counters", counters::increment(Arc::clone(cluster), statements))
     }));
-    let operator = moves::start(cluster, climate);
+    let operator = moves::start(cluster, fault_profile);
     let mut working = Box::pin(futures::future::join_all(clients));
-    let trouble = Duration::from_millis(1_000) + chance.millis(TROUBLE_MS_MAX);
+    let trouble = Duration::from_millis(1_000) + random.millis(TROUBLE_MS_MAX);
     let mut ended = tokio::time::timeout(trouble, &mut working).await.ok();
     nemesis.iter().for_each(tokio::task::JoinHandle::abort);
-    chance.set_weather(Weather { delay_ms_max: 1, ..Weather::default() });
+    random.set_fault_rates(FaultRates { delay_ms_max: 1, ..FaultRates::default() });
     cluster.network.mend();
     cluster.network.trace.note("calm", [0; 3], String::new);
     if ended.is_none() {
@@ -101,29 +105,29 @@ pub(crate) async fn whole(cluster: &Arc<Cluster>) -> Result<(), String> {
 
 async fn crashes(cluster: Arc<Cluster>) {
     let network = &cluster.network;
-    let every = network.chance.weather().crash_every_ms;
+    let every = network.random.fault_rates().crash_every_ms;
     if every == 0 {
         return;
     }
     loop {
-        tokio::time::sleep(network.chance.millis(2 * every)).await;
-        let places = cluster.places();
-        network.kill(*network.chance.pick(&places));
+        tokio::time::sleep(network.random.millis(2 * every)).await;
+        let addresses = cluster.addresses();
+        network.kill(*network.random.pick(&addresses));
     }
 }
 
 async fn cuts(cluster: Arc<Cluster>) {
     let network = &cluster.network;
-    let every = network.chance.weather().cut_every_ms;
+    let every = network.random.fault_rates().cut_every_ms;
     if every == 0 {
         return;
     }
     loop {
-        tokio::time::sleep(network.chance.millis(2 * every)).await;
-        let places = cluster.places();
-        let (a, b) = (*network.chance.pick(&places), *network.chance.pick(&places));
+        tokio::time::sleep(network.random.millis(2 * every)).await;
+        let addresses = cluster.addresses();
+        let (a, b) = (*network.random.pick(&addresses), *network.random.pick(&addresses));
         network.cut(a, b, true);
-        tokio::time::sleep(network.chance.millis(CUT_MS_MAX)).await;
+        tokio::time::sleep(network.random.millis(CUT_MS_MAX)).await;
         network.cut(a, b, false);
     }
 }
@@ -151,7 +155,7 @@ impl Probe {
 /// No lock, no wait, no vote without its outcome.
 async fn nothing_remains(cluster: &Arc<Cluster>) -> Result<(), String> {
     for number in 1..=WORKERS {
-        let Some(worker) = cluster.registry.worker(Place::Worker(number)) else {
+        let Some(worker) = cluster.registry.worker(Address::Worker(number)) else {
             return Err("a worker is away".to_owned());
         };
         let waits =

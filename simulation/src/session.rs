@@ -19,7 +19,7 @@ use schema::settings::Settings;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
-use crate::network::{Network, Place};
+use crate::network::{Address, Network};
 
 /// The rows of a result, as text.
 pub(crate) type Table = Vec<Vec<String>>;
@@ -36,16 +36,16 @@ impl Connection {
     /// Connects, if the coordinator is there.
     pub(crate) fn open(
         cluster: &Arc<Cluster>,
-        place: Place,
+        address: Address,
         settings: &[(&str, &str)],
     ) -> Result<Self, Report> {
         let refused = || {
             Report::from(RpcError::NotConnected {
-                peer: format!("{place:?}"),
+                peer: format!("{address:?}"),
                 cause: "connection refused".to_owned(),
             })
         };
-        let (node, coordinator) = cluster.coordinator(place).ok_or_else(refused)?;
+        let (node, coordinator) = cluster.coordinator(address).ok_or_else(refused)?;
         let mut chosen = Settings::new("postgres", "postgres");
         for (name, value) in settings {
             chosen.set(name, value)?;
@@ -57,18 +57,18 @@ impl Connection {
 
     /// Runs a statement; `None` when the connection has broken.
     pub(crate) async fn run(&self, text: &str) -> Option<Result<Table, Report>> {
-        tokio::time::sleep(self.network.chance.delay()).await;
+        tokio::time::sleep(self.network.random.delay()).await;
         let (answer, answered) = oneshot::channel();
         self.requests.send((text.to_owned(), answer)).await.ok()?;
         let answer = answered.await.ok()?;
-        tokio::time::sleep(self.network.chance.delay()).await;
+        tokio::time::sleep(self.network.random.delay()).await;
         Some(answer)
     }
 
     /// As [`Self::run`], but the client is gone before the answer.
     pub(crate) async fn run_and_vanish(self, text: &str) {
         let limit =
-            self.network.chance.millis(if self.network.chance.permille(500) { 30 } else { 4_000 });
+            self.network.random.millis(if self.network.random.permille(500) { 30 } else { 4_000 });
         let _late = tokio::time::timeout(limit, self.run(text)).await;
     }
 }

@@ -11,17 +11,17 @@ use rpc::directory::WorkerDirectory;
 use rpc::error::RpcError;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse, Span};
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
     IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
-    PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, ReadContext, StorageTask,
-    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt,
+    ReadContext, StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 
+use crate::injected_bugs::InjectedBug;
 use crate::network::{Link, Network};
-use crate::plants::Plant;
 use crate::registry::Registry;
 
 /// The workers as one node sees them.
@@ -34,8 +34,8 @@ pub(crate) struct Directory {
 
 impl WorkerDirectory for Directory {
     fn leader(&self, id: GroupId) -> Answer<Arc<dyn WorkerApi>> {
-        let place = self.registry.place(id).ok_or(RpcError::UnknownGroup(id))?;
-        let link = Link { to: place, ..self.from };
+        let address = self.registry.address(id).ok_or(RpcError::UnknownGroup(id))?;
+        let link = Link { to: address, ..self.from };
         Ok(Arc::new(Client {
             network: Arc::clone(&self.network),
             registry: Arc::clone(&self.registry),
@@ -62,51 +62,51 @@ impl Client {
         F: FnOnce(Arc<dyn WorkerApi>) -> W + Send + 'static,
         W: Future<Output = Answer<T>> + Send + 'static,
     {
-        let (registry, place) = (Arc::clone(&self.registry), self.link.to);
+        let (registry, address) = (Arc::clone(&self.registry), self.link.to);
         let carried_out = move || async move {
-            let worker: Option<Arc<dyn WorkerApi>> = registry.worker(place);
+            let worker: Option<Arc<dyn WorkerApi>> = registry.worker(address);
             work(worker.ok_or(RpcError::NotServed("worker"))?).await
         };
         self.network.call(self.link, name, carried_out).await
     }
 
-    fn has(&self, plant: Plant) -> bool {
-        self.network.plant() == Some(plant)
+    fn has(&self, bug: InjectedBug) -> bool {
+        self.network.bug() == Some(bug)
     }
 
     /// A read would notice a restart too.
-    fn plant_in(&self, context: &mut ReadContext) {
+    fn inject_into(&self, context: &mut ReadContext) {
         context.is_known = self.is_known(context.is_known);
-        if self.has(Plant::SnapshotIgnored) {
+        if self.has(InjectedBug::SnapshotIgnored) {
             context.at = ReadAt::Newest;
         }
     }
 
     /// A request's claim that the worker knows its transaction, or has admitted its writes.
     fn is_known(&self, is_known: bool) -> bool {
-        is_known && !self.has(Plant::RestartUnnoticed)
+        is_known && !self.has(InjectedBug::RestartUnnoticed)
     }
 }
 
 #[async_trait]
 impl WorkerApi for Client {
     async fn get(&self, mut request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
-        self.plant_in(&mut request.context);
+        self.inject_into(&mut request.context);
         self.call("get", |worker| async move { worker.get(request).await }).await
     }
 
     async fn range(&self, mut request: RangeRequest) -> Answer<RangeResponse> {
-        self.plant_in(&mut request.context);
+        self.inject_into(&mut request.context);
         self.call("range", |worker| async move { worker.range(request).await }).await
     }
 
     async fn read(&self, mut request: ReadRequest) -> Answer<ReadResponse> {
-        self.plant_in(&mut request.context);
+        self.inject_into(&mut request.context);
         self.call("read", |worker| async move { worker.read(request).await }).await
     }
 
     async fn fragment(&self, mut request: FragmentRequest) -> Answer<BatchStream> {
-        self.plant_in(&mut request.context);
+        self.inject_into(&mut request.context);
         let (network, link) = (Arc::clone(&self.network), self.link);
         self.call("fragment", move |worker| async move {
             Ok(network.stream(link, worker.fragment(request).await?))
@@ -121,7 +121,7 @@ impl WorkerApi for Client {
 
     async fn lock_to_write(&self, mut request: LockRequest) -> Answer<Vec<LockedRow>> {
         request.is_known = self.is_known(request.is_known);
-        if self.has(Plant::KeptAliveForever) {
+        if self.has(InjectedBug::KeptAliveForever) {
             self.registry.keep_alive_forever(self.link.to, request.transaction);
         }
         self.call("lock_to_write", |worker| async move { worker.lock_to_write(request).await })
@@ -167,7 +167,7 @@ impl WorkerApi for Client {
     }
 
     async fn lock_waits(&self) -> Answer<Vec<LockWaiter>> {
-        if self.has(Plant::WaitsHidden) {
+        if self.has(InjectedBug::WaitsHidden) {
             return Ok(Vec::new());
         }
         self.call("lock_waits", |worker| async move { worker.lock_waits().await }).await
@@ -189,7 +189,7 @@ impl WorkerApi for Client {
     async fn write(&self, mut request: WriteRequest) -> Answer<WriteResponse> {
         request.is_known = self.is_known(request.is_known);
         request.is_admitted = self.is_known(request.is_admitted);
-        if self.has(Plant::KeptAliveForever) {
+        if self.has(InjectedBug::KeptAliveForever) {
             self.registry.keep_alive_forever(self.link.to, request.transaction);
         }
         self.call("write", |worker| async move { worker.write(request).await }).await
@@ -197,7 +197,7 @@ impl WorkerApi for Client {
 
     async fn undo(&self, mut request: UndoRequest) -> Answer<Timestamp> {
         request.is_known = self.is_known(request.is_known);
-        if self.has(Plant::UndoDropped) {
+        if self.has(InjectedBug::UndoDropped) {
             return Ok(request.after);
         }
         self.call("undo", move |worker| async move { worker.undo(request).await }).await
@@ -205,19 +205,21 @@ impl WorkerApi for Client {
 
     async fn commit(&self, mut request: CommitRequest) -> Answer<CommitResponse> {
         request.is_known = self.is_known(request.is_known);
-        request.validation = request.validation.filter(|_| !self.has(Plant::ValidationDropped));
+        request.validation =
+            request.validation.filter(|_| !self.has(InjectedBug::ValidationDropped));
         self.call("commit", |worker| async move { worker.commit(request).await }).await
     }
 
     async fn prepare(&self, mut request: PrepareRequest) -> Answer<PrepareResponse> {
         request.is_known = self.is_known(request.is_known);
         request.is_admitted = self.is_known(request.is_admitted);
-        request.validation = request.validation.filter(|_| !self.has(Plant::ValidationDropped));
-        let is_decided_early = self.has(Plant::DecidedEarly);
+        request.validation =
+            request.validation.filter(|_| !self.has(InjectedBug::ValidationDropped));
+        let is_decided_early = self.has(InjectedBug::DecidedEarly);
         let transaction = request.transaction;
         let answer = self.call("prepare", move |worker| async move {
             let answer = worker.prepare(request).await?;
-            if let PrepareResponse::Voted(at) = answer
+            if let PrepareResponse::Prepared(at) = answer
                 && is_decided_early
             {
                 worker.decide(transaction, Outcome::Committed(at)).await?;
@@ -225,29 +227,31 @@ impl WorkerApi for Client {
             Ok(answer)
         });
         match answer.await {
-            Err(_) if self.has(Plant::LostVoteCounts) => {
-                Ok(PrepareResponse::Voted(Timestamp(transaction.0 + 1)))
+            Err(_) if self.has(InjectedBug::LostVoteCounts) => {
+                Ok(PrepareResponse::Prepared(Timestamp(transaction.0 + 1)))
             }
             answer => answer,
         }
     }
 
     async fn decide(&self, transaction: TransactionId, mut outcome: Outcome) -> Answer<()> {
-        if self.has(Plant::DecisionFlipped) && self.network.chance.permille(100) {
+        if self.has(InjectedBug::DecisionFlipped) && self.network.random.permille(100) {
             outcome = Outcome::Aborted;
         }
-        if self.has(Plant::KeptAliveForever) && outcome == Outcome::Aborted {
+        if self.has(InjectedBug::KeptAliveForever) && outcome == Outcome::Aborted {
             return Ok(());
         }
         self.call("decide", move |worker| async move { worker.decide(transaction, outcome).await })
             .await
     }
 
-    async fn vote_of(&self, transaction: TransactionId) -> Answer<Vote> {
-        let answer = self
-            .call("vote_of", move |worker| async move { worker.vote_of(transaction).await })
+    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
+        let answer =
+            self.call("vote_of", move |worker| async move {
+                worker.prepare_outcome_of(transaction).await
+            })
             .await?;
-        Ok(if self.has(Plant::VoteDenied) { Vote::Forbidden } else { answer })
+        Ok(if self.has(InjectedBug::VoteDenied) { PrepareOutcome::Forbidden } else { answer })
     }
 
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()> {
@@ -288,12 +292,12 @@ impl WorkerApi for Client {
         .await
     }
 
-    async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply> {
-        self.call("upkeep", |worker| async move { worker.upkeep(request).await }).await
+    async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply> {
+        self.call("upkeep", |worker| async move { worker.maintenance(request).await }).await
     }
 
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {
-        if self.has(Plant::SealSkipped) && matches!(request, HandoverRequest::Seal { .. }) {
+        if self.has(InjectedBug::SealSkipped) && matches!(request, HandoverRequest::Seal { .. }) {
             return Ok(HandoverReply::Done);
         }
         self.call("handover", |worker| async move { worker.handover(request).await }).await

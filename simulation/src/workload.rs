@@ -7,9 +7,9 @@ use std::time::Duration;
 use common::sqlstate::SqlState;
 use common::{error::Report, ids::TransactionId};
 
-use crate::chance::{Chance, Climate};
 use crate::cluster::Cluster;
 use crate::history::{Event, Fate, History, Level, Record};
+use crate::random::{FaultProfile, RandomSource};
 use crate::session::{Connection, Table};
 
 /// The keys of lists and accounts: each worker owns some.
@@ -83,16 +83,16 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn choose(chance: &Chance, climate: Climate) -> Self {
+    pub(crate) fn choose(random: &RandomSource, fault_profile: FaultProfile) -> Self {
         let any = Self {
-            clients: 2 + chance.below(4),
-            transactions: 2 + chance.below(5),
+            clients: 2 + random.below(4),
+            transactions: 2 + random.below(5),
             pause_ms_max: 200,
-            think_ms_max: (climate == Climate::Thinking).then_some(3_000),
-            has_plans: chance.permille(100),
-            has_counters: chance.permille(100),
-            keys: *chance.pick(&[2, 3, 6]),
-            level: *chance.pick(&[
+            think_ms_max: (fault_profile == FaultProfile::Thinking).then_some(3_000),
+            has_plans: random.permille(100),
+            has_counters: random.permille(100),
+            keys: *random.pick(&[2, 3, 6]),
+            level: *random.pick(&[
                 None,
                 Some(Level::ReadCommitted),
                 Some(Level::RepeatableRead),
@@ -101,7 +101,7 @@ impl Plan {
             ]),
         };
         // Who goes away is to be met by others.
-        if climate == Climate::Vanishing {
+        if fault_profile == FaultProfile::Vanishing {
             Self {
                 clients: 6,
                 transactions: 6,
@@ -145,25 +145,25 @@ enum Next {
 }
 
 impl Client {
-    fn chance(&self) -> &Chance {
-        &self.cluster.network.chance
+    fn random(&self) -> &RandomSource {
+        &self.cluster.network.random
     }
 
     fn key(&self) -> u32 {
-        HOT_FIRST[index(self.chance().below(self.plan.keys))]
+        HOT_FIRST[index(self.random().below(self.plan.keys))]
     }
 
     /// Does its transactions.
     pub(crate) async fn run(self) {
         let mut connection = None;
         for _ in 0..self.plan.transactions {
-            tokio::time::sleep(self.chance().millis(self.plan.pause_ms_max)).await;
+            tokio::time::sleep(self.random().millis(self.plan.pause_ms_max)).await;
             let current = match connection.take() {
                 Some(current) => current,
                 None => self.connect().await,
             };
             let level = self.plan.level.unwrap_or_else(|| {
-                *self.chance().pick(&[
+                *self.random().pick(&[
                     Level::ReadCommitted,
                     Level::RepeatableRead,
                     Level::Serializable,
@@ -176,8 +176,8 @@ impl Client {
     }
 
     async fn connect(&self) -> Connection {
-        let deadlock = *self.chance().pick(&["50ms", "1s"]);
-        let lock = *self.chance().pick(&["0", "0", "300ms"]);
+        let deadlock = *self.random().pick(&["50ms", "1s"]);
+        let lock = *self.random().pick(&["0", "0", "300ms"]);
         let level = self.plan.level.unwrap_or(Level::ReadCommitted).sql();
         let settings = [
             ("deadlock_timeout", deadlock),
@@ -185,8 +185,8 @@ impl Client {
             ("default_transaction_isolation", level),
         ];
         loop {
-            let place = *self.chance().pick(&self.cluster.entrances());
-            if let Ok(connection) = Connection::open(&self.cluster, place, &settings) {
+            let address = *self.random().pick(&self.cluster.entrances());
+            if let Ok(connection) = Connection::open(&self.cluster, address, &settings) {
                 return connection;
             }
             tokio::time::sleep(AWAY_PAUSE).await;
@@ -195,7 +195,7 @@ impl Client {
 
     /// One transaction; the connection if it still is one.
     async fn transaction(&self, connection: Connection, record: &mut Record) -> Option<Connection> {
-        if self.chance().permille(250) {
+        if self.random().permille(250) {
             return self.alone(connection, record).await;
         }
         let begin = format!("begin isolation level {}", record.level.sql());
@@ -203,8 +203,8 @@ impl Client {
             return None;
         }
         let mut savepoints = 0;
-        for _ in 0..1 + self.chance().below(5) {
-            if self.chance().permille(self.chance().weather().vanish_permille) {
+        for _ in 0..1 + self.random().below(5) {
+            if self.random().permille(self.random().fault_rates().vanish_permille) {
                 let text = format!("update lists set v = v || '' where id = {}", self.key());
                 connection.run_and_vanish(&text).await;
                 return None;
@@ -214,7 +214,7 @@ impl Client {
                 Next::GoOn(_) => {}
                 Next::Broken => return None,
                 Next::Failed(_) => {
-                    if savepoints == 0 || self.chance().permille(400) {
+                    if savepoints == 0 || self.random().permille(400) {
                         record.fate = Fate::Aborted;
                         return self.run_to_end(connection, "rollback").await;
                     }
@@ -226,18 +226,18 @@ impl Client {
                 }
             }
             if let Some(think_ms_max) = self.plan.think_ms_max {
-                tokio::time::sleep(self.chance().millis(think_ms_max)).await;
+                tokio::time::sleep(self.random().millis(think_ms_max)).await;
             }
         }
         self.finish(connection, record).await
     }
 
     async fn finish(&self, connection: Connection, record: &mut Record) -> Option<Connection> {
-        if self.chance().permille(100) {
+        if self.random().permille(100) {
             return self.run_to_end(connection, "rollback").await;
         }
         record.fate = Fate::Unknown;
-        if self.chance().permille(self.chance().weather().vanish_permille) {
+        if self.random().permille(self.random().fault_rates().vanish_permille) {
             connection.run_and_vanish("commit").await;
             return None;
         }
@@ -261,11 +261,11 @@ impl Client {
         let (key, value) = (self.key(), self.history.next_value());
         let append = format!("update lists set v = v || ',{value}' where id = {key}");
         record.fate = Fate::Unknown;
-        if self.chance().permille(300) {
+        if self.random().permille(300) {
             return self.read(&connection, record, key).await.then_some(connection);
         }
         record.events.push(Event::Append { key, value, is_undone: false });
-        if self.chance().permille(self.chance().weather().vanish_permille) {
+        if self.random().permille(self.random().fault_rates().vanish_permille) {
             connection.run_and_vanish(&append).await;
             return None;
         }
@@ -291,12 +291,12 @@ impl Client {
 
     fn step(&self) -> Step {
         let key = self.key();
-        match self.chance().below(20) {
+        match self.random().below(20) {
             0..=5 => Step::Append(key),
             6..=10 => Step::Read(key),
             11 | 12 if self.plan.has_plans => Step::Lock(
                 key,
-                self.chance().pick::<&str>(&[
+                self.random().pick::<&str>(&[
                     "for update",
                     "for no key update",
                     "for share",
@@ -352,8 +352,8 @@ impl Client {
             Step::Transfer => self.transfer(connection).await,
             Step::Sum => self.sum(connection, record).await,
             Step::Take => {
-                let (id, code) = (self.key(), self.chance().below(u64::from(CODES)));
-                let text = match self.chance().below(2) {
+                let (id, code) = (self.key(), self.random().below(u64::from(CODES)));
+                let text = match self.random().below(2) {
                     0 => format!("insert into owners values ({id}, {code})"),
                     _ => format!("update owners set code = {code} where id = {id}"),
                 };
@@ -382,7 +382,7 @@ impl Client {
     }
 
     async fn transfer(&self, connection: &Connection) -> Next {
-        let (from, to, amount) = (self.key(), self.key(), 1 + self.chance().below(20));
+        let (from, to, amount) = (self.key(), self.key(), 1 + self.random().below(20));
         match self
             .run_one(
                 connection,
@@ -476,8 +476,8 @@ pub(crate) fn number(table: &Table) -> i64 {
 pub(crate) async fn keep_alive_forever(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        for (place, transaction) in cluster.registry.kept_alive() {
-            if let Some(worker) = cluster.registry.worker(place) {
+        for (address, transaction) in cluster.registry.kept_alive() {
+            if let Some(worker) = cluster.registry.worker(address) {
                 let kept: Vec<TransactionId> = vec![transaction];
                 let _away = worker.keep_alive(kept).await;
             }

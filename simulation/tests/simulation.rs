@@ -21,13 +21,13 @@ fn passes(arguments: &str) {
     println!("{text}");
 }
 
-fn finds(plant: &str, climate: &str) {
+fn finds(bug: &str, fault_profile: &str) {
     let output =
-        simulate(&format!("--seeds 5000 --seconds 300 --plant {plant} --climate {climate}"));
+        simulate(&format!("--seeds 5000 --seconds 300 --plant {bug} --climate {fault_profile}"));
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.code() == Some(1) && text.contains("FAILED"),
-        "{plant} was not found: {text}"
+        "{bug} was not found: {text}"
     );
     println!("{text}");
 }
@@ -156,14 +156,14 @@ fn a_replicated_seed_is_the_same_each_time() {
 }
 
 /// As [`finds`], among failovers, and for the right reason.
-fn finds_in_failovers(plant: &str, reasons: &[&str]) {
+fn finds_in_failovers(bug: &str, reasons: &[&str]) {
     let output = simulate(&format!(
-        "--seeds 5000 --seconds 300 --plant {plant} --cluster replicated --climate failovers"
+        "--seeds 5000 --seconds 300 --plant {bug} --cluster replicated --climate failovers"
     ));
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.code() == Some(1) && reasons.iter().any(|reason| text.contains(reason)),
-        "{plant} was not found: {text}"
+        "{bug} was not found: {text}"
     );
     println!("{text}");
 }

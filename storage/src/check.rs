@@ -18,7 +18,7 @@ use crate::disk::{Disk, ReadOnlyDisk};
 use crate::error::StorageError;
 use crate::log::LogFiles;
 use crate::record::Record;
-use crate::witness::{Mark, Witness};
+use crate::sync_marker::{Mark, SyncMarker};
 
 /// Verifies the directory of a group that was stopped or killed, in any format that this version
 /// opens. Returns what is wrong with it: the first problem of each file, and of the log as a whole.
@@ -64,13 +64,13 @@ pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) ->
     }
     let mut mark = None;
     if let Format::Current(identity) = format
-        && let Some(witness) = findings.note(Witness::open(&**disk, directory, identity.id))
+        && let Some(sync_marker) = findings.note(SyncMarker::open(&**disk, directory, identity.id))
     {
-        findings.note(witness.check_slots());
+        findings.note(sync_marker.check_slots());
         let is_of_same_age = state
             .as_ref()
-            .is_none_or(|state| findings.note(witness.check_against(state)).is_some());
-        mark = is_of_same_age.then(|| witness.mark());
+            .is_none_or(|state| findings.note(sync_marker.check_against(state)).is_some());
+        mark = is_of_same_age.then(|| sync_marker.mark());
     }
     let bases = BaseFiles::offline(
         Arc::clone(disk),

@@ -178,8 +178,8 @@ impl Contents {
             let (ty, missing) = match *column {
                 RowColumn::Key => continue,
                 RowColumn::Version | RowColumn::Xmin => (None, Datum::Null),
-                RowColumn::Stored(place) => {
-                    (Some(layout.reading(place).0), layout.reading(place).1.clone())
+                RowColumn::Stored(position) => {
+                    (Some(layout.reading(position).0), layout.reading(position).1.clone())
                 }
             };
             self.columns.retain(|kept| kept.column != *column);
@@ -194,8 +194,9 @@ impl Contents {
         }
         let kept = self.columns.iter().find(|kept| kept.column == column)?;
         let is_same = match column {
-            RowColumn::Stored(place) => {
-                (kept.ty, &kept.missing) == (Some(layout.reading(place).0), layout.reading(place).1)
+            RowColumn::Stored(position) => {
+                (kept.ty, &kept.missing)
+                    == (Some(layout.reading(position).0), layout.reading(position).1)
             }
             RowColumn::Key | RowColumn::Version | RowColumn::Xmin => true,
         };
@@ -324,13 +325,13 @@ impl Blocks {
     /// The block that a key is in.
     pub(crate) fn find(&self, relation: RelationId, key: &[u8]) -> Found {
         let by_start = self.by_start.lock();
-        let place = (relation, Box::from(key));
-        if let Some((_, block)) = by_start.range(..=&place).next_back()
+        let position = (relation, Box::from(key));
+        if let Some((_, block)) = by_start.range(..=&position).next_back()
             && block.contains(relation, key)
         {
             return Found::Block(Arc::clone(block));
         }
-        let next = by_start.range(&place..).next().filter(|((next, _), _)| *next == relation);
+        let next = by_start.range(&position..).next().filter(|((next, _), _)| *next == relation);
         Found::Gap(next.map(|((_, lo), _)| lo.clone()))
     }
 
@@ -355,13 +356,13 @@ impl Blocks {
             return;
         }
         let mut by_start = self.by_start.lock();
-        let place = (relation, block.lo.clone());
-        let before = by_start.range(..=&place).next_back();
-        let after = by_start.range(&place..).next();
+        let position = (relation, block.lo.clone());
+        let before = by_start.range(..=&position).next_back();
+        let after = by_start.range(&position..).next();
         if before.into_iter().chain(after).any(|(_, other)| other.overlaps(relation, lo, hi)) {
             return;
         }
-        by_start.insert(place, Arc::clone(&block));
+        by_start.insert(position, Arc::clone(&block));
         drop(by_start);
         self.cache.register(&block);
     }

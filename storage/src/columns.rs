@@ -44,8 +44,8 @@ impl RowLayout {
 
     /// What decides how a stored column reads: its type, and what stands for it in rows that are
     /// too short.
-    pub(crate) fn reading(&self, place: usize) -> (SqlType, &Datum) {
-        (self.types[place], self.missing.get(place).unwrap_or(&Datum::Null))
+    pub(crate) fn reading(&self, position: usize) -> (SqlType, &Datum) {
+        (self.types[position], self.missing.get(position).unwrap_or(&Datum::Null))
     }
 }
 
@@ -53,7 +53,7 @@ impl RowLayout {
 pub struct RowColumns {
     columns: Vec<RowColumn>,
     /// For each of `columns` that is stored, its place in `stored`.
-    places: Vec<usize>,
+    positions: Vec<usize>,
     stored: BatchBuilder,
     keys: Option<BinaryBuilder>,
     versions: Option<UInt64Builder>,
@@ -73,7 +73,7 @@ impl RowColumns {
     /// A builder without rows.
     pub fn new(layout: &RowLayout) -> Self {
         let (mut projection, mut fields) = (Vec::new(), Vec::new());
-        let mut place_of = |column: &RowColumn| match *column {
+        let mut position_of = |column: &RowColumn| match *column {
             RowColumn::Stored(stored) => {
                 projection.iter().position(|p| *p == stored).unwrap_or_else(|| {
                     projection.push(stored);
@@ -83,7 +83,7 @@ impl RowColumns {
             }
             RowColumn::Key | RowColumn::Version | RowColumn::Xmin => 0,
         };
-        let places = layout.columns.iter().map(&mut place_of).collect();
+        let positions = layout.columns.iter().map(&mut position_of).collect();
         let stored = BatchBuilder::new(
             (&layout.types, &layout.missing),
             &projection,
@@ -93,7 +93,7 @@ impl RowColumns {
         let keys = layout.columns.contains(&RowColumn::Key).then(BinaryBuilder::new);
         let versions = layout.columns.contains(&RowColumn::Version).then(UInt64Builder::new);
         let xmins = layout.columns.contains(&RowColumn::Xmin).then(UInt32Builder::new);
-        Self { columns: layout.columns.clone(), places, stored, keys, versions, xmins }
+        Self { columns: layout.columns.clone(), positions, stored, keys, versions, xmins }
     }
 
     /// Rows collected since the last [`Self::finish`].
@@ -127,12 +127,12 @@ impl RowColumns {
             self.versions.as_mut().map(|versions| Arc::new(versions.finish()) as ArrayRef);
         let xmins: Option<ArrayRef> =
             self.xmins.as_mut().map(|xmins| Arc::new(xmins.finish()) as ArrayRef);
-        let column = |(column, place): (&RowColumn, &usize)| match column {
-            RowColumn::Stored(_) => Arc::clone(stored.column(*place)),
+        let column = |(column, position): (&RowColumn, &usize)| match column {
+            RowColumn::Stored(_) => Arc::clone(stored.column(*position)),
             RowColumn::Key => keys.clone().expect("made with the columns"),
             RowColumn::Version => versions.clone().expect("made with the columns"),
             RowColumn::Xmin => xmins.clone().expect("made with the columns"),
         };
-        Ok((self.columns.iter().zip(&self.places).map(column).collect(), stored.num_rows()))
+        Ok((self.columns.iter().zip(&self.positions).map(column).collect(), stored.num_rows()))
     }
 }

@@ -30,9 +30,9 @@ use crate::log::{LogFiles, LogWriter};
 use crate::memtable::Dropped;
 use crate::record::{Frame, Record, TransactionState};
 use crate::space::{Demand, Space};
+use crate::sync_marker::SyncMarker;
 use crate::transactions::TransactionTable;
 use crate::view::{Layers, View};
-use crate::witness::Witness;
 
 mod background;
 mod checkpoint;
@@ -46,7 +46,7 @@ use checkpoint::Checkpointer;
 pub use options::EngineOptions;
 
 /// Memtables of less than this part of their limit are not folded before their time.
-const WORTH_FOLDING: usize = 8;
+const WORTH_FLUSHING: usize = 8;
 /// Frames of more than this are not appended [at once](Engine::append_at_once).
 const SHORT_BYTES: usize = 64 << 10;
 /// How long an append at once waits for others.
@@ -94,7 +94,7 @@ pub(crate) struct Shared {
     pub(crate) directory: PathBuf,
     pub(crate) bases: BaseFiles,
     pub(crate) space: Arc<Space>,
-    pub(crate) witness: Witness,
+    pub(crate) sync_marker: SyncMarker,
     pub(crate) memtable_bytes_max: usize,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) shards: Vec<Shard>,
@@ -237,7 +237,7 @@ impl Engine {
         drop(writer);
         let synced = sync.run();
         if sync.is_needed() && synced.is_ok() {
-            shared.witness.note(sync.last_segment, sync.end);
+            shared.sync_marker.note(sync.last_segment, sync.end);
         }
         let mut writer = shared.append.lock();
         writer.end_sync(&sync, synced)?;
@@ -452,9 +452,9 @@ impl Engine {
 
     /// Has the memtables folded soon, unless they are small: a scan of the base costs less than one
     /// of memory.
-    pub fn fold_soon(&self) {
+    pub fn flush_soon(&self) {
         if self.shared.active_bytes.load(Ordering::Acquire)
-            > self.shared.memtable_bytes_max / WORTH_FOLDING
+            > self.shared.memtable_bytes_max / WORTH_FLUSHING
         {
             self.shared.wake(|control| control.wanted = true);
         }

@@ -17,7 +17,7 @@ use crate::directory::{Format, encode_record};
 use crate::disk::DiskFile;
 use crate::log::Segment;
 use crate::record::Frame;
-use crate::witness::{self, Mark};
+use crate::sync_marker::{self, Mark};
 
 const SEAL: Seal = Seal { key: 1, from: LogPosition(0) };
 
@@ -60,9 +60,10 @@ pub fn file_headers(bytes: &[u8]) {
         body.resize(len, 0);
         encode_record(magic, &[], &body)
     };
-    for mark in [Mark::decode(bytes), Mark::decode(&sealed(witness::MAGIC, witness::BODY_BYTES))]
-        .into_iter()
-        .flatten()
+    for mark in
+        [Mark::decode(bytes), Mark::decode(&sealed(sync_marker::MAGIC, sync_marker::BODY_BYTES))]
+            .into_iter()
+            .flatten()
     {
         assert_eq!(Mark::decode(&mark.encode()), Some(mark));
     }

@@ -34,13 +34,13 @@ impl KeyFilter {
 
     /// Notes a key.
     pub(crate) fn add(&self, relation: RelationId, key: &[u8]) {
-        let (word, bits) = place(relation, key, self.0.len());
+        let (word, bits) = position(relation, key, self.0.len());
         self.0[word].fetch_or(bits, Ordering::AcqRel);
     }
 
     /// Whether the key may have been noted.
     pub(crate) fn may_have(&self, relation: RelationId, key: &[u8]) -> bool {
-        let (word, bits) = place(relation, key, self.0.len());
+        let (word, bits) = position(relation, key, self.0.len());
         self.0[word].load(Ordering::Acquire) & bits == bits
     }
 }
@@ -50,7 +50,7 @@ fn words(memtable_bytes_max: usize) -> usize {
     (memtable_bytes_max / MEMTABLE_BYTES_PER_WORD).min(WORDS_MAX).next_power_of_two()
 }
 
-fn place(relation: RelationId, key: &[u8], words: usize) -> (usize, u64) {
+fn position(relation: RelationId, key: &[u8], words: usize) -> (usize, u64) {
     let hash = xxh3_64_with_seed(key, u64::from(relation.0));
     let bits = (0..BITS).fold(0, |bits, at| bits | 1_u64 << (hash >> (6 * at) & 63));
     let word = usize::try_from(hash >> 40).expect("24 bits") & (words - 1);

@@ -51,9 +51,9 @@
 //! | [`view`] | reads and scans at a snapshot |
 //! | [`record`], `codec`, `log` | log records, their encoding, and the segment files |
 //! | `memtable`, `key_filter`, `transactions`, `version` | versions and transaction states in memory; the format of a version |
-//! | `base`, `fold` | the redb files, and the flush of a memtable into them |
+//! | `base`, `flush` | the redb files, and the flush of a memtable into them |
 //! | [`columns`], `column_cache` | rows as Arrow columns, and the bounded cache of them; only rows are stored on disk |
-//! | `directory`, `checkpoint_file`, `witness` | the directory's identity and the files `FORMAT`, `CHECKPOINT` and `SYNCED` |
+//! | `directory`, `checkpoint_file`, `sync_marker` | the directory's identity and the files `FORMAT`, `CHECKPOINT` and `SYNCED` |
 //! | `snapshot` | a consistent copy of a running engine as a stream of chunks, and a new directory from one |
 //! | `check`, `migration` | offline verification; upgrade from an older format |
 //! | [`disk`], `space` | file access, with fault injection for tests; accounting of free space |
@@ -75,16 +75,16 @@ mod check;
 mod codec;
 mod column_cache;
 mod directory;
-mod fold;
+mod flush;
 mod key_filter;
 mod log;
 mod memtable;
 mod migration;
 mod snapshot;
 mod space;
+mod sync_marker;
 mod transactions;
 mod version;
-mod witness;
 
 pub use check::check;
 pub use codec::{body_bound, decode_body, encode_body};

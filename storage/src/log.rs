@@ -24,7 +24,7 @@ use crate::directory;
 use crate::disk::{Disk, DiskFile};
 use crate::error::StorageError;
 use crate::record::Frame;
-use crate::witness::Mark;
+use crate::sync_marker::Mark;
 
 mod writer;
 

@@ -59,17 +59,17 @@ impl Row {
 
 /// A place in the order of versions: a row, or what one looks for.
 trait Place {
-    fn place(&self) -> (RelationId, &[u8], Timestamp);
+    fn position(&self) -> (RelationId, &[u8], Timestamp);
 }
 
 impl Place for Row {
-    fn place(&self) -> (RelationId, &[u8], Timestamp) {
+    fn position(&self) -> (RelationId, &[u8], Timestamp) {
         (self.relation, self.key(), self.at)
     }
 }
 
 impl Place for (RelationId, &[u8], Timestamp) {
-    fn place(&self) -> (RelationId, &[u8], Timestamp) {
+    fn position(&self) -> (RelationId, &[u8], Timestamp) {
         *self
     }
 }
@@ -100,7 +100,7 @@ macro_rules! ordered_by_place {
 
         impl Ord for $type {
             fn cmp(&self, other: &Self) -> Ordering {
-                order(self.place(), other.place())
+                order(self.position(), other.position())
             }
         }
     };
@@ -286,19 +286,19 @@ impl Memtable {
 
     /// The first version at or behind a place: of that key, those at or below `at` come first.
     pub(crate) fn seek(&self, relation: RelationId, key: &[u8], at: Timestamp) -> Option<Held<'_>> {
-        let place = (relation, key, at);
-        let place: &dyn Place = &place;
-        self.rows.lower_bound(Bound::Included(place))
+        let position = (relation, key, at);
+        let position: &dyn Place = &position;
+        self.rows.lower_bound(Bound::Included(position))
     }
 
     /// The last version before the key `hi` of the relation, or before the relation's end.
     pub(crate) fn seek_back(&self, relation: RelationId, hi: Option<&[u8]>) -> Option<Held<'_>> {
-        let place = match (hi, relation.0.checked_add(1)) {
+        let position = match (hi, relation.0.checked_add(1)) {
             (Some(hi), _) => (relation, hi, Timestamp::MAX),
             (None, Some(next)) => (RelationId(next), &[][..], Timestamp::MAX),
             (None, None) => return self.rows.back(),
         };
-        let place: &dyn Place = &place;
-        self.rows.upper_bound(Bound::Excluded(place))
+        let position: &dyn Place = &position;
+        self.rows.upper_bound(Bound::Excluded(position))
     }
 }

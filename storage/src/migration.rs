@@ -25,7 +25,7 @@ use crate::directory::{self, Format, Identity};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::log::{self, LogFiles};
-use crate::witness::{Mark, Witness};
+use crate::sync_marker::{Mark, SyncMarker};
 
 /// Does whatever steps are left, in a directory that is locked.
 pub(crate) fn make_current(
@@ -108,6 +108,6 @@ fn convert(
         synced_end: identity.log_from.0,
         ..Mark::default()
     };
-    Witness::create(&**disk, directory, mark)?;
+    SyncMarker::create(&**disk, directory, mark)?;
     CheckpointState { directory: identity.id, ..state }.store(&**disk, directory)
 }

@@ -49,9 +49,9 @@ pub struct Gap {
 }
 
 impl Gap {
-    fn has(&self, place: &[u8]) -> bool {
+    fn has(&self, position: &[u8]) -> bool {
         self.ends.as_ref().is_some_and(|(from, to)| {
-            **from <= *place && to.as_ref().is_none_or(|to| *place < **to)
+            **from <= *position && to.as_ref().is_none_or(|to| *position < **to)
         })
     }
 }
@@ -105,7 +105,7 @@ pub struct View {
 
 /// What one version is to a reader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+enum Visibility {
     Skip,
     Visible(Timestamp),
     Undecided(TransactionId),
@@ -129,35 +129,35 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    fn judge(&mut self, written: Timestamp, tag: Option<TransactionId>) -> Verdict {
+    fn judge(&mut self, written: Timestamp, tag: Option<TransactionId>) -> Visibility {
         match tag {
-            None if written > self.at => Verdict::Skip,
-            None => Verdict::Visible(written),
+            None if written > self.at => Visibility::Skip,
+            None => Visibility::Visible(written),
             Some(transaction) => self.judge_tagged(written, transaction),
         }
     }
 
-    fn judge_tagged(&mut self, written: Timestamp, transaction: TransactionId) -> Verdict {
+    fn judge_tagged(&mut self, written: Timestamp, transaction: TransactionId) -> Visibility {
         let own = self.own.filter(|own| own.transaction == transaction);
         // A tagged version commits after it was written, so the snapshot bounds both.
         if written > own.map_or(self.at, |own| own.up_to) {
-            return Verdict::Skip;
+            return Visibility::Skip;
         }
         if self.last.as_ref().is_none_or(|last| last.0 != transaction) {
             let (outcome, undone) = self.transactions.outcome(transaction);
             self.last = Some((transaction, outcome, undone));
         }
-        let Some((_, outcome, undone)) = &self.last else { return Verdict::Skip };
+        let Some((_, outcome, undone)) = &self.last else { return Visibility::Skip };
         if undone.span_of(written).is_some() {
-            return Verdict::Skip;
+            return Visibility::Skip;
         }
         if own.is_some() {
-            return Verdict::Visible(Timestamp::MAX);
+            return Visibility::Visible(Timestamp::MAX);
         }
         match *outcome {
-            Outcome::Committed(at) if at <= self.at => Verdict::Visible(at),
-            Outcome::Prepared(at) if at <= self.at => Verdict::Undecided(transaction),
-            Outcome::Committed(_) | Outcome::Prepared(_) | Outcome::Absent => Verdict::Skip,
+            Outcome::Committed(at) if at <= self.at => Visibility::Visible(at),
+            Outcome::Prepared(at) if at <= self.at => Visibility::Undecided(transaction),
+            Outcome::Committed(_) | Outcome::Prepared(_) | Outcome::Absent => Visibility::Skip,
         }
     }
 }
@@ -169,12 +169,12 @@ struct Found {
 }
 
 impl Found {
-    fn new(written: Timestamp, verdict: Verdict, content: Content<'_>) -> Option<Self> {
+    fn new(written: Timestamp, verdict: Visibility, content: Content<'_>) -> Option<Self> {
         let outcome = match (verdict, content.value) {
-            (Verdict::Skip, _) => return None,
-            (Verdict::Undecided(transaction), _) => ReadOutcome::Undecided(transaction),
-            (Verdict::Visible(_), None) => ReadOutcome::Missing,
-            (Verdict::Visible(version), Some(value)) => {
+            (Visibility::Skip, _) => return None,
+            (Visibility::Undecided(transaction), _) => ReadOutcome::Undecided(transaction),
+            (Visibility::Visible(_), None) => ReadOutcome::Missing,
+            (Visibility::Visible(version), Some(value)) => {
                 ReadOutcome::Row { version, value: Bytes::copy_from_slice(value) }
             }
         };
@@ -332,22 +332,23 @@ fn get_in_base(
     reader: &mut Reader<'_>,
     gap: &mut Gap,
 ) -> Result<Option<Found>, StorageError> {
-    let place = VersionKey::encode(relation, key, reader.from);
-    if gap.has(VersionKey::without_timestamp(&place)) {
+    let position = VersionKey::encode(relation, key, reader.from);
+    if gap.has(VersionKey::without_timestamp(&position)) {
         return Ok(None);
     }
     let mut is_first = true;
     let mut cursor = base
         .versions
-        .lower_bound(Bound::Included(&*place))
+        .lower_bound(Bound::Included(&*position))
         .map_err(StorageError::base(&base.path))?;
     while let Some((encoded, content)) = cursor.next().map_err(StorageError::base(&base.path))? {
         let encoded = encoded.value();
         if VersionKey::relation(encoded) != relation || VersionKey::key(encoded) != key {
             if is_first {
-                let buffer =
-                    |place: &[u8]| KeyBuffer::from_slice(VersionKey::without_timestamp(place));
-                gap.ends = Some((buffer(&place), Some(buffer(encoded))));
+                let buffer = |position: &[u8]| {
+                    KeyBuffer::from_slice(VersionKey::without_timestamp(position))
+                };
+                gap.ends = Some((buffer(&position), Some(buffer(encoded))));
             }
             return Ok(None);
         }
@@ -360,7 +361,7 @@ fn get_in_base(
         }
     }
     if is_first {
-        gap.ends = Some((KeyBuffer::from_slice(VersionKey::without_timestamp(&place)), None));
+        gap.ends = Some((KeyBuffer::from_slice(VersionKey::without_timestamp(&position)), None));
     }
     Ok(None)
 }

@@ -27,7 +27,7 @@ use regex_syntax::hir::Hir;
 
 use crate::error::ValueError;
 use crate::regexp::automaton::Budget;
-use crate::regexp::groups::Dealer;
+use crate::regexp::groups::CaptureResolver;
 use crate::regexp::parser::{Options, Parsed, parse, too_complex};
 use crate::regexp::syntax::{Node, Preference};
 use crate::text::letters::Letters;
@@ -111,7 +111,7 @@ pub struct Regexp {
     /// Where the searcher finds something, there is a match.
     is_exact: bool,
     /// `None` where the searcher's match is the one. Made when it is first needed.
-    dealer: Option<OnceLock<Result<Dealer, ValueError>>>,
+    resolver: Option<OnceLock<Result<CaptureResolver, ValueError>>>,
 }
 
 /// A match: the whole and its groups, as ranges of bytes.
@@ -166,7 +166,7 @@ impl Regexp {
             long_searcher,
             nfa_searcher,
             is_exact,
-            dealer: (!is_plain).then(OnceLock::new),
+            resolver: (!is_plain).then(OnceLock::new),
             parsed,
         })
     }
@@ -189,15 +189,17 @@ impl Regexp {
 
     /// The first match that begins at or behind a byte; 2201B when the search takes too long.
     pub fn find_at(&self, text: &str, mut start: usize) -> Result<Option<Match>, ValueError> {
-        let Some(dealer) = &self.dealer else {
+        let Some(resolver) = &self.resolver else {
             return Ok(self.find_plain(&Input::new(text).range(start..)));
         };
-        let dealer =
-            dealer.get_or_init(|| Dealer::new(&self.parsed)).as_ref().map_err(Clone::clone)?;
+        let resolver = resolver
+            .get_or_init(|| CaptureResolver::new(&self.parsed))
+            .as_ref()
+            .map_err(Clone::clone)?;
         let budget = Budget::new(STEPS_MAX);
         while let Some(candidate) = self.search(&Input::new(text).range(start..)) {
             budget.spend(candidate.len())?;
-            if let Some(found) = dealer.match_at(text, candidate.start, &budget)? {
+            if let Some(found) = resolver.match_at(text, candidate.start, &budget)? {
                 return Ok(Some(found));
             }
             let Some(passed) = text[candidate.start..].chars().next() else { break };
@@ -234,7 +236,7 @@ impl Regexp {
     /// The result of a long search; `None` when a lazy DFA cannot tell.
     fn search_by_dfa(&self, input: &Input<'_>) -> Option<Option<Range<usize>>> {
         self.long_searcher
-            .get_or_init(|| compiled(&self.parsed.node, self.dealer.is_none(), LongSearcher::new))
+            .get_or_init(|| compiled(&self.parsed.node, self.resolver.is_none(), LongSearcher::new))
             .as_ref()?
             .search(input)
     }
@@ -245,7 +247,7 @@ impl Regexp {
         };
         if self.may_take_long(input)
             && let Some(searcher) = self.nfa_searcher.get_or_init(|| {
-                compiled(&self.parsed.node, self.dealer.is_none(), NfaSearcher::new)
+                compiled(&self.parsed.node, self.resolver.is_none(), NfaSearcher::new)
             })
         {
             let slots = searcher.search(input)?;

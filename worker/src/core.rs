@@ -22,11 +22,11 @@ use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
 use crate::locks::advisory_holders::Advisory;
 use crate::locks::writers::Writers;
+use crate::maintenance::activity::Activity;
 use crate::read::reference_copies::ReferenceCopies;
 use crate::sizes::Sizes;
 use crate::txn::participants::Participants;
 use crate::txn::validator::Validator;
-use crate::upkeep::activity::Activity;
 
 /// How long a request with a newer catalog version waits for the catalog.
 const CATALOG_WAIT: Duration = Duration::from_secs(5);
@@ -100,7 +100,7 @@ impl Core {
     ) -> Result<()> {
         let written = context.own.map_or(Timestamp::MIN, |own| own.up_to);
         self.check(state, relation, partition).or_else(|stale| match context.at {
-            ReadAt::Snapshot(at) if state.serves_former(self.id, partition, at, written) => Ok(()),
+            ReadAt::Snapshot(at) if state.serves_retired(self.id, partition, at, written) => Ok(()),
             ReadAt::Snapshot(at)
                 if state.is_still_readable(relation, partition.id, partition.epoch, at) =>
             {

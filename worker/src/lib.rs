@@ -15,7 +15,7 @@
 //! | `commit` | the commit pipeline: timestamps, group commit, and what happens when the log fails |
 //! | `index` | index entries, builds of local indexes, and the feeds of asynchronous indexes |
 //! | `handover` | moves, splits and merges of partitions: copying and seals |
-//! | `upkeep` | the sample of requests, and checks of indexes |
+//! | `maintenance` | the sample of requests, and checks of indexes |
 //! | `sizes` | estimated rows and bytes of each partition |
 //! | `background` | periodic tasks |
 //! | `identity` | which worker of which cluster a data directory is; registration at the catalog |
@@ -35,10 +35,10 @@ mod handover;
 pub mod identity;
 mod index;
 mod locks;
+mod maintenance;
 mod read;
 mod sizes;
 mod txn;
-mod upkeep;
 pub mod worker;
 
 pub use commit::replicated::ReplicatedLog;

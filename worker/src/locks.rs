@@ -586,7 +586,7 @@ impl Held {
         debug_assert_eq!(self.owner, other.owner);
         if self.ids.len() >= MANY {
             for id in &other.ids {
-                self.table.shard(*id).lock().crowd(*id, self.owner);
+                self.table.shard(*id).lock().lock_group(*id, self.owner);
             }
         }
         self.ids.append(&mut other.ids);

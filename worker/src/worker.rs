@@ -17,13 +17,13 @@ use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse, Span};
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
     IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
-    PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask, UndoRequest, Vote,
-    WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
+    UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use storage::{Engine, EngineOptions};
 use tokio::task::JoinHandle;
@@ -328,8 +328,8 @@ impl WorkerApi for Worker {
         Ok(self.core.decide(transaction, outcome).await?)
     }
 
-    async fn vote_of(&self, transaction: TransactionId) -> Answer<Vote> {
-        Ok(self.core.vote_of(transaction).await?)
+    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
+        Ok(self.core.prepare_outcome_of(transaction).await?)
     }
 
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()> {
@@ -369,8 +369,8 @@ impl WorkerApi for Worker {
         Ok(Box::pin(self.core.handover(request)).await?)
     }
 
-    async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply> {
-        Ok(Box::pin(self.core.upkeep(request)).await?)
+    async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply> {
+        Ok(Box::pin(self.core.maintenance(request)).await?)
     }
 
     async fn sizes(

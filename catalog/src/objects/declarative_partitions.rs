@@ -48,7 +48,8 @@ pub struct PartitionKey {
     pub columns: Vec<i16>,
     /// The rows are in partitions. Until there is the first of them a table holds its rows itself,
     /// unless it is divided by lists.
-    pub is_divided: bool,
+    #[serde(rename = "is_divided")]
+    pub is_declaratively_partitioned: bool,
     #[serde(default)]
     pub expressions: Vec<super::RowComputation>,
 }

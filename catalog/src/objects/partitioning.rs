@@ -74,13 +74,22 @@ pub struct Partition {
     pub arrival: Option<Arrival>,
     /// Whether the relation's policy has chosen its lower bound, and so may merge it away.
     #[serde(default)]
-    pub is_cut_by_policy: bool,
+    #[serde(rename = "is_cut_by_policy")]
+    pub is_split_by_policy: bool,
 }
 
 impl Partition {
     /// One that nobody has owned before.
     pub fn new(id: PartitionId, lower: Bytes, group: GroupId, shard: ShardId) -> Self {
-        Self { id, lower, epoch: FIRST_EPOCH, group, shard, arrival: None, is_cut_by_policy: false }
+        Self {
+            id,
+            lower,
+            epoch: FIRST_EPOCH,
+            group,
+            shard,
+            arrival: None,
+            is_split_by_policy: false,
+        }
     }
 
     /// The id by which users know it. It survives a move, and stays with the left part in a split

@@ -221,7 +221,7 @@ pub struct Acl(pub Vec<AclItem>);
 /// Who has the rights of whom.
 pub trait Members {
     /// Whether a role may do what another one may.
-    fn has_rights_of(&self, member: Oid, role: Oid) -> bool;
+    fn has_privileges_of(&self, member: Oid, role: Oid) -> bool;
 }
 
 /// Why a list cannot be changed in the way that was asked for.
@@ -371,8 +371,9 @@ impl Acl {
 
     /// Which of `wanted` a role has, be it by others whose rights it has.
     pub fn allowed(&self, role: Oid, wanted: Privileges, members: &dyn Members) -> Privileges {
-        let counts =
-            |item: &&AclItem| item.grantee == PUBLIC || members.has_rights_of(role, item.grantee);
+        let counts = |item: &&AclItem| {
+            item.grantee == PUBLIC || members.has_privileges_of(role, item.grantee)
+        };
         self.0
             .iter()
             .filter(counts)
@@ -388,11 +389,12 @@ impl Acl {
         wanted: Privileges,
         members: &dyn Members,
     ) -> Privileges {
-        if members.has_rights_of(role, owner) {
+        if members.has_privileges_of(role, owner) {
             return wanted;
         }
-        let counts =
-            |item: &&AclItem| item.grantee != PUBLIC && members.has_rights_of(role, item.grantee);
+        let counts = |item: &&AclItem| {
+            item.grantee != PUBLIC && members.has_privileges_of(role, item.grantee)
+        };
         self.0
             .iter()
             .filter(counts)
@@ -409,21 +411,21 @@ impl Acl {
         own.fold(Privileges::NONE, |all, item| all.and(item.grantable)).common(wanted)
     }
 
-    /// In whose name a role passes on privileges, and which of `wanted` that one may: `rights` are
-    /// the roles whose rights it has, itself first.
+    /// In whose name a role passes on privileges, and which of `wanted` that one may: `privileges`
+    /// are the roles whose rights it has, itself first.
     pub fn best_grantor(
         &self,
-        rights: &[Oid],
+        privileges: &[Oid],
         is_superuser: bool,
         owner: Oid,
         wanted: Privileges,
     ) -> (Oid, Privileges) {
-        let own = rights.first().copied().unwrap_or(owner);
+        let own = privileges.first().copied().unwrap_or(owner);
         if is_superuser || own == owner {
             return (owner, wanted);
         }
         let mut best = (own, Privileges::NONE);
-        for role in rights {
+        for role in privileges {
             let found = self.grantable_itself(*role, owner, wanted);
             if found == wanted {
                 return (*role, found);
@@ -499,7 +501,7 @@ mod tests {
     struct Alone;
 
     impl Members for Alone {
-        fn has_rights_of(&self, member: Oid, role: Oid) -> bool {
+        fn has_privileges_of(&self, member: Oid, role: Oid) -> bool {
             member == role
         }
     }

@@ -178,7 +178,7 @@ pub struct Part {
 
 /// A partition that is in no map any more, or never got into one, and whose rows are still stored.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Former {
+pub struct RetiredPartition {
     pub relation: RelationId,
     pub placed: Placed,
     /// Snapshots below still read it. The horizon of garbage collection stays below until it has

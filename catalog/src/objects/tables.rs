@@ -143,8 +143,8 @@ impl Table {
     }
 
     /// Whether its rows are in its partitions.
-    pub fn is_divided(&self) -> bool {
-        self.partition_key.as_ref().is_some_and(|key| key.is_divided)
+    pub fn is_declaratively_partitioned(&self) -> bool {
+        self.partition_key.as_ref().is_some_and(|key| key.is_declaratively_partitioned)
     }
 
     /// The primary key.

@@ -223,7 +223,7 @@ impl Executor {
         self.change(plan, |state| {
             let may = is_free(state, &handover)
                 && resolve::is_current(state, &handover)
-                && !resolve::meets_former(state, &handover);
+                && !resolve::meets_retired(state, &handover);
             may.then_some(PlanChange::Begin(handover))
         })?;
         Ok(self.service.state().handover_of(plan).cloned())
@@ -339,7 +339,7 @@ impl Executor {
         Ok(())
     }
 
-    pub(super) async fn remove_formers(&self) {
+    pub(super) async fn remove_retired(&self) {
         loop {
             sleep(EXPIRY_PAUSE).await;
             if let Err(error) = self.expire() {
@@ -347,9 +347,9 @@ impl Executor {
             }
             let state = self.service.state();
             let groups: BTreeSet<GroupId> = state
-                .formers()
-                .filter(|former| former.is_expired)
-                .map(|former| former.placed.partition.group)
+                .retired_partitions()
+                .filter(|retired| retired.is_expired)
+                .map(|retired| retired.placed.partition.group)
                 .collect();
             for cleaned in
                 futures::future::join_all(groups.into_iter().map(|group| self.clean(group))).await
@@ -366,12 +366,12 @@ impl Executor {
     fn expire(&self) -> Result<(), Report> {
         let unread_below = self.service.unread_below();
         self.service.change(|state| {
-            let due = state.formers().filter(|former| {
-                !former.is_expired
-                    && former.until <= unread_below
-                    && !state.is_moving(former.relation)
+            let due = state.retired_partitions().filter(|retired| {
+                !retired.is_expired
+                    && retired.until <= unread_below
+                    && !state.is_moving(retired.relation)
             });
-            let due: Vec<PartitionId> = due.map(|former| former.placed.partition.id).collect();
+            let due: Vec<PartitionId> = due.map(|retired| retired.placed.partition.id).collect();
             Ok(if due.is_empty() { Vec::new() } else { vec![PlanChange::Expire(due).into()] })
         })?;
         Ok(())
@@ -381,9 +381,10 @@ impl Executor {
     async fn clean(&self, group: GroupId) -> Result<(), Report> {
         let state = self.service.state();
         let expired = state
-            .formers()
-            .filter(|former| former.is_expired && former.placed.partition.group == group);
-        let expired: Vec<PartitionId> = expired.map(|former| former.placed.partition.id).collect();
+            .retired_partitions()
+            .filter(|retired| retired.is_expired && retired.placed.partition.group == group);
+        let expired: Vec<PartitionId> =
+            expired.map(|retired| retired.placed.partition.id).collect();
         if expired.is_empty() {
             return Ok(());
         }

@@ -127,10 +127,10 @@ async fn bytes_at(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
     map: &PartitionMap,
-    place: usize,
+    position: usize,
 ) -> Result<u64, Report> {
     let one = |map: &Arc<PartitionMap>| {
-        Arc::new(PartitionMap::new(map.relation, vec![map.partitions[place].clone()]))
+        Arc::new(PartitionMap::new(map.relation, vec![map.partitions[position].clone()]))
     };
     let Some(family) = Family::of(state, map.relation) else { return Ok(0) };
     let families = [Family { maps: family.maps.iter().map(one).collect() }];
@@ -144,7 +144,7 @@ pub async fn move_partition(
     number: PartitionId,
     worker: WorkerId,
 ) -> Result<Draft, Report> {
-    let (map, place) = find(state, number)?;
+    let (map, position) = find(state, number)?;
     require_worker(state, worker)?;
     let unfit = |why: &str| {
         Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("worker {worker} {why}"))
@@ -156,8 +156,8 @@ pub async fn move_partition(
     if !state.is_live(to) {
         return Err(unfit("is down"));
     }
-    let from = map.partitions[place].group;
-    let bytes = if from == to { 0 } else { bytes_at(state, directory, map, place).await? };
+    let from = map.partitions[position].group;
+    let bytes = if from == to { 0 } else { bytes_at(state, directory, map, position).await? };
     let step = Step {
         action: Action::Move { relation: map.relation, partition: number, from, to },
         bytes,
@@ -175,8 +175,8 @@ pub async fn split_partition(
     directory: &dyn WorkerDirectory,
     number: PartitionId,
 ) -> Result<Draft, Report> {
-    let (map, place) = find(state, number)?;
-    let Some(at) = survey::middle(state, directory, map, place).await? else {
+    let (map, position) = find(state, number)?;
+    let Some(at) = survey::middle(state, directory, map, position).await? else {
         let report = Report::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("partition {number} cannot be split"),
@@ -200,8 +200,8 @@ pub async fn merge_partitions(
     one: PartitionId,
     other: PartitionId,
 ) -> Result<Draft, Report> {
-    let ((map, place), (others, other_place)) = (find(state, one)?, find(state, other)?);
-    if map.relation != others.relation || place.abs_diff(other_place) != 1 {
+    let ((map, position), (others, other_place)) = (find(state, one)?, find(state, other)?);
+    if map.relation != others.relation || position.abs_diff(other_place) != 1 {
         let report = Report::new(
             SqlState::INVALID_PARAMETER_VALUE,
             format!("partitions {one} and {other} are not neighbours"),
@@ -210,7 +210,7 @@ pub async fn merge_partitions(
             report.with_detail("One must begin where the other ends, in the same table or index.")
         );
     }
-    let right = place.max(other_place);
+    let right = position.max(other_place);
     let action = Action::Merge { relation: map.relation, at: map.partitions[right].lower.clone() };
     let step = Step { action, bytes: bytes_at(state, directory, map, right).await? };
     Ok(Draft::new(
@@ -264,13 +264,14 @@ impl Spread {
         let owners: HashMap<GroupId, usize> =
             state.groups().filter_map(|group| Some((group.id, owner(group.id)?))).collect();
         let units = |family: &Family| {
-            let places = || family.lead().partitions.iter().enumerate();
+            let positions = || family.lead().partitions.iter().enumerate();
             let is_busy =
-                places().map(|(place, _)| activity.load(family, place)).sum::<u64>() >= LOAD_MIN;
-            let units = places().map(|(place, partition)| Unit {
+                positions().map(|(position, _)| activity.load(family, position)).sum::<u64>()
+                    >= LOAD_MIN;
+            let units = positions().map(|(position, partition)| Unit {
                 owner: owners.get(&partition.group).copied().unwrap_or(usize::MAX),
-                bytes: sizes.at(family, place),
-                load: if is_busy { activity.load(family, place) } else { 0 },
+                bytes: sizes.at(family, position),
+                load: if is_busy { activity.load(family, position) } else { 0 },
             });
             units.collect()
         };

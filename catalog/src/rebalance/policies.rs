@@ -153,12 +153,12 @@ impl Watcher<'_> {
                 PartitionPolicy::PerNode(_) => true,
                 PartitionPolicy::Dynamic => {
                     given_split_size(state, map.relation).is_some()
-                        || map.partitions.iter().any(|p| p.is_cut_by_policy)
+                        || map.partitions.iter().any(|p| p.is_split_by_policy)
                 }
             });
             self.watched = (state.schema_version(), watched.map(|map| map.relation).collect());
             self.uncut.retain(|(relation, id), _| {
-                state.range_of(*relation, *id).is_some() && state.former(*id).is_none()
+                state.range_of(*relation, *id).is_some() && state.retired(*id).is_none()
             });
         }
         let is_sweep = self.looks.is_multiple_of(LOOKS_PER_SWEEP);
@@ -208,18 +208,21 @@ impl Watcher<'_> {
         state: &CatalogState,
         family: &Family,
         sizes: &Sizes,
-        place: usize,
+        position: usize,
     ) -> Result<Option<Step>, Report> {
-        let (id, bytes) =
-            ((family.lead().relation, family.lead().partitions[place].id), sizes.at(family, place));
-        let Some(largest) = family.maps.iter().max_by_key(|map| sizes.of(map.partitions[place].id))
+        let (id, bytes) = (
+            (family.lead().relation, family.lead().partitions[position].id),
+            sizes.at(family, position),
+        );
+        let Some(largest) =
+            family.maps.iter().max_by_key(|map| sizes.of(map.partitions[position].id))
         else {
             return Ok(None);
         };
         if self.uncut.get(&id).is_some_and(|then| bytes <= then + then / 4) {
             return Ok(None);
         }
-        let at = survey::middle(state, self.directory, largest, place).await?;
+        let at = survey::middle(state, self.directory, largest, position).await?;
         self.uncut.extend(at.is_none().then_some((id, bytes)));
         Ok(at.map(|at| Step {
             action: Action::Split { relation: family.lead().relation, at },
@@ -239,40 +242,41 @@ impl Watcher<'_> {
         // The horizon trails by ten seconds or more. A partition that is younger has not shown its
         // size and load yet.
         let horizon = self.service.unread_below();
-        let is_settled =
-            |place: usize| map.partitions[place].arrival.is_none_or(|arrival| arrival.at < horizon);
-        let mut place = 0;
-        while place < map.partitions.len() && steps.len() < STEPS_MAX {
+        let is_settled = |position: usize| {
+            map.partitions[position].arrival.is_none_or(|arrival| arrival.at < horizon)
+        };
+        let mut position = 0;
+        while position < map.partitions.len() && steps.len() < STEPS_MAX {
             let is_small_pair = || {
-                let pair = [place, place + 1];
+                let pair = [position, position + 1];
                 pair.into_iter().all(is_settled)
-                    && pair.iter().map(|place| sizes.at(family, *place)).sum::<u64>()
+                    && pair.iter().map(|position| sizes.at(family, *position)).sum::<u64>()
                         < limit / MERGE_PART
-                    && pair.iter().map(|place| activity.load(family, *place)).sum::<u64>()
+                    && pair.iter().map(|position| activity.load(family, *position)).sum::<u64>()
                         < SPLIT_LOAD / MERGE_PART
             };
-            if sizes.at(family, place) > limit {
-                steps.extend(self.split(state, family, sizes, place).await?);
-            } else if activity.load(family, place) >= SPLIT_LOAD && state.homes().len() > 1 {
+            if sizes.at(family, position) > limit {
+                steps.extend(self.split(state, family, sizes, position).await?);
+            } else if activity.load(family, position) >= SPLIT_LOAD && state.homes().len() > 1 {
                 let busiest = family
                     .maps
                     .iter()
-                    .filter_map(|map| activity.0.get(&map.partitions[place].id))
+                    .filter_map(|map| activity.0.get(&map.partitions[position].id))
                     .max_by_key(|active| active.load);
                 let at = busiest.and_then(|active| {
-                    survey::cut_near(state, map, place, Some(active.median.as_ref()?))
+                    survey::cut_near(state, map, position, Some(active.median.as_ref()?))
                 });
                 steps.extend(at.map(|at| Step {
                     action: Action::Split { relation: map.relation, at },
                     bytes: 0,
                 }));
-            } else if map.partitions.get(place + 1).is_some_and(|next| next.is_cut_by_policy)
+            } else if map.partitions.get(position + 1).is_some_and(|next| next.is_split_by_policy)
                 && is_small_pair()
             {
-                place += 1;
-                steps.push(merge(family, sizes, place));
+                position += 1;
+                steps.push(merge(family, sizes, position));
             }
-            place += 1;
+            position += 1;
         }
         Ok(steps)
     }
@@ -291,25 +295,25 @@ impl Watcher<'_> {
             return Ok(Vec::new());
         }
         let (wanted, mut steps) = ((each * homes.len()).max(1), Vec::new());
-        let mut places: Vec<usize> = (0..partitions.len()).collect();
-        places.sort_by_key(|place| {
-            (std::cmp::Reverse(sizes.at(family, *place)), partitions[*place].handovers())
+        let mut positions: Vec<usize> = (0..partitions.len()).collect();
+        positions.sort_by_key(|position| {
+            (std::cmp::Reverse(sizes.at(family, *position)), partitions[*position].handovers())
         });
-        for place in places {
+        for position in positions {
             if partitions.len() + steps.len() < wanted && steps.len() < STEPS_MAX {
-                steps.extend(self.split(state, family, sizes, place).await?);
+                steps.extend(self.split(state, family, sizes, position).await?);
             }
         }
         let mut bounds: Vec<usize> = (1..partitions.len()).collect();
-        bounds.sort_by_key(|place| sizes.at(family, place - 1) + sizes.at(family, *place));
+        bounds.sort_by_key(|position| sizes.at(family, position - 1) + sizes.at(family, *position));
         let mut merged = BTreeSet::new();
-        for place in bounds {
+        for position in bounds {
             if partitions.len() > wanted + steps.len()
-                && !merged.contains(&(place - 1))
-                && !merged.contains(&place)
+                && !merged.contains(&(position - 1))
+                && !merged.contains(&position)
             {
-                merged.extend([place - 1, place]);
-                steps.push(merge(family, sizes, place));
+                merged.extend([position - 1, position]);
+                steps.push(merge(family, sizes, position));
             }
         }
         Ok(if steps.is_empty() { deal(state, family, sizes, &homes) } else { steps })
@@ -379,11 +383,14 @@ fn is_steady(state: &CatalogState) -> bool {
 }
 
 /// Merges a place into the one before it.
-fn merge(family: &Family, sizes: &Sizes, place: usize) -> Step {
+fn merge(family: &Family, sizes: &Sizes, position: usize) -> Step {
     let map = family.lead();
     Step {
-        action: Action::Merge { relation: map.relation, at: map.partitions[place].lower.clone() },
-        bytes: sizes.at(family, place),
+        action: Action::Merge {
+            relation: map.relation,
+            at: map.partitions[position].lower.clone(),
+        },
+        bytes: sizes.at(family, position),
     }
 }
 
@@ -398,17 +405,19 @@ fn deal(
     let map = family.lead();
     let mut held: BTreeMap<WorkerId, Vec<usize>> =
         homes.iter().map(|(worker, _)| (*worker, Vec::new())).collect();
-    for (place, partition) in map.partitions.iter().enumerate() {
-        if let Some(places) =
+    for (position, partition) in map.partitions.iter().enumerate() {
+        if let Some(positions) =
             state.group(partition.group).and_then(|group| held.get_mut(&group.home()?))
         {
-            places.push(place);
+            positions.push(position);
         }
     }
-    let bytes = |places: &[usize]| places.iter().map(|place| sizes.at(family, *place)).sum::<u64>();
+    let bytes = |positions: &[usize]| {
+        positions.iter().map(|position| sizes.at(family, *position)).sum::<u64>()
+    };
     let (share, mean) = (
         map.partitions.len() / homes.len().max(1),
-        held.values().map(|places| bytes(places)).sum::<u64>() / homes.len().max(1) as u64,
+        held.values().map(|positions| bytes(positions)).sum::<u64>() / homes.len().max(1) as u64,
     );
     let mut steps = Vec::new();
     while let Some((from, _)) =
@@ -419,21 +428,23 @@ fn deal(
     {
         let best = mean.saturating_sub(bytes(&held[to]))
             / share.saturating_sub(held[to].len()).max(1) as u64;
-        let Some(place) =
-            held[from].iter().copied().min_by_key(|place| sizes.at(family, *place).abs_diff(best))
+        let Some(position) = held[from]
+            .iter()
+            .copied()
+            .min_by_key(|position| sizes.at(family, *position).abs_diff(best))
         else {
             break;
         };
-        held.entry(*from).or_default().retain(|other| *other != place);
-        held.entry(*to).or_default().push(place);
-        let partition = &map.partitions[place];
+        held.entry(*from).or_default().retain(|other| *other != position);
+        held.entry(*to).or_default().push(position);
+        let partition = &map.partitions[position];
         let action = Action::Move {
             relation: map.relation,
             partition: partition.number(),
             from: partition.group,
             to: *group,
         };
-        steps.push(Step { action, bytes: sizes.at(family, place) });
+        steps.push(Step { action, bytes: sizes.at(family, position) });
     }
     steps
 }

@@ -40,19 +40,19 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
     let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation)) else {
         return Next::Gone("its table was dropped, truncated or rewritten".to_owned());
     };
-    let (place, shape, ends_step) = match action {
+    let (position, shape, ends_step) = match action {
         Action::Move { partition, from, to, .. } => {
-            let Some(place) = map.position(*partition) else {
+            let Some(position) = map.position(*partition) else {
                 return Next::Gone(format!("partition {partition} was merged away"));
             };
-            let group = map.partitions[place].group;
+            let group = map.partitions[position].group;
             if group == *to || (group != *from && plan.kind != PlanKind::Manual) {
                 return Next::Done;
             }
             let Some(shape) = move_to(state, *to) else {
                 return Next::Gone(format!("group {to} does not exist any more"));
             };
-            (place, shape, true)
+            (position, shape, true)
         }
         Action::Split { at, .. } if map.partitions[bounds.route(at)].lower != at => {
             (bounds.route(at), Shape::Split(at.clone()), true)
@@ -60,15 +60,17 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
         Action::Merge { at, .. }
             if !at.is_empty() && map.partitions[bounds.route(at)].lower == at =>
         {
-            let place = bounds.route(at);
-            match &map.partitions[place - 1] {
-                left if left.group == map.partitions[place].group => (place, Shape::Merge, true),
-                left => (place, Shape::Move(left.group, left.shard), false),
+            let position = bounds.route(at);
+            match &map.partitions[position - 1] {
+                left if left.group == map.partitions[position].group => {
+                    (position, Shape::Merge, true)
+                }
+                left => (position, Shape::Move(left.group, left.shard), false),
             }
         }
         Action::Split { .. } | Action::Merge { .. } | Action::Retire(_) => return Next::Done,
     };
-    Next::Handover(handover(state, plan, &map, place, &shape, ends_step))
+    Next::Handover(handover(state, plan, &map, position, &shape, ends_step))
 }
 
 fn move_to(state: &CatalogState, to: GroupId) -> Option<Shape> {
@@ -83,7 +85,7 @@ fn retire(state: &CatalogState, plan: &Plan, worker: WorkerId) -> Next {
     };
     let left =
         state.partition_maps().find_map(|map| Some((map, map.partitions.iter().position(is_own)?)));
-    let Some((map, place)) =
+    let Some((map, position)) =
         left.filter(|_| state.worker(worker).is_some_and(|worker| !worker.is_removed))
     else {
         return Next::Remove(worker);
@@ -93,7 +95,7 @@ fn retire(state: &CatalogState, plan: &Plan, worker: WorkerId) -> Next {
         .min_by_key(|group| (!state.is_live(*group), state.partitions_on(*group)))
         .and_then(|to| move_to(state, to))
     {
-        Some(shape) => Next::Handover(handover(state, plan, map, place, &shape, false)),
+        Some(shape) => Next::Handover(handover(state, plan, map, position, &shape, false)),
         None => Next::Gone("no other worker can take its partitions".to_owned()),
     }
 }
@@ -102,7 +104,7 @@ fn handover(
     state: &CatalogState,
     plan: &Plan,
     map: &PartitionMap,
-    place: usize,
+    position: usize,
     shape: &Shape,
     ends_step: bool,
 ) -> Handover {
@@ -111,7 +113,7 @@ fn handover(
             partition: map.partitions[at].clone(),
             upper: map.partitions.get(at + 1).map(|next| next.lower.clone()),
         };
-        let own = placed(place);
+        let own = placed(position);
         let (sources, targets) = match shape {
             Shape::Move(group, shard) => {
                 let partition = Partition { group: *group, shard: *shard, ..own.partition.clone() };
@@ -120,7 +122,7 @@ fn handover(
             Shape::Split(at) => {
                 let right = Partition {
                     lower: at.clone(),
-                    is_cut_by_policy: plan.kind == PlanKind::Policy,
+                    is_split_by_policy: plan.kind == PlanKind::Policy,
                     ..own.partition.clone()
                 };
                 (
@@ -132,8 +134,8 @@ fn handover(
                 )
             }
             Shape::Merge => (
-                vec![placed(place - 1), own.clone()],
-                vec![Placed { upper: own.upper, ..placed(place - 1) }],
+                vec![placed(position - 1), own.clone()],
+                vec![Placed { upper: own.upper, ..placed(position - 1) }],
             ),
         };
         Part {
@@ -149,7 +151,7 @@ fn handover(
         .filter_map(|member| state.partition_map(member))
         .map(|map| part(&map))
         .collect();
-    let from = map.partitions[place].group;
+    let from = map.partitions[position].group;
     let to = if let Shape::Move(to, _) = shape { *to } else { from };
     Handover {
         plan: plan.id,
@@ -210,24 +212,25 @@ pub(super) fn building(state: &CatalogState, relation: RelationId) -> Vec<Oid> {
 /// Whether the target group has rows that the copy must not be written onto: those that are about
 /// to be removed, and those of an asynchronous index, whose late deletions the source may have
 /// collected already.
-pub(super) fn meets_former(state: &CatalogState, handover: &Handover) -> bool {
+pub(super) fn meets_retired(state: &CatalogState, handover: &Handover) -> bool {
     handover.parts.iter().any(|part| {
         let is_asynchronous =
             state.asynchronous_indexes().any(|index| index.storage == part.relation);
-        let is_copied_onto = |former: &Placed| {
+        let is_copied_onto = |retired: &Placed| {
             let mut targets =
-                part.targets.iter().filter(|target| former.is_beside(&target.partition));
-            let is_met = |source: &Placed| !source.range().intersect(&former.range()).is_empty();
+                part.targets.iter().filter(|target| retired.is_beside(&target.partition));
+            let is_met = |source: &Placed| !source.range().intersect(&retired.range()).is_empty();
             targets.any(|target| {
                 part.sources
                     .iter()
                     .any(|source| !source.is_beside(&target.partition) && is_met(source))
             })
         };
-        let mut formers = state
-            .formers_of(part.relation)
-            .filter(|former| former.placed.partition.group == handover.to);
-        formers
-            .any(|former| former.is_expired || (is_asynchronous && is_copied_onto(&former.placed)))
+        let mut retired_partitions = state
+            .retired_partitions_of(part.relation)
+            .filter(|retired| retired.placed.partition.group == handover.to);
+        retired_partitions.any(|retired| {
+            retired.is_expired || (is_asynchronous && is_copied_onto(&retired.placed))
+        })
     })
 }

@@ -46,9 +46,9 @@ impl Family {
         relations: impl Iterator<Item = RelationId>,
     ) -> Vec<Self> {
         let is_lasting = |relation: &RelationId| {
-            let table = state
-                .table_of_storage(*relation)
-                .filter(|table| !table.is_divided() && state.creator_of(*relation).is_none());
+            let table = state.table_of_storage(*relation).filter(|table| {
+                !table.is_declaratively_partitioned() && state.creator_of(*relation).is_none()
+            });
             table
                 .and_then(|table| state.schema(table.schema))
                 .is_some_and(|schema| schema.owner.is_none())
@@ -70,8 +70,8 @@ impl Family {
     }
 
     /// The sum of a measure over the members' partitions at one place.
-    pub(super) fn sum(&self, place: usize, measure: impl Fn(PartitionId) -> u64) -> u64 {
-        self.maps.iter().map(|map| measure(map.partitions[place].id)).sum()
+    pub(super) fn sum(&self, position: usize, measure: impl Fn(PartitionId) -> u64) -> u64 {
+        self.maps.iter().map(|map| measure(map.partitions[position].id)).sum()
     }
 }
 
@@ -112,8 +112,8 @@ impl Sizes {
     }
 
     /// Of a family's partitions at one place.
-    pub(super) fn at(&self, family: &Family, place: usize) -> u64 {
-        family.sum(place, |partition| self.of(partition))
+    pub(super) fn at(&self, family: &Family, position: usize) -> u64 {
+        family.sum(position, |partition| self.of(partition))
     }
 }
 
@@ -144,8 +144,8 @@ impl Activity {
     }
 
     /// Requests a second to a family's partitions at one place.
-    pub(super) fn load(&self, family: &Family, place: usize) -> u64 {
-        family.sum(place, |partition| self.0.get(&partition).map_or(0, |activity| activity.load))
+    pub(super) fn load(&self, family: &Family, position: usize) -> u64 {
+        family.sum(position, |partition| self.0.get(&partition).map_or(0, |activity| activity.load))
     }
 }
 
@@ -155,9 +155,9 @@ pub(super) async fn middle(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
     map: &PartitionMap,
-    place: usize,
+    position: usize,
 ) -> Result<Option<Bytes>, Report> {
-    let partition = &map.partitions[place];
+    let partition = &map.partitions[position];
     let request = HandoverRequest::Sample {
         version: state.version(),
         relation: map.relation,
@@ -173,23 +173,23 @@ pub(super) async fn middle(
     let has_rows_below = |cut: &Bytes| keys.first().is_some_and(|first| first < cut);
     let between_rows = nearest
         .into_iter()
-        .filter_map(|at| cut_near(state, map, place, Some(&keys[at])))
+        .filter_map(|at| cut_near(state, map, position, Some(&keys[at])))
         .find(has_rows_below);
-    Ok(between_rows.or_else(|| cut_near(state, map, place, None)))
+    Ok(between_rows.or_else(|| cut_near(state, map, position, None)))
 }
 
-/// See [`partition::cut::near`].
+/// See [`partition::split_point::near`].
 pub(super) fn cut_near(
     state: &CatalogState,
     map: &PartitionMap,
-    place: usize,
+    position: usize,
     key: Option<&[u8]>,
 ) -> Option<Bytes> {
     let (_, partitioning) = state.partitioned(map.relation)?;
-    partition::cut::near(
+    partition::split_point::near(
         &partitioning.key,
         partitioning.columns.len(),
-        &state.bounds(map.relation)?.range(place),
+        &state.bounds(map.relation)?.range(position),
         key,
     )
 }

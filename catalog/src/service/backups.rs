@@ -99,8 +99,8 @@ impl CatalogService {
         if entries.is_empty() && readings.is_empty() && is_preparing == from.is_preparing() {
             return None;
         }
-        let (old, new, known) = (old.contents(), new.contents(), self.stands.lock());
-        let stands = new
+        let (old, new, known) = (old.contents(), new.contents(), self.sequence_states.lock());
+        let sequence_states = new
             .sequences
             .changed_keys(&old.sequences)
             .filter_map(|oid| Some((*oid, *known.get(oid)?)))
@@ -114,7 +114,7 @@ impl CatalogService {
             at: new.made_at,
             entries,
             is_preparing,
-            stands,
+            sequence_states,
             dropped_maps,
             readings,
         }))
@@ -205,12 +205,12 @@ impl CatalogService {
         let hold = state.hold(&name).filter(|hold| hold.version == version);
         let ((before, micros), hold) =
             before.filter(is_alone).zip(hold).ok_or(CatalogError::Preparing)?;
-        let stands = self
-            .stands
+        let sequence_states = self
+            .sequence_states
             .lock()
             .iter()
             .filter(|(oid, _)| before.sequence(**oid).is_some())
-            .map(|(oid, stand)| (*oid, *stand))
+            .map(|(oid, sequence_state)| (*oid, *sequence_state))
             .collect();
         let (objects, ids) = (backup::objects(before.public().snapshot()), self.ids.lock().next);
         let mut history = after
@@ -226,7 +226,7 @@ impl CatalogService {
                 hold: Hold::clone(hold),
                 micros,
                 objects,
-                stands,
+                sequence_states,
                 ids,
             }),
             history,

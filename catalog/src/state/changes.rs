@@ -192,7 +192,8 @@ pub enum RoleChange {
     Put(Role),
     /// It owns nothing any more, and no list names it.
     Drop(Oid),
-    PutRights(ObjectPrivileges),
+    #[serde(rename = "PutRights")]
+    PutPrivileges(ObjectPrivileges),
     /// Without values: there are none any more.
     PutSettings(LoginSettings),
     /// With an empty list: nothing is said any more.

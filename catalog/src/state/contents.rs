@@ -15,7 +15,7 @@ use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
-use crate::objects::rebalancing::{Former, Handover, Plan, PlanId, Steps};
+use crate::objects::rebalancing::{Handover, Plan, PlanId, RetiredPartition, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
@@ -56,7 +56,7 @@ pub(crate) struct Contents {
     pub(crate) comments: Collection<String, Comment>,
     pub(crate) roles: Collection<Oid, Role>,
     /// By object.
-    pub(crate) rights: Collection<Oid, ObjectPrivileges>,
+    pub(crate) privileges: Collection<Oid, ObjectPrivileges>,
     /// By database and role, as `0.16384`.
     pub(crate) login_settings: Collection<String, LoginSettings>,
     pub(crate) default_privileges: Collection<Oid, DefaultPrivileges>,
@@ -68,7 +68,7 @@ pub(crate) struct Contents {
     pub(crate) plans: Collection<PlanId, Plan>,
     pub(crate) steps: Collection<PlanId, Steps>,
     pub(crate) handovers: Collection<PlanId, Handover>,
-    pub(crate) formers: Collection<PartitionId, Former>,
+    pub(crate) retired_partitions: Collection<PartitionId, RetiredPartition>,
     /// By name.
     pub(crate) holds: Collection<String, Hold>,
     /// One at most, by name.

@@ -104,7 +104,7 @@ impl CatalogState {
             views,
             policies,
             statistics,
-            rights,
+            privileges,
             ..
         } = part.contents();
         for collation in collations.values() {
@@ -165,10 +165,11 @@ impl CatalogState {
             changes.push(Change::PutStatistics(own.renumbered(&**statistics)?));
         }
         // The copy's own are those of whoever makes it.
-        for rights in
-            rights.values().filter(|rights| rights.object != template && own.knows(rights.object))
+        for privileges in privileges
+            .values()
+            .filter(|privileges| privileges.object != template && own.knows(privileges.object))
         {
-            changes.push(RoleChange::PutRights(own.renumbered(&**rights)?).into());
+            changes.push(RoleChange::PutPrivileges(own.renumbered(&**privileges)?).into());
         }
         let sequences = sequences
             .values()
@@ -241,7 +242,7 @@ pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogErro
     for oid in gone {
         next.comments.remove_all(Term::within(oid));
         next.policies.remove_all(Term::table(oid));
-        next.rights.remove(&oid);
+        next.privileges.remove(&oid);
     }
     Ok(())
 }

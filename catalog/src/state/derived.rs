@@ -22,7 +22,7 @@ use crate::state::terms::Term;
 pub(crate) struct Derived {
     pub(crate) bounds: OrdMap<RelationId, Arc<Bounds>>,
     /// Where each partition stands in its map.
-    pub(crate) places: OrdMap<RelationId, Arc<HashMap<PartitionId, usize>>>,
+    pub(crate) positions: OrdMap<RelationId, Arc<HashMap<PartitionId, usize>>>,
     /// How many partitions each group has.
     pub(crate) loads: OrdMap<GroupId, usize>,
     /// The newest arrival of a partition.
@@ -54,9 +54,9 @@ impl Derived {
                 .fold(next.last_switch, Ord::max);
             match new {
                 Some(map) => next
-                    .places
+                    .positions
                     .insert(*key, Arc::new(map.partitions.iter().map(|p| p.id).zip(0..).collect())),
-                None => next.places.remove(key),
+                None => next.positions.remove(key),
             };
             match new {
                 Some(map) => next.bounds.insert(
@@ -150,8 +150,8 @@ fn changes_shared_definitions(old: &Contents, new: &Contents) -> bool {
         || new.databases.differs_from(&old.databases)
         || new.workers.differs_from(&old.workers)
         || new.schemas.differences(&old.schemas).flat_map(Difference::both).any(|schema| schema.owner.is_none())
-        || new.rights.changed_keys(&old.rights).any(|object| *object < FIRST_USER_OID || is_shared(old, object) || is_shared(new, object))
-        || new.rights.changed_keys(&old.rights).any(is_sequence)
+        || new.privileges.changed_keys(&old.privileges).any(|object| *object < FIRST_USER_OID || is_shared(old, object) || is_shared(new, object))
+        || new.privileges.changed_keys(&old.privileges).any(is_sequence)
         // A typed table comes with a cast.
         || new.tables.differences(&old.tables).flat_map(Difference::both).any(|table| table.of_type.is_some())
         || new.tables.changed_keys(&old.tables).chain(new.views.changed_keys(&old.views)).any(is_row_type)

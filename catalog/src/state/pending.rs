@@ -205,10 +205,12 @@ fn is_own(contents: &Contents, transaction: TransactionId, storage: RelationId) 
 /// the workers.
 fn withdraw(contents: &mut Contents, storage: RelationId) {
     let term = Term::storage(storage);
-    let places: Vec<Oid> = contents.indexes.keys_of(term).copied().collect();
-    for place in places {
-        if let Some(index) = contents.indexes.remove(&place) {
-            contents.tables.edit(&index.table, |table| table.indexes.retain(|oid| *oid != place));
+    let positions: Vec<Oid> = contents.indexes.keys_of(term).copied().collect();
+    for position in positions {
+        if let Some(index) = contents.indexes.remove(&position) {
+            contents
+                .tables
+                .edit(&index.table, |table| table.indexes.retain(|oid| *oid != position));
         }
     }
     contents.tables.remove_all(term);
@@ -272,15 +274,15 @@ fn put(
         let table =
             contents.tables.get(&index.table).ok_or(CatalogError::MissingObject(index.table))?;
         // A rewritten or rebuilt index stands beside the one that everybody else uses.
-        let place = if contents.indexes.contains_key(&index.oid) {
+        let position = if contents.indexes.contains_key(&index.oid) {
             Oid(index.storage.0)
         } else {
             index.oid
         };
-        if !table.indexes.contains(&place) {
-            contents.tables.edit(&index.table, |table| table.indexes.push(place));
+        if !table.indexes.contains(&position) {
+            contents.tables.edit(&index.table, |table| table.indexes.push(position));
         }
-        contents.indexes.insert(place, index.clone());
+        contents.indexes.insert(position, index.clone());
     }
     for table in &shadow.altered {
         if table.is_unchanged() {

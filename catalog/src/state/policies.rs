@@ -24,6 +24,6 @@ impl CatalogState {
 
     /// Whether policies count for a table.
     pub fn row_security(&self, table: Oid) -> RowSecurity {
-        self.rights(table).map(|rights| rights.row_security).unwrap_or_default()
+        self.privileges(table).map(|privileges| privileges.row_security).unwrap_or_default()
     }
 }

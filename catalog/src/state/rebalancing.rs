@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::objects::rebalancing::{
-    Former, Handover, Plan, PlanId, PlanKind, PlanState, Step, Steps,
+    Handover, Plan, PlanId, PlanKind, PlanState, RetiredPartition, Step, Steps,
 };
 use crate::objects::{Arrival, IndexScope, Partition, Partitioning, Table};
 use crate::state::CatalogState;
@@ -115,40 +115,43 @@ impl CatalogState {
     }
 
     /// A former partition by id.
-    pub fn former(&self, id: PartitionId) -> Option<&Arc<Former>> {
-        self.contents().formers.get(&id)
+    pub fn retired(&self, id: PartitionId) -> Option<&Arc<RetiredPartition>> {
+        self.contents().retired_partitions.get(&id)
     }
 
     /// All former partitions.
-    pub fn formers(&self) -> impl Iterator<Item = &Arc<Former>> {
-        self.contents().formers.values()
+    pub fn retired_partitions(&self) -> impl Iterator<Item = &Arc<RetiredPartition>> {
+        self.contents().retired_partitions.values()
     }
 
     /// The former partitions of a relation.
-    pub fn formers_of(&self, relation: RelationId) -> impl Iterator<Item = &Arc<Former>> {
-        self.contents().formers.find(Term::storage(relation))
+    pub fn retired_partitions_of(
+        &self,
+        relation: RelationId,
+    ) -> impl Iterator<Item = &Arc<RetiredPartition>> {
+        self.contents().retired_partitions.find(Term::storage(relation))
     }
 
     /// Whether a group serves a reader at `snapshot` from a partition that has left its map.
     /// `written` is the reader's newest own write: a later one than the switch may be with the new
     /// owner.
-    pub fn serves_former(
+    pub fn serves_retired(
         &self,
         group: GroupId,
         partition: PartitionRef,
         snapshot: Timestamp,
         written: Timestamp,
     ) -> bool {
-        self.former(partition.id).is_some_and(|former| {
-            let known = &former.placed.partition;
+        self.retired(partition.id).is_some_and(|retired| {
+            let known = &retired.placed.partition;
             let was_raised =
-                || self.partition_map(former.relation).is_some_and(|map| snapshot < map.raised_at);
+                || self.partition_map(retired.relation).is_some_and(|map| snapshot < map.raised_at);
             let is_epoch = known.epoch == partition.epoch
                 || (known.epoch.0 == partition.epoch.0 + 1 && was_raised());
-            !former.is_expired
+            !retired.is_expired
                 && known.group == group
                 && is_epoch
-                && snapshot.max(written) < former.until
+                && snapshot.max(written) < retired.until
         })
     }
 
@@ -156,9 +159,9 @@ impl CatalogState {
     /// copy them onto a former partition.
     pub(crate) fn kept_for_handovers(&self) -> Timestamp {
         let read = self
-            .formers()
-            .filter(|former| !former.is_expired)
-            .map(|former| Timestamp(former.until.0.saturating_sub(1)));
+            .retired_partitions()
+            .filter(|retired| !retired.is_expired)
+            .map(|retired| Timestamp(retired.until.0.saturating_sub(1)));
         read.chain(self.handovers().map(|handover| handover.began)).min().unwrap_or(Timestamp::MAX)
     }
 
@@ -231,12 +234,12 @@ impl CatalogState {
             }
         }
         let members = linked.into_iter().filter_map(|oid: Oid| self.table(oid));
-        let alike =
-            members.filter(|other| other.oid == table.oid || self.is_cut_alike(&table, other));
+        let alike = members
+            .filter(|other| other.oid == table.oid || self.is_partitioned_alike(&table, other));
         alike.map(|member| member.storage).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    fn is_cut_alike(&self, one: &Table, other: &Table) -> bool {
+    fn is_partitioned_alike(&self, one: &Table, other: &Table) -> bool {
         let shape = |table: &Table| {
             let Partitioning { method, columns, key, .. } = &table.partitioning;
             let types: Vec<_> = key
@@ -252,9 +255,9 @@ impl CatalogState {
         else {
             return false;
         };
-        let place = |partition: &Partition| (partition.lower.clone(), partition.group);
+        let position = |partition: &Partition| (partition.lower.clone(), partition.group);
         shape(one) == shape(other)
-            && first.partitions.iter().map(place).eq(second.partitions.iter().map(place))
+            && first.partitions.iter().map(position).eq(second.partitions.iter().map(position))
     }
 }
 
@@ -287,10 +290,10 @@ pub(crate) fn apply(next: &mut Contents, change: &PlanChange) -> Result<(), Cata
         PlanChange::Retry(plan) => next.handovers.edit(plan, |handover| handover.attempt = version),
         PlanChange::Abort(plan) => abort(next, *plan),
         PlanChange::Switch(plan) => switch(next, *plan)?,
-        PlanChange::Expire(ids) => {
-            ids.iter().for_each(|id| next.formers.edit(id, |former| former.is_expired = true))
-        }
-        PlanChange::Forget(ids) => ids.iter().for_each(|id| _ = next.formers.remove(id)),
+        PlanChange::Expire(ids) => ids
+            .iter()
+            .for_each(|id| next.retired_partitions.edit(id, |retired| retired.is_expired = true)),
+        PlanChange::Forget(ids) => ids.iter().for_each(|id| _ = next.retired_partitions.remove(id)),
     }
     Ok(())
 }
@@ -331,13 +334,13 @@ fn abort(next: &mut Contents, plan: PlanId) {
     let Some(handover) = next.handovers.remove(&plan) else { return };
     for part in &handover.parts {
         for target in &part.targets {
-            let former = Former {
+            let retired = RetiredPartition {
                 relation: part.relation,
                 placed: target.clone(),
                 until: Timestamp::MIN,
                 is_expired: true,
             };
-            next.formers.insert(target.partition.id, former);
+            next.retired_partitions.insert(target.partition.id, retired);
         }
     }
 }
@@ -365,9 +368,9 @@ fn switch(next: &mut Contents, plan: PlanId) -> Result<(), CatalogError> {
         });
         next.maps.edit(&part.relation, |map| drop(map.partitions.splice(replaced, arrived)));
         for source in &part.sources {
-            next.formers.insert(
+            next.retired_partitions.insert(
                 source.partition.id,
-                Former {
+                RetiredPartition {
                     relation: part.relation,
                     placed: source.clone(),
                     until: at,

@@ -88,9 +88,9 @@ pub(crate) fn apply(next: &mut Contents, change: &RoleChange) -> Result<(), Cata
             }
         }
         RoleChange::Drop(oid) => drop_role(next, *oid)?,
-        RoleChange::PutRights(rights) => {
-            require_role(next, rights.owner)?;
-            next.rights.insert(rights.object, rights.clone());
+        RoleChange::PutPrivileges(privileges) => {
+            require_role(next, privileges.owner)?;
+            next.privileges.insert(privileges.object, privileges.clone());
         }
         RoleChange::PutSettings(settings) => {
             let key = settings_key(settings.database, settings.role);
@@ -152,7 +152,7 @@ pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
         text_search,
         operators,
         databases,
-        rights
+        privileges
     );
     // An object may have been created and dropped since.
     changed.extend(
@@ -168,7 +168,7 @@ pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
         next.policies.remove_all(Term::table(oid));
         next.default_privileges.remove_all(Term::within(oid));
         if oid >= FIRST_USER_OID {
-            next.rights.remove(&oid);
+            next.privileges.remove(&oid);
             next.comments.remove_all(Term::within(oid));
         }
     }
@@ -260,13 +260,13 @@ impl CatalogState {
     }
 
     /// What was said of an object's owner and privileges, if anything.
-    pub fn rights(&self, object: Oid) -> Option<&Arc<ObjectPrivileges>> {
-        self.contents().rights.get(&object)
+    pub fn privileges(&self, object: Oid) -> Option<&Arc<ObjectPrivileges>> {
+        self.contents().privileges.get(&object)
     }
 
     /// All that was said.
-    pub fn all_rights(&self) -> impl Iterator<Item = &Arc<ObjectPrivileges>> {
-        self.contents().rights.values()
+    pub fn all_privileges(&self) -> impl Iterator<Item = &Arc<ObjectPrivileges>> {
+        self.contents().privileges.values()
     }
 
     /// Who owns an object.
@@ -274,8 +274,8 @@ impl CatalogState {
         if let Some(database) = self.database(object) {
             return self.role_named(&database.owner).map_or(BOOTSTRAP, |role| role.oid);
         }
-        match self.rights(object) {
-            Some(rights) => rights.owner,
+        match self.privileges(object) {
+            Some(privileges) => privileges.owner,
             None if self.is_first_schema(object) => DATABASE_OWNER,
             None => BOOTSTRAP,
         }
@@ -291,8 +291,8 @@ impl CatalogState {
 
     /// An object's access list as the catalog shows it; `None` while nothing was said.
     pub fn said_acl(&self, object: Oid) -> Option<Acl> {
-        match self.rights(object) {
-            Some(rights) => rights.acl.clone(),
+        match self.privileges(object) {
+            Some(privileges) => privileges.acl.clone(),
             None if self.is_first_schema(object) => Some(of_public_schema()),
             None => None,
         }
@@ -354,7 +354,7 @@ fn of_public_schema() -> Acl {
 }
 
 impl Members for CatalogState {
-    fn has_rights_of(&self, member: Oid, role: Oid) -> bool {
+    fn has_privileges_of(&self, member: Oid, role: Oid) -> bool {
         member == role
             || self.is_superuser(member)
             || self.memberships(member, true).contains(&role)
@@ -391,7 +391,9 @@ mod tests {
         let changes = [role(1, true, &[2]), role(2, false, &[3]), role(3, true, &[])];
         let state = CatalogState::new().apply(&changes, Timestamp::MIN).unwrap();
         assert!(state.is_member_of(Oid(3), Oid(1)));
-        assert!(state.has_rights_of(Oid(3), Oid(2)) && !state.has_rights_of(Oid(3), Oid(1)));
+        assert!(
+            state.has_privileges_of(Oid(3), Oid(2)) && !state.has_privileges_of(Oid(3), Oid(1))
+        );
         let state = state.apply(&[RoleChange::Drop(Oid(2)).into()], Timestamp::MIN).unwrap();
         assert!(!state.is_member_of(Oid(3), Oid(1)));
     }
@@ -404,15 +406,15 @@ mod tests {
             owner: None,
             database: crate::objects::databases::POSTGRES,
         };
-        let rights = ObjectPrivileges::of_owner(schema.oid, BOOTSTRAP);
+        let privileges = ObjectPrivileges::of_owner(schema.oid, BOOTSTRAP);
         let state = CatalogState::new()
             .apply(
-                &[Change::CreateSchema(schema), RoleChange::PutRights(rights).into()],
+                &[Change::CreateSchema(schema), RoleChange::PutPrivileges(privileges).into()],
                 Timestamp::MIN,
             )
             .unwrap();
-        assert!(state.rights(Oid(16_400)).is_some());
+        assert!(state.privileges(Oid(16_400)).is_some());
         let state = state.apply(&[Change::DropSchema(Oid(16_400))], Timestamp::MIN).unwrap();
-        assert!(state.rights(Oid(16_400)).is_none());
+        assert!(state.privileges(Oid(16_400)).is_none());
     }
 }

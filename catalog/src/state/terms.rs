@@ -16,7 +16,7 @@ use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
-use crate::objects::rebalancing::{Former, Handover, Plan, Steps};
+use crate::objects::rebalancing::{Handover, Plan, RetiredPartition, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
@@ -302,7 +302,7 @@ impl Indexed for PendingTable {
     }
 }
 
-impl Indexed for Former {
+impl Indexed for RetiredPartition {
     fn terms(&self) -> Vec<Term> {
         vec![Term::storage(self.relation)]
     }

@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | `objects` | kind and id, as `table/16384` | the object |
 //! | `counters` | `version`, `schema_version`, `oracle`, `ids` | u64 |
-//! | `stands` | oid of a sequence | where it stands |
+//! | `sequence_states` | oid of a sequence | where it stands |
 
 use std::collections::HashMap;
 
@@ -13,18 +13,18 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, Timestamp};
 use redb::{ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
 
-use crate::sequences::Stand;
+use crate::sequences::SequenceState;
 use crate::state::delta::{Delta, Entry};
 use crate::store::{Fault, unpack};
 
 const OBJECTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("objects");
 const COUNTERS: TableDefinition<'_, &str, u64> = TableDefinition::new("counters");
-const STANDS: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("stands");
+const SEQUENCE_STATES: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("stands");
 
 #[derive(Debug)]
 pub(super) struct Contents {
     pub(super) snapshot: Delta,
-    pub(super) stands: HashMap<Oid, Stand>,
+    pub(super) sequence_states: HashMap<Oid, SequenceState>,
     pub(super) oracle_mark: u64,
     pub(super) ids_mark: Option<u64>,
 }
@@ -45,10 +45,10 @@ pub(super) fn read(read: &ReadTransaction) -> Result<Option<Contents>, Fault> {
             value: Some(Bytes::copy_from_slice(value.value())),
         });
     }
-    let mut stands = HashMap::new();
-    for entry in read.open_table(STANDS)?.iter()? {
-        let (sequence, stand) = entry?;
-        stands.insert(Oid(sequence.value()), unpack(stand.value())?);
+    let mut sequence_states = HashMap::new();
+    for entry in read.open_table(SEQUENCE_STATES)?.iter()? {
+        let (sequence, sequence_state) = entry?;
+        sequence_states.insert(Oid(sequence.value()), unpack(sequence_state.value())?);
     }
     let schema_version = CatalogVersion(counter("schema_version")?.unwrap_or(version));
     let snapshot = Delta {
@@ -60,7 +60,7 @@ pub(super) fn read(read: &ReadTransaction) -> Result<Option<Contents>, Fault> {
     };
     Ok(Some(Contents {
         snapshot,
-        stands,
+        sequence_states,
         oracle_mark: counter("oracle")?.unwrap_or(0),
         ids_mark: counter("ids")?,
     }))
@@ -70,6 +70,6 @@ pub(super) fn read(read: &ReadTransaction) -> Result<Option<Contents>, Fault> {
 pub(super) fn remove(transaction: &WriteTransaction) -> Result<(), Fault> {
     transaction.delete_table(OBJECTS)?;
     transaction.delete_table(COUNTERS)?;
-    transaction.delete_table(STANDS)?;
+    transaction.delete_table(SEQUENCE_STATES)?;
     Ok(())
 }

@@ -45,7 +45,7 @@ pub(super) fn load(
             let state = CatalogState::from_snapshot(&old.snapshot)
                 .map_err(|error| Fault::damaged(error).at(&entries_path))?;
             return Ok(first(
-                Stored { stands: old.stands, ..Stored::of(state) },
+                Stored { sequence_states: old.sequence_states, ..Stored::of(state) },
                 old.oracle_mark,
                 old.ids_mark,
             ));
@@ -93,14 +93,14 @@ fn first(stored: Stored, oracle: u64, ids: Option<u64>) -> Loaded {
 }
 
 pub(super) fn decode(head: Head, entries: Vec<(String, Bytes)>) -> Result<Stored, Fault> {
-    let (mut objects, mut stands, mut nodes, mut runs) =
+    let (mut objects, mut sequence_states, mut nodes, mut runs) =
         (Vec::new(), HashMap::new(), HashMap::new(), HashMap::new());
     let (mut proposals, mut revisions) = (Vec::new(), BTreeMap::new());
     for (key, value) in entries {
         let bad_key = |_| Fault::damaged(format_args!("it has the key \"{key}\""));
         match key.split_once('/') {
             Some(("stand", id)) => {
-                _ = stands.insert(Oid(id.parse().map_err(bad_key)?), unpack(&value)?)
+                _ = sequence_states.insert(Oid(id.parse().map_err(bad_key)?), unpack(&value)?)
             }
             Some(("node", id)) => {
                 _ = nodes.insert(WorkerId(id.parse().map_err(bad_key)?), unpack(&value)?)
@@ -120,7 +120,7 @@ pub(super) fn decode(head: Head, entries: Vec<(String, Bytes)>) -> Result<Stored
         Delta { from: CatalogVersion(0), version, schema_version, made_at, entries: objects };
     Ok(Stored {
         state: CatalogState::from_snapshot(&snapshot).map_err(Fault::damaged)?,
-        stands,
+        sequence_states,
         nodes,
         runs,
         proposals,

@@ -113,7 +113,7 @@ impl Store {
             contents(writer.file.as_ref())?,
             &contents(self.marks_file.as_ref())?,
         )?;
-        let Stored { state, stands, nodes, runs, proposals, revisions } = &loaded.stored;
+        let Stored { state, sequence_states, nodes, runs, proposals, revisions } = &loaded.stored;
         let snapshot = state.snapshot();
         let mut entries = vec![
             entry(KIND, "cluster", &loaded.marks.cluster),
@@ -121,7 +121,9 @@ impl Store {
         ];
         entries.extend(COUNTERS.map(|counter| mark(counter, *counter.of(&mut loaded.marks))));
         entries.extend(snapshot.entries);
-        entries.extend(stands.iter().map(|(oid, stand)| entry("stand", oid, stand)));
+        entries.extend(
+            sequence_states.iter().map(|(oid, sequence_state)| entry("stand", oid, sequence_state)),
+        );
         entries.extend(nodes.iter().map(|(id, record)| entry("node", id, record)));
         entries.extend(runs.iter().map(|(run, version)| entry("run", run.0, version)));
         entries.extend(

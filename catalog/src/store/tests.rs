@@ -243,7 +243,7 @@ fn the_migration_can_be_interrupted_at_every_step() {
     );
     let old = std::fs::read(directory.path().join("data/catalog").join(ENTRIES_FILE)).unwrap();
     let expected = load(Path::new(""), old.clone(), &[]).unwrap();
-    assert!(expected.header.is_none() && !expected.stored.stands.is_empty());
+    assert!(expected.header.is_none() && !expected.stored.sequence_states.is_empty());
     for steps in 0.. {
         let files = Failing::pair(&old);
         files[0].allow(steps);
@@ -252,8 +252,8 @@ fn the_migration_can_be_interrupted_at_every_step() {
         drop(open_failing(&files).unwrap());
         let (store, stored) = open_failing(&files).unwrap();
         assert_eq!(
-            (bytes_of(&stored.state), &stored.stands),
-            (bytes_of(&expected.stored.state), &expected.stored.stands)
+            (bytes_of(&stored.state), &stored.sequence_states),
+            (bytes_of(&expected.stored.state), &expected.stored.sequence_states)
         );
         assert_eq!(
             (store.mark(Counter::Oracle), store.mark(Counter::Ids)),

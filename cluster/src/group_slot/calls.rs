@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use worker::{ReplicatedLog, Worker, WorkerError};
 
 use super::{ANNOUNCE, GroupSlot};
-use crate::seat::Tenure;
+use crate::leader_slot::LeaderService;
 
 /// Between looks at a group that is being drained.
 const DRAIN_POLL: Duration = Duration::from_millis(2);
@@ -71,7 +71,7 @@ impl Serving {
     }
 }
 
-impl Tenure<Serving> {
+impl LeaderService<Serving> {
     /// Lets a call in that a change of the leader would make fail; `None` if the tenure ends first.
     async fn admit(&self, transaction: Option<TransactionId>) -> Option<Busy> {
         let Serving { worker, busy, is_draining } = &self.service;
@@ -100,24 +100,24 @@ impl GroupSlot {
         if let Some(follower) = self.follower(call.read_context())? {
             return call.run(follower.as_ref()).await;
         }
-        let (group, tenure) = (self.key.group, self.seat.current()?);
+        let (group, leader) = (self.key.group, self.leader_slot.current()?);
         let busy = match call.locker() {
             Some(transaction) => {
-                Some(tenure.admit(transaction).await.ok_or(RpcError::NotLeader(group))?)
+                Some(leader.admit(transaction).await.ok_or(RpcError::NotLeader(group))?)
             }
             None => None,
         };
         let reply =
-            tenure.ended.run_until_cancelled(call.run(tenure.service.worker.as_ref())).await;
+            leader.ended.run_until_cancelled(call.run(leader.service.worker.as_ref())).await;
         match reply {
             // What is in the log stands, whoever leads.
             Some(
                 reply @ Ok(
                     WorkerReply::Commit(CommitResponse::Committed(_))
-                    | WorkerReply::Prepare(PrepareResponse::Voted(_)),
+                    | WorkerReply::Prepare(PrepareResponse::Prepared(_)),
                 ),
             ) => reply,
-            Some(reply) if tenure.confirm().await => reply,
+            Some(reply) if leader.confirm().await => reply,
             _ if busy.is_some() => Err(RpcError::LeaderLost(group).into()),
             // All other calls can be repeated, whatever they have done.
             _ => Err(RpcError::NotLeader(group).into()),
@@ -129,16 +129,16 @@ impl GroupSlot {
         if let Some(follower) = self.follower(Some(&request.context))? {
             return follower.fragment(request).await;
         }
-        let (group, tenure) = (self.key.group, self.seat.current()?);
-        let busy = tenure
+        let (group, leader) = (self.key.group, self.leader_slot.current()?);
+        let busy = leader
             .admit(request.context.own.map(|own| own.transaction))
             .await
             .ok_or(RpcError::NotLeader(group))?;
         let opened =
-            tenure.ended.run_until_cancelled(tenure.service.worker.fragment(request)).await;
+            leader.ended.run_until_cancelled(leader.service.worker.fragment(request)).await;
         let batches = opened.ok_or(RpcError::NotLeader(group))??;
         let until_ended = futures::stream::try_unfold(
-            (batches, tenure.ended.clone(), busy),
+            (batches, leader.ended.clone(), busy),
             move |(mut batches, ended, busy)| async move {
                 let next = ended
                     .run_until_cancelled(batches.next())
@@ -152,7 +152,7 @@ impl GroupSlot {
 
     /// Announces a closed timestamp out of turn, unless the last one has passed `at`.
     pub(crate) async fn close(&self, at: Timestamp) -> Answer<()> {
-        let tenure = self.seat.current()?;
+        let leader = self.leader_slot.current()?;
         if let Some(replica) = self
             .replica
             .get()
@@ -160,7 +160,7 @@ impl GroupSlot {
         {
             _ = tokio::time::timeout(
                 ANNOUNCE,
-                replica.announce(tenure.service.worker.closed_timestamp().await?),
+                replica.announce(leader.service.worker.closed_timestamp().await?),
             )
             .await;
         }
@@ -169,7 +169,7 @@ impl GroupSlot {
 
     /// The reads and writes a second that it serves as the leader.
     pub(crate) fn load(&self) -> f64 {
-        self.seat.current().map_or(0.0, |tenure| tenure.service.worker.load())
+        self.leader_slot.current().map_or(0.0, |leader| leader.service.worker.load())
     }
 
     /// The worker for a read that any replica may answer, if this one has that snapshot.

@@ -107,12 +107,12 @@ impl HostApi for Host {
                 return Ok(LeaderReply::default());
             };
             return Ok(LeaderReply {
-                is_leader: slot.seat.await_serving().await,
+                is_leader: slot.leader_slot.await_serving().await,
                 ..LeaderReply::default()
             });
         }
         let is_leader = match self.catalog.load_full() {
-            Some(slot) => slot.seat.await_serving().await,
+            Some(slot) => slot.leader_slot.await_serving().await,
             None => false,
         };
         let known = self
@@ -134,12 +134,12 @@ impl HostApi for Host {
             return Err(self.misaddressed(format_args!("worker {worker}")));
         }
         let (catalog, groups) = (self.catalog.load(), self.groups.load());
-        let catalog = catalog
-            .iter()
-            .map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()));
+        let catalog = catalog.iter().map(|slot| {
+            self.status(worker, slot.key, slot.leader_slot.is_serving(), slot.replica.get())
+        });
         Ok(catalog
             .chain(groups.values().map(|slot| {
-                self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get())
+                self.status(worker, slot.key, slot.leader_slot.is_serving(), slot.replica.get())
             }))
             .collect())
     }

@@ -77,9 +77,9 @@ impl Host {
     pub fn leads(&self, group: GroupId) -> bool {
         match group {
             GroupId::CATALOG => {
-                self.catalog.load().as_ref().is_some_and(|slot| slot.seat.is_serving())
+                self.catalog.load().as_ref().is_some_and(|slot| slot.leader_slot.is_serving())
             }
-            _ => self.groups.load().get(&group).is_some_and(|slot| slot.seat.is_serving()),
+            _ => self.groups.load().get(&group).is_some_and(|slot| slot.leader_slot.is_serving()),
         }
     }
 
@@ -89,7 +89,7 @@ impl Host {
         while !self.stop_tasks.is_cancelled() {
             let Some(placed) = self
                 .stop_tasks
-                .run_until_cancelled(self.place(&context, &context.view.cache.current()))
+                .run_until_cancelled(self.position(&context, &context.view.cache.current()))
                 .await
             else {
                 return;
@@ -126,7 +126,7 @@ impl Host {
         }
     }
 
-    async fn place(&self, context: &Arc<Context>, state: &CatalogState) -> Result<(), Report> {
+    async fn position(&self, context: &Arc<Context>, state: &CatalogState) -> Result<(), Report> {
         let store = self.store();
         let own = |group: &Arc<Group>| {
             Some((

@@ -27,7 +27,7 @@ use crate::dispatch::drop_owned::drop_objects;
 use crate::index::create_index;
 use crate::permissions::statement_checks;
 use crate::role::roles;
-use crate::table::{create_table, cut, statistics, truncate};
+use crate::table::{create_table, split_merge, statistics, truncate};
 use crate::user_type::{collations, composites, domains, type_statements};
 use crate::view::{materialized, views};
 use crate::{comment, sequence, trigger};
@@ -138,7 +138,7 @@ pub async fn execute_object(
             refuse_in_block(session, &format!("{tag} ... {}", action.words()))?;
         }
         statement_checks::of_object(session, statement)?;
-        return cut::execute(session, alter, *splits, bounds)
+        return split_merge::execute(session, alter, *splits, bounds)
             .await
             .map(|()| StatementResult::Command(tag));
     }

@@ -54,7 +54,7 @@ pub async fn execute(
             cluster_settings::alter(session, change).await?
         }
         MaintenanceStatement::Checkpoint => {
-            if !session.has_rights_of(CHECKPOINT) {
+            if !session.has_privileges_of(CHECKPOINT) {
                 let message =
                     "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
                 return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
@@ -74,7 +74,7 @@ fn check_tables(
 ) -> Result<bool, Report> {
     let (around, role) = (DdlContext::of(session), session.role());
     let state = &around.state;
-    let owns = |object: Oid| state.has_rights_of(role, state.owner(object));
+    let owns = |object: Oid| state.has_privileges_of(role, state.owner(object));
     let may = |table: Oid| owns(state.own_database()) || owns(table);
     let statistics = &session.coordinator.planner.statistics;
     if tables.is_empty() {

@@ -70,7 +70,7 @@ pub(crate) async fn execute(
             return done();
         }
         table.triggers = triggers;
-        if table.is_divided()
+        if table.is_declaratively_partitioned()
             && table
                 .triggers
                 .iter()
@@ -93,7 +93,7 @@ pub(crate) async fn execute(
         .await?
         .is_some()
         {
-            if old.is_divided() {
+            if old.is_declaratively_partitioned() {
                 partition_triggers::spread(session, old.oid).await?;
             }
             return done();
@@ -121,7 +121,7 @@ pub(crate) async fn switch(
     }
     redefine(session, oid, |table, _| {
         let named = if let TriggerChoice::Named(name) = which {
-            Some(place_of(&table.name, &table.triggers, &folded(name))?)
+            Some(position_of(&table.name, &table.triggers, &folded(name))?)
         } else {
             None
         };
@@ -247,7 +247,7 @@ async fn change(
     match statement {
         TriggerStatement::Create(create) => add(session, around, owner, triggers, create).await?,
         TriggerStatement::Drop { if_exists, name, .. } => {
-            match place_of(&owner.name, triggers, &folded(name)) {
+            match position_of(&owner.name, triggers, &folded(name)) {
                 Ok(at) if triggers[at].parent.is_some() => {
                     let message = format!(
                         "cannot drop trigger {name} on table {} because a trigger of its \
@@ -270,7 +270,7 @@ async fn change(
             }
         }
         TriggerStatement::Rename { name, to, .. } => {
-            let at = place_of(&owner.name, triggers, &folded(name))?;
+            let at = position_of(&owner.name, triggers, &folded(name))?;
             refuse_taken(owner, triggers, &folded(to))?;
             triggers[at].name = folded(to);
         }
@@ -280,7 +280,7 @@ async fn change(
     Ok(true)
 }
 
-fn place_of(owner: &str, triggers: &[Trigger], name: &str) -> Result<usize, Report> {
+fn position_of(owner: &str, triggers: &[Trigger], name: &str) -> Result<usize, Report> {
     let missing = || {
         Report::new(
             SqlState::UNDEFINED_OBJECT,
@@ -291,7 +291,7 @@ fn place_of(owner: &str, triggers: &[Trigger], name: &str) -> Result<usize, Repo
 }
 
 fn refuse_taken(owner: &Owner, triggers: &[Trigger], name: &str) -> Result<(), Report> {
-    if place_of(&owner.name, triggers, name).is_err() {
+    if position_of(&owner.name, triggers, name).is_err() {
         return Ok(());
     }
     Err(Report::new(
@@ -357,7 +357,7 @@ async fn add(
     refuse_condition(create, events)?;
     let function = function_of(around, &create.function)?;
     let name = folded(&create.name);
-    let oid = match place_of(&owner.name, triggers, &name) {
+    let oid = match position_of(&owner.name, triggers, &name) {
         Ok(at) if create.or_replace => triggers.remove(at).oid,
         _ => {
             refuse_taken(owner, triggers, &name)?;

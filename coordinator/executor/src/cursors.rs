@@ -127,19 +127,19 @@ impl Cursor {
                 || state(format!("cursor \"{}\" is not positioned on a row", self.name));
             return Err(if named.is_some() { not_there() } else { not_simple() });
         };
-        let column = |place: usize, part: usize| {
-            batch.columns().get(self.columns.len() + KEY_COLUMNS * place + part)
+        let column = |position: usize, part: usize| {
+            batch.columns().get(self.columns.len() + KEY_COLUMNS * position + part)
         };
-        let table = |place: usize| {
-            Some(Oid(column(place, 1)?.as_primitive_opt::<UInt32Type>()?.value(*row)))
+        let table = |position: usize| {
+            Some(Oid(column(position, 1)?.as_primitive_opt::<UInt32Type>()?.value(*row)))
         };
-        let place = named
-            .or_else(|| (0..self.keys.len()).find(|place| table(*place) == Some(relation)))
+        let position = named
+            .or_else(|| (0..self.keys.len()).find(|position| table(*position) == Some(relation)))
             .ok_or_else(not_simple)?;
-        let keys = column(place, 0).and_then(|column| column.as_binary_opt::<i32>());
+        let keys = column(position, 0).and_then(|column| column.as_binary_opt::<i32>());
         let key =
             keys.filter(|keys| keys.is_valid(*row)).ok_or_else(not_simple)?.value(*row).to_vec();
-        Ok((key, table(place).ok_or_else(not_simple)?))
+        Ok((key, table(position).ok_or_else(not_simple)?))
     }
 }
 

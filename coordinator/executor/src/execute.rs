@@ -204,8 +204,8 @@ pub(crate) async fn execute_bound(
     Box::pin(execute_by_plan(session, prepared, &prepared.bound.statement, parameters)).await
 }
 
-fn is_divided(prepared: &Prepared, table: Oid) -> bool {
-    prepared.view.state().table(table).is_some_and(|table| table.is_divided())
+fn is_declaratively_partitioned(prepared: &Prepared, table: Oid) -> bool {
+    prepared.view.state().table(table).is_some_and(|table| table.is_declaratively_partitioned())
 }
 
 /// Runs a statement the general way.
@@ -224,7 +224,8 @@ pub(crate) async fn execute_by_plan(
         }
         // The rows of several tables collide.
         BoundStatement::Insert(bound)
-            if bound.on_conflict.is_some() && is_divided(prepared, bound.target) =>
+            if bound.on_conflict.is_some()
+                && is_declaratively_partitioned(prepared, bound.target) =>
         {
             Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await
         }

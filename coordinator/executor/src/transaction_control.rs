@@ -109,8 +109,8 @@ pub async fn execute(
         }
         Statement::Rollback { savepoint: Some(name), .. } => {
             require_block(session, "ROLLBACK TO SAVEPOINT")?;
-            let place = session.transaction.savepoint(&folded(name))?;
-            session.roll_back_to_savepoint(place).await?;
+            let position = session.transaction.savepoint(&folded(name))?;
+            session.roll_back_to_savepoint(position).await?;
             command("ROLLBACK")
         }
         Statement::Set(Set::SetTransaction { snapshot: Some(identifier), .. }) => {
@@ -126,8 +126,8 @@ pub async fn execute(
         }
         Statement::ReleaseSavepoint { name } => {
             require_block(session, "RELEASE SAVEPOINT")?;
-            let place = session.transaction.savepoint(&folded(name))?;
-            session.release_savepoint(place);
+            let position = session.transaction.savepoint(&folded(name))?;
+            session.release_savepoint(position);
             command("RELEASE")
         }
         _ => Ok(None),

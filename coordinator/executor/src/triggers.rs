@@ -154,11 +154,11 @@ fn written(
                 !member.triggers.is_empty() || target.is_watched || target.calls_routines
             };
             let Some(target) = target.filter(runs_functions) else { continue };
-            let place =
+            let position =
                 |name: &String| member.visible_columns().position(|column| column.name == *name);
             let names: Vec<&String> = named.visible_columns().map(|column| &column.name).collect();
             for (event, assigned) in events {
-                let assigned = assigned.iter().filter_map(|at| place(names.get(*at)?)).collect();
+                let assigned = assigned.iter().filter_map(|at| position(names.get(*at)?)).collect();
                 let owner = Owner::Table(Arc::clone(&target));
                 out.push((
                     Written { owner, event: *event, is_named: member.oid == table },
@@ -302,7 +302,7 @@ fn is_assigned(
     match (session.statement.assigned.get(&table), rows) {
         (Some(assigned), _) => trigger.columns.iter().any(|column| assigned.contains(column)),
         (None, Some((old, new))) => trigger.columns.iter().any(|column| {
-            let at = target_table::place(*column);
+            let at = target_table::position(*column);
             old.get(at) != new.get(at)
         }),
         (None, None) => true,
@@ -473,13 +473,13 @@ fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), R
             let is_move = session.statement.assigned.contains_key(&table.oid)
                 && events.iter().any(|event| event.new.is_none());
             let operation = if is_move { Event::Update } else { event_of(event) }.operation();
-            let place =
+            let position =
                 |name: &str| target.table.visible_columns().position(|column| column.name == name);
-            let places: Vec<usize> =
-                table.visible_columns().filter_map(|column| place(&column.name)).collect();
+            let positions: Vec<usize> =
+                table.visible_columns().filter_map(|column| position(&column.name)).collect();
             let shown = |row: &Vec<Datum>| {
                 let visible = target.visible_of(row);
-                places.iter().map(|at| visible[*at].clone()).collect::<Vec<Datum>>()
+                positions.iter().map(|at| visible[*at].clone()).collect::<Vec<Datum>>()
             };
             let (old, new) =
                 session.statement.changed_rows.entry((table.oid, operation)).or_default();

@@ -11,8 +11,8 @@ use rpc::statistics::StatementKey;
 use rpc::worker_api::PartitionRef;
 use schema::target_table::TargetTable;
 use telemetry::tally::{self, Use};
-use txn::upkeep::counters::Call;
-use txn::upkeep::frequent::Calls;
+use txn::maintenance::counters::Call;
+use txn::maintenance::frequent::Calls;
 
 use crate::prepared::Prepared;
 use crate::session::SessionState;

@@ -165,8 +165,8 @@ fn may_end(
             false => "must be a superuser to terminate superuser process",
         });
     }
-    if other.is_none_or(|other| state.has_rights_of(role, other))
-        || state.has_rights_of(role, SIGNAL_BACKEND)
+    if other.is_none_or(|other| state.has_privileges_of(role, other))
+        || state.has_privileges_of(role, SIGNAL_BACKEND)
     {
         return Ok(());
     }

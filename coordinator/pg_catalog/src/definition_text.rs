@@ -35,7 +35,7 @@ pub(super) fn index(
     let method = index.method();
     let columns: Vec<String> =
         index.columns.iter().map(|c| column(system, index.table, c, method, pretty)).collect();
-    let only = if index.table.is_divided() { "ONLY " } else { "" };
+    let only = if index.table.is_declaratively_partitioned() { "ONLY " } else { "" };
     let mut text = format!(
         "CREATE {unique}INDEX {} ON {only}{table} USING {method} ({})",
         quote_ident(index.name),
@@ -107,10 +107,10 @@ impl<'a> TriggerOwner<'a> {
     }
 
     fn names(&self, attnums: &[i16]) -> String {
-        let place = |attnum: &i16| self.attnums.iter().position(|known| known == attnum);
+        let position = |attnum: &i16| self.attnums.iter().position(|known| known == attnum);
         attnums
             .iter()
-            .filter_map(place)
+            .filter_map(position)
             .map(|at| quote_ident(&self.columns[at].0))
             .collect::<Vec<_>>()
             .join(", ")
@@ -355,7 +355,7 @@ pub(super) fn table_check(
 
 /// `RANGE (a, b)`
 pub(super) fn partition_key(system: &SystemContext, table: &Table) -> Option<String> {
-    let key = table.partition_key.as_ref().filter(|key| key.is_divided)?;
+    let key = table.partition_key.as_ref().filter(|key| key.is_declaratively_partitioned)?;
     let parts = key.parts(table).into_iter();
     let parts = parts.map(|part| {
         if part.is_expression {

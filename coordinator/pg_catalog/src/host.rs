@@ -45,7 +45,7 @@ impl SystemCatalog for PgCatalog {
             checks: Vec::new(),
             view: None,
             tree: None,
-            is_divided: false,
+            is_declaratively_partitioned: false,
             source: provider_as_source(Arc::new(provider::table(relation))),
         })
     }
@@ -75,7 +75,7 @@ impl SystemCatalog for PgCatalog {
             checks: Vec::new(),
             view: None,
             tree: None,
-            is_divided: false,
+            is_declaratively_partitioned: false,
             source: provider_as_source(Arc::new(sequence_row::SequenceRow::new(sequence.oid))),
         }
     }

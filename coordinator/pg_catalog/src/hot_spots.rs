@@ -18,7 +18,7 @@ use schema::built_in::objects;
 use schema::partition_value;
 use schema::privileges::{allowed, row_security};
 use txn::coordinator::Coordinator;
-use txn::upkeep::index_check::Pace;
+use txn::maintenance::index_check::Pace;
 
 use crate::context::SystemContext;
 use crate::rebalancing::number;
@@ -69,7 +69,7 @@ fn wrong_kind(state: &CatalogState, oid: Oid, kind: &str) -> Report {
 
 fn stored_table(state: &CatalogState, oid: Oid) -> Result<(Arc<Table>, Arc<PartitionMap>), Report> {
     let table = state.table(oid).ok_or_else(|| wrong_kind(state, oid, "a table"))?;
-    let map = state.partition_map(table.storage).filter(|_| !table.is_divided());
+    let map = state.partition_map(table.storage).filter(|_| !table.is_declaratively_partitioned());
     let divided = || {
         wrong_kind(state, oid, "a table with rows of its own")
             .with_hint("Name one of its partitions.")
@@ -78,7 +78,7 @@ fn stored_table(state: &CatalogState, oid: Oid) -> Result<(Arc<Table>, Arc<Parti
 }
 
 fn must_own(system: &SystemContext, table: &Table) -> Result<(), Report> {
-    if system.catalog.has_rights_of(system.settings.role, system.catalog.owner(table.oid)) {
+    if system.catalog.has_privileges_of(system.settings.role, system.catalog.owner(table.oid)) {
         return Ok(());
     }
     Err(Report::new(
@@ -171,11 +171,11 @@ async fn route(
 ) -> Result<Datum, Report> {
     let (table, map) = stored_table(&system.catalog, oid)?;
     let key = partition_value::parse(&table.partitioning, key, &system.settings.format)?;
-    let place = system.catalog.bounds(table.storage).map_or(0, |bounds| bounds.route(&key));
+    let position = system.catalog.bounds(table.storage).map_or(0, |bounds| bounds.route(&key));
     let own = || system.connected.as_ref().map(|session| session.server_address.clone());
     Ok(addresses(coordinator, &map)
         .await
-        .swap_remove(place)
+        .swap_remove(position)
         .or_else(own)
         .map_or(Datum::Null, Datum::Text))
 }

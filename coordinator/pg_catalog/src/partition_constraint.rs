@@ -186,11 +186,11 @@ fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<St
         matches!(from, RangeEnd::Value(_)) && from.compare_end(to).is_eq()
     };
     let equal = from.iter().zip(to).take_while(same).count();
-    let is = |place: usize, operator: &str, end: &RangeEnd| match end {
+    let is = |position: usize, operator: &str, end: &RangeEnd| match end {
         RangeEnd::Value(value) => Some(format!(
             "{} {operator} {}",
-            part_sql(&columns[place]),
-            literal(value, &columns[place])
+            part_sql(&columns[position]),
+            literal(value, &columns[position])
         )),
         RangeEnd::Min | RangeEnd::Max => None,
     };
@@ -204,7 +204,7 @@ fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<St
                 if is_end || ends.get(last + 1) == Some(unbounded) { at_end } else { inside };
             let Some(condition) = is(last, operator, &ends[last]) else { break };
             arms.push(all((equal..last)
-                .filter_map(|place| is(place, "=", &ends[place]))
+                .filter_map(|position| is(position, "=", &ends[position]))
                 .chain([condition])
                 .collect()));
             if !matches!(ends.get(last + 1), Some(RangeEnd::Value(_))) {
@@ -214,7 +214,7 @@ fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<St
         (!arms.is_empty()).then(|| joined(arms, " OR "))
     };
     let mut conditions: Vec<String> =
-        (0..equal).filter_map(|place| is(place, "=", &from[place])).collect();
+        (0..equal).filter_map(|position| is(position, "=", &from[position])).collect();
     conditions.extend(side(from, (">", ">=", &RangeEnd::Min)));
     conditions.extend(side(to, ("<", "<=", &RangeEnd::Max)));
     conditions

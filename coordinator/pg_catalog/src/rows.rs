@@ -19,8 +19,8 @@ use futures::future::BoxFuture;
 use rpc::host_api::Rumour;
 use rpc::statistics::{Statistics, StatisticsCall};
 use schema::built_in::objects::{self, Listed, ListedIndex};
+use txn::maintenance::load::Load;
 use txn::replicas::Survey;
-use txn::upkeep::load::Load;
 use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;

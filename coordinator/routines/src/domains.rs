@@ -13,7 +13,7 @@ use crate::conversion::convert;
 /// A value that is of a domain.
 pub(super) struct DomainValue {
     /// Its place among the arguments, or among the columns of a result.
-    place: usize,
+    position: usize,
     /// The domain's values, with their modifier.
     base: SqlType,
     guard: Option<Guard>,
@@ -26,14 +26,14 @@ impl DomainValue {
         settings: &SessionSettings,
     ) -> Result<Vec<Self>, Report> {
         let mut out = Vec::new();
-        for (place, ty) in values.enumerate() {
+        for (position, ty) in values.enumerate() {
             let RoutineType::Value(ty) = ty else { continue };
             // What is known of a domain is newer than what the function knows.
             let base =
                 ty.alias_oid().and_then(|domain| settings.types.value_type(domain)).unwrap_or(*ty);
             let guard = guard(base, base.alias_oid(), settings)?;
             if base.alias.is_some() || guard.is_some() {
-                out.push(Self { place, base, guard });
+                out.push(Self { position, base, guard });
             }
         }
         Ok(out)
@@ -54,7 +54,7 @@ pub(super) fn take_all(
     settings: &SessionSettings,
 ) -> Result<(), Report> {
     for domain in domains {
-        if let Some(value) = values.get_mut(domain.place) {
+        if let Some(value) = values.get_mut(domain.position) {
             *value = domain.taken(std::mem::replace(value, Datum::Null), settings)?;
         }
     }

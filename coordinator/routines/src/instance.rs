@@ -112,8 +112,8 @@ impl Instance {
     }
 
     pub(super) fn keep(&self, fragment: usize, bound: &Arc<Bound>) {
-        if let Some(place) = self.bound.lock().get_mut(fragment) {
-            *place = Some(Arc::clone(bound));
+        if let Some(position) = self.bound.lock().get_mut(fragment) {
+            *position = Some(Arc::clone(bound));
         }
     }
 }
@@ -195,9 +195,10 @@ fn relation(
 }
 
 impl Declared {
-    /// Refuses what the domain of a row's column does not take; `place` is that in the type.
-    pub(super) fn check_column(&self, place: usize, value: &Datum) -> Result<(), Report> {
-        let checked = self.domain.as_ref().map_or(Ok(()), |guard| guard.check_column(place, value));
+    /// Refuses what the domain of a row's column does not take; `position` is that in the type.
+    pub(super) fn check_column(&self, position: usize, value: &Datum) -> Result<(), Report> {
+        let checked =
+            self.domain.as_ref().map_or(Ok(()), |guard| guard.check_column(position, value));
         checked.map_err(|error| query::errors::report(&error))
     }
 

@@ -72,8 +72,8 @@ impl<'s> Interpreter<'s> {
         let mut slots: Vec<Slot> =
             instance.declared.iter().map(|declared| Slot::empty(declared.shape)).collect();
         slots[0] = Slot::Value(Scalar::Bool.into(), Datum::Bool(false));
-        for (place, value) in slots[1..].iter_mut().zip(given) {
-            *place = value;
+        for (position, value) in slots[1..].iter_mut().zip(given) {
+            *position = value;
         }
         Self {
             session,
@@ -112,8 +112,9 @@ impl<'s> Interpreter<'s> {
                 let flow = match self.statement(&statement.kind).await {
                     Ok(flow) => flow,
                     Err(mut error) => {
-                        let place = format!("line {} at {}", statement.line, statement.kind.name());
-                        self.locate(&mut error, &place);
+                        let position =
+                            format!("line {} at {}", statement.line, statement.kind.name());
+                        self.locate(&mut error, &position);
                         return Err(error);
                     }
                 };
@@ -126,15 +127,15 @@ impl<'s> Interpreter<'s> {
     }
 
     /// Tells in an error where it comes from, once.
-    pub(super) fn locate(&mut self, error: &mut Report, place: &str) {
+    pub(super) fn locate(&mut self, error: &mut Report, position: &str) {
         if !std::mem::replace(&mut self.is_located, true) {
             error.position = None;
-            add_context(error, &self.place(place));
+            add_context(error, &self.position(position));
         }
     }
 
-    pub(super) fn place(&self, place: &str) -> String {
-        format!("PL/pgSQL function {} {place}", self.instance.name)
+    pub(super) fn position(&self, position: &str) -> String {
+        format!("PL/pgSQL function {} {position}", self.instance.name)
     }
 
     async fn statement(&mut self, statement: &StatementKind) -> Result<Flow, Report> {
@@ -443,12 +444,12 @@ impl<'s> Interpreter<'s> {
                         format!("record \"{name}\" has no field \"{field}\""),
                     )
                 };
-                let (at, (place, attribute)) = found.ok_or_else(missing)?;
+                let (at, (position, attribute)) = found.ok_or_else(missing)?;
                 let all = values
                     .get_or_insert_with(|| vec![Datum::Null; shape.definition().visible().count()]);
                 let old = all[at].clone();
                 all[at] = self.with_part((old, attribute.ty), rest, (value, ty)).await?;
-                self.instance.declared[id].check_column(place, &all[at])?;
+                self.instance.declared[id].check_column(position, &all[at])?;
                 Slot::Row(Some(shape), values)
             }
         };
@@ -565,7 +566,7 @@ impl<'s> Interpreter<'s> {
                 }
                 let element = match &old {
                     Datum::Array(array) => {
-                        array.place(&subscripts).map_or(Datum::Null, |at| array[at].clone())
+                        array.position(&subscripts).map_or(Datum::Null, |at| array[at].clone())
                     }
                     _ => Datum::Null,
                 };

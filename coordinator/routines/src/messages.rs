@@ -100,7 +100,7 @@ impl Interpreter<'_> {
         }
         self.session.notices.push(Report {
             severity,
-            context: Some(self.place(&format!("line {} at RAISE", self.line))),
+            context: Some(self.position(&format!("line {} at RAISE", self.line))),
             ..report
         });
         Ok(())

@@ -32,7 +32,7 @@ pub(crate) fn run(
     let [target, configuration, _, ..] = firing.trigger.arguments.as_slice() else {
         return Err(wrong("arguments must be tsvector_field, ts_config, text_field1, ...)"));
     };
-    let place = |name: &str, what: &str, fits: &dyn Fn(SqlType) -> bool| {
+    let position = |name: &str, what: &str, fits: &dyn Fn(SqlType) -> bool| {
         let mut columns = row
             .row_definition()
             .into_iter()
@@ -49,11 +49,11 @@ pub(crate) fn run(
             )),
         }
     };
-    let target = place(target, "tsvector", &|ty| ty.scalar == Scalar::Tsvector)?;
+    let target = position(target, "tsvector", &|ty| ty.scalar == Scalar::Tsvector)?;
     let configuration = if firing.trigger.function == SEARCH_TRIGGERS[0].0 {
         search_object_named(settings, Scalar::Regconfig, configuration)?
     } else if let Datum::Oid(oid) =
-        new[place(configuration, "regconfig", &|ty| ty.scalar == Scalar::Regconfig)?]
+        new[position(configuration, "regconfig", &|ty| ty.scalar == Scalar::Regconfig)?]
     {
         Oid(oid)
     } else {
@@ -65,7 +65,7 @@ pub(crate) fn run(
     let mut texts = Vec::new();
     for name in &firing.trigger.arguments[2..] {
         if let Datum::Text(text) =
-            &new[place(name, "a character", &|ty| ty.scalar.category() == 'S')?]
+            &new[position(name, "a character", &|ty| ty.scalar.category() == 'S')?]
         {
             texts.push(text.as_str());
         }

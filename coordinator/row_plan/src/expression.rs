@@ -172,12 +172,12 @@ impl Computed {
             return Ok(Arc::clone(&self.physical));
         }
         let bind = |part: Arc<dyn PhysicalExpr>| -> Result<Transformed<Arc<dyn PhysicalExpr>>> {
-            let place = part
+            let position = part
                 .downcast_ref::<expressions::Column>()
                 .and_then(|column| column.index().checked_sub(self.schema.fields().len()));
-            if let Some(place) = place {
+            if let Some(position) = position {
                 return Ok(Transformed::yes(Arc::new(Literal::new(parameter(
-                    self.parameters[place],
+                    self.parameters[position],
                 )?))));
             }
             let Some(call) = part

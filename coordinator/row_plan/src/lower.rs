@@ -295,19 +295,19 @@ impl Lowering<'_> {
         let Some(table) = self.catalog.table(oid) else {
             return not_covered("a table that is gone");
         };
-        let places: Vec<usize> = table
+        let positions: Vec<usize> = table
             .visible_columns()
             .filter_map(|column| usize::try_from(column.attnum - 1).ok())
             .collect();
         let fields = scan.projected_schema.fields();
-        let slots = self.columns(&table.name, &fields[..fields.len().min(places.len() + 3)]);
+        let slots = self.columns(&table.name, &fields[..fields.len().min(positions.len() + 3)]);
         let Some(first) = slots.clone().next() else { return not_covered("a table without keys") };
         let mut outputs: Vec<Expr> = slots.map(column).collect();
         if fields.get(outputs.len()).is_some_and(|field| field.name() == TABLE_OID) {
             outputs.push(lit(ScalarValue::UInt32(Some(oid.0))));
         }
         let mut block = Relation::unit().into_block();
-        block.items.push(Item::Table(TableItem { table, first, places }));
+        block.items.push(Item::Table(TableItem { table, first, positions }));
         Ok(Query { relation: Relation::Join(block), outputs })
     }
 

@@ -129,18 +129,18 @@ pub(crate) fn only_read(body: &[Stage]) -> Option<(&Stage, &Read, Option<&Limit>
 
 fn stored_places(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
     let (_, read, _) = only_read(&root.body).filter(|(_, read, _)| read.covered.is_none())?;
-    let place = |(output, ty): (&Expression, &SqlType)| {
+    let position = |(output, ty): (&Expression, &SqlType)| {
         let Kind::Slot(slot) = output.kind else { return None };
         read.item
-            .places
+            .positions
             .get(slot.checked_sub(read.item.first)?)
             .copied()
-            .filter(|place| read.row_types[*place] == *ty)
+            .filter(|position| read.row_types[*position] == *ty)
     };
     root.outputs
         .iter()
         .zip(options.shown.as_ref().filter(|shown| shown.len() == root.outputs.len())?)
-        .map(place)
+        .map(position)
         .collect()
 }
 

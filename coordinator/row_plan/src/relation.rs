@@ -111,12 +111,12 @@ pub(crate) struct TableItem {
     pub(crate) table: Arc<Table>,
     pub(crate) first: Slot,
     /// For each visible column its place in the stored row.
-    pub(crate) places: Vec<usize>,
+    pub(crate) positions: Vec<usize>,
 }
 
 impl TableItem {
     pub(crate) fn key_slot(&self) -> Slot {
-        self.first + self.places.len()
+        self.first + self.positions.len()
     }
 
     pub(crate) fn version_slot(&self) -> Slot {
@@ -132,8 +132,8 @@ impl TableItem {
     }
 
     /// The slot of a place in the stored row, if that is visible.
-    pub(crate) fn slot_at(&self, place: usize) -> Option<Slot> {
-        self.places.iter().position(|other| *other == place).map(|at| self.first + at)
+    pub(crate) fn slot_at(&self, position: usize) -> Option<Slot> {
+        self.positions.iter().position(|other| *other == position).map(|at| self.first + at)
     }
 
     /// The same of an attnum.

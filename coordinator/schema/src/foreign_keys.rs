@@ -17,7 +17,7 @@ use partition::key::{KeyColumn, KeySchema};
 use query::row_expression::RowExpression;
 use types::format_settings::FormatSettings;
 
-use crate::target_table::place;
+use crate::target_table::position;
 
 /// From a value of a referencing column to one of the referenced column's type.
 pub enum Conversion {
@@ -213,7 +213,7 @@ type Columns = Vec<(usize, String)>;
 fn columns_of(table: &Table, attnums: &[i16]) -> Option<(Columns, Vec<SqlType>)> {
     let found = attnums
         .iter()
-        .map(|a| table.column(*a).map(|c| ((place(*a), c.name.clone()), c.ty.without_typmod())));
+        .map(|a| table.column(*a).map(|c| ((position(*a), c.name.clone()), c.ty.without_typmod())));
     Some(found.collect::<Option<Vec<_>>>()?.into_iter().unzip())
 }
 
@@ -261,8 +261,10 @@ impl TableKeys {
         }
         // The rows of a partitioned table are in its partitions, which have copies of its foreign
         // keys.
-        for (named, child) in
-            state.referencing_rows_of(table).into_iter().filter(|(_, child)| !child.is_divided())
+        for (named, child) in state
+            .referencing_rows_of(table)
+            .into_iter()
+            .filter(|(_, child)| !child.is_declaratively_partitioned())
         {
             for definition in child.foreign_keys.iter().filter(|key| key.referenced == named) {
                 let mut key = CompiledKey::new(state, child, definition, settings)?;
@@ -270,7 +272,7 @@ impl TableKeys {
                 key.parent_columns
                     .iter_mut()
                     .zip(attnums)
-                    .for_each(|((at, _), attnum)| *at = place(attnum));
+                    .for_each(|((at, _), attnum)| *at = position(attnum));
                 keys.referenced_by.push(Arc::new(key));
             }
         }

@@ -15,7 +15,7 @@ use common::error::{Report, SqlError};
 use partition::bounds::Bounds;
 
 use crate::sync_index::SyncIndex;
-use crate::target_table::place;
+use crate::target_table::position;
 use crate::write_set::{Destination, WriteSet};
 
 /// A table's mirror, at one catalog version.
@@ -58,8 +58,11 @@ impl Mirror {
     /// The key that a stored row has here.
     pub fn key(&self, stored: &[Datum]) -> Result<Bytes, Report> {
         let partitioning = &self.table.partitioning;
-        let values: Vec<Datum> =
-            partitioning.key_columns.iter().map(|attnum| stored[place(*attnum)].clone()).collect();
+        let values: Vec<Datum> = partitioning
+            .key_columns
+            .iter()
+            .map(|attnum| stored[position(*attnum)].clone())
+            .collect();
         partitioning.key.key(&values).map(Bytes::from).map_err(|error| error.report())
     }
 

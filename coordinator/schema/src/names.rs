@@ -86,8 +86,8 @@ pub fn index_expression_text(text: &str) -> String {
 /// if that does not contain the body verbatim.
 pub fn in_statement(mut error: Report, body: &str, source: &str) -> Report {
     let before = source.find(body).map(|at| source[..at].chars().count());
-    let place = before.and_then(|before| u32::try_from(before).ok());
-    error.position = error.position.zip(place).map(|(position, before)| position + before);
+    let index = before.and_then(|before| u32::try_from(before).ok());
+    error.position = error.position.zip(index).map(|(position, before)| position + before);
     error
 }
 

@@ -2,7 +2,7 @@
 //! bounds as SQL text.
 
 use query::row_expression::RowExpression;
-use query::stored_expression::{compiled, decode, places};
+use query::stored_expression::{compiled, decode, positions};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ struct KeyOfRows {
     table: Arc<Table>,
     key: PartitionKey,
     /// Places in the rows of the columns that the key is made of.
-    places: Vec<usize>,
+    positions: Vec<usize>,
     /// For a key with expressions: the attnums of those columns, and the expressions over the
     /// table's stored row.
     computed: Option<(Vec<i16>, Expressions)>,
@@ -50,7 +50,7 @@ pub fn read_columns(key: &PartitionKey) -> Vec<i16> {
         .expressions
         .iter()
         .filter_map(|expression| decode(&expression.code).ok())
-        .flat_map(|expr| places(&expr));
+        .flat_map(|expr| positions(&expr));
     key.columns
         .iter()
         .copied()
@@ -72,38 +72,38 @@ pub fn part_sql(part: &KeyPart<'_>) -> String {
 impl KeyOfRows {
     /// `None` for a table that is not divided, or rows that lack a column.
     fn new(table: &Arc<Table>, columns: &[String]) -> Option<Self> {
-        let key = table.partition_key.clone().filter(|key| key.is_divided)?;
-        let place = |attnum: &i16| {
+        let key = table.partition_key.clone().filter(|key| key.is_declaratively_partitioned)?;
+        let position = |attnum: &i16| {
             columns
                 .iter()
                 .position(|name| table.column(*attnum).is_some_and(|column| column.name == *name))
         };
         let read = read_columns(&key);
-        let places = read.iter().map(place).collect::<Option<_>>()?;
+        let positions = read.iter().map(position).collect::<Option<_>>()?;
         let compile = |expression: &RowComputation| {
             compiled(&decode(&expression.code)?, expression.ty, &table.row_types())
         };
         let computed = (!key.expressions.is_empty())
             .then(|| (read, key.expressions.iter().map(compile).collect()));
-        Some(Self { table: Arc::clone(table), key, places, computed })
+        Some(Self { table: Arc::clone(table), key, positions, computed })
     }
 
     fn of(&self, row: &[Datum]) -> Result<RowKey, Report> {
-        self.of_values(self.places.iter().map(|at| row[*at].clone()).collect())
+        self.of_values(self.positions.iter().map(|at| row[*at].clone()).collect())
     }
 
-    /// From the values at `places`.
+    /// From the values at `positions`.
     fn of_values(&self, mut values: Vec<Datum>) -> Result<RowKey, Report> {
         if let Some((read, expressions)) = &self.computed {
             let mut stored = vec![Datum::Null; self.table.columns.len()];
-            let place = |attnum: i16| usize::from(attnum.unsigned_abs()) - 1;
-            read.iter().zip(values).for_each(|(attnum, value)| stored[place(*attnum)] = value);
+            let position = |attnum: i16| usize::from(attnum.unsigned_abs()) - 1;
+            read.iter().zip(values).for_each(|(attnum, value)| stored[position(*attnum)] = value);
             let mut expressions = expressions.as_ref().map_err(Report::clone)?.iter();
             let value = |attnum: &i16| match attnum {
                 0 => expressions
                     .next()
                     .map_or(Ok(Datum::Null), |expression| expression.evaluate(&[&stored], &[])),
-                _ => Ok(stored[place(*attnum)].clone()),
+                _ => Ok(stored[position(*attnum)].clone()),
             };
             values = self.key.columns.iter().map(value).collect::<Result<_, _>>()?;
         }
@@ -137,28 +137,28 @@ impl PartitionRouter {
     }
 
     /// Places of the columns that decide about a row, in partitions that are divided too.
-    pub fn places(&self) -> Vec<usize> {
-        let mut places = self.key.places.clone();
+    pub fn positions(&self) -> Vec<usize> {
+        let mut positions = self.key.positions.clone();
         for (_, share) in &self.partitions {
             if let Share::Divided(division) = share {
-                places.extend(division.places());
+                positions.extend(division.positions());
             }
         }
-        places.sort_unstable();
-        places.dedup();
-        places
+        positions.sort_unstable();
+        positions.dedup();
+        positions
     }
 
     /// Those that decide among the table's own partitions.
-    pub fn own_places(&self) -> &[usize] {
-        &self.key.places
+    pub fn own_positions(&self) -> &[usize] {
+        &self.key.positions
     }
 
     /// Where rows are of which some columns are known; `None` when these do not tell, or there is
     /// no such partition.
     pub fn find(&self, row: &HashMap<usize, Datum>) -> Result<Option<Oid>, Report> {
         let Some(values) =
-            self.key.places.iter().map(|at| row.get(at).cloned()).collect::<Option<Vec<_>>>()
+            self.key.positions.iter().map(|at| row.get(at).cloned()).collect::<Option<Vec<_>>>()
         else {
             return Ok(None);
         };

@@ -95,7 +95,11 @@ pub fn allowed(
     }
     let by_role = |group: Oid, privileges: Privileges| {
         let more = wanted.common(privileges).without(found);
-        if !more.is_empty() && state.has_rights_of(role, group) { more } else { Privileges::NONE }
+        if !more.is_empty() && state.has_privileges_of(role, group) {
+            more
+        } else {
+            Privileges::NONE
+        }
     };
     let writes = Privileges::INSERT.and(Privileges::UPDATE).and(Privileges::DELETE);
     match class {
@@ -117,7 +121,8 @@ pub fn allowed_for_column(
     attnum: i16,
     wanted: Privileges,
 ) -> Privileges {
-    let acl = state.rights(relation).and_then(|rights| rights.columns.get(&attnum).cloned());
+    let acl =
+        state.privileges(relation).and_then(|privileges| privileges.columns.get(&attnum).cloned());
     acl.map_or(Privileges::NONE, |acl| acl.allowed(role, wanted, state))
 }
 
@@ -211,8 +216,8 @@ pub fn refusal(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<R
 /// has anybody said so of any.
 pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Option<Report> {
     let own = state
-        .all_rights()
-        .map(|rights| rights.object)
+        .all_privileges()
+        .map(|privileges| privileges.object)
         .take_while(|object| *object < FIRST_USER_OID);
     let is_refused = |object: &Oid| {
         allowed(state, role, ObjectClass::Routine, *object, Privileges::EXECUTE).is_empty()
@@ -254,7 +259,7 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
 /// 42501 for a routine that a role may not run.
 pub fn check_routine(state: &CatalogState, role: Oid, routine: Oid) -> Result<(), Report> {
     // Everybody may, unless something else was said.
-    let is_said = state.rights(routine).is_some_and(|rights| rights.acl.is_some());
+    let is_said = state.privileges(routine).is_some_and(|privileges| privileges.acl.is_some());
     if !is_said
         || !allowed(state, role, ObjectClass::Routine, routine, Privileges::EXECUTE).is_empty()
     {
@@ -295,7 +300,7 @@ pub fn row_security(
     let bypasses = state
         .role(role)
         .is_some_and(|role| role.attributes.superuser || role.attributes.bypass_row_security);
-    let is_owner = state.has_rights_of(role, state.owner(table));
+    let is_owner = state.has_privileges_of(role, state.owner(table));
     if !security.is_enabled || bypasses || (is_owner && !security.is_forced) {
         return Ok(None);
     }
@@ -309,7 +314,7 @@ pub fn row_security(
         return Err(if is_owner { report.with_hint(hint) } else { report });
     }
     let counts = |policy: &&Arc<Policy>| {
-        policy.roles.iter().any(|of| *of == PUBLIC || state.has_rights_of(role, *of))
+        policy.roles.iter().any(|of| *of == PUBLIC || state.has_privileges_of(role, *of))
     };
     let info = |query: &Option<ViewQuery>| query.as_ref().map(|query| Arc::new(query_info(query)));
     let policy = |policy: &Arc<Policy>| RowPolicy {

@@ -30,8 +30,8 @@ pub fn rerouted(
         return vec![(group, part.clone())];
     };
     let keys = state.range_of(table, part.partition.id).unwrap_or_else(KeyRange::all);
-    let heir = |place: usize| {
-        let (owner, own) = (&map.partitions[place], bounds.range(place).intersect(&keys));
+    let heir = |position: usize| {
+        let (owner, own) = (&map.partitions[position], bounds.range(position).intersect(&keys));
         let clipped = part
             .ranges
             .iter()

@@ -320,7 +320,7 @@ impl SchemaView {
                 })
             }),
             tree: self.state.children(table.oid).next().map(|_| TableTree::source(table)),
-            is_divided: table.is_divided(),
+            is_declaratively_partitioned: table.is_declaratively_partitioned(),
             source: PartitaTable::source(table),
         });
         self.relations.lock().insert(table.oid, Arc::clone(&info));
@@ -413,7 +413,7 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
             ..query_info(&view.query)
         })),
         tree: None,
-        is_divided: false,
+        is_declaratively_partitioned: false,
         // Nobody scans it: its query stands in its place.
         source: provider_as_source(Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))))),
     }

@@ -15,7 +15,7 @@ use partition::bounds::Bounds;
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::Precondition;
 
-use crate::target_table::place;
+use crate::target_table::position;
 use crate::write_set::Destination;
 
 /// A synchronous global index: its entries are written with the row.
@@ -72,7 +72,7 @@ impl SyncIndex {
     ) -> Result<Self, Report> {
         let missing_map =
             || Report::internal(format!("index \"{}\" has no partition map", index.name));
-        let include: Vec<usize> = index.include.iter().map(|a| place(*a)).collect();
+        let include: Vec<usize> = index.include.iter().map(|a| position(*a)).collect();
         let mut value_types = vec![Scalar::Bytea.into()];
         value_types.extend(include.iter().map(|&at| table.columns[at].ty));
         Ok(Self {

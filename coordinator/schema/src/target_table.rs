@@ -92,7 +92,7 @@ pub struct TargetTable {
     pub row_types: Arc<[SqlType]>,
     pub missing: Arc<[Datum]>,
     /// For each key column, its place in the stored row.
-    pub key_places: Vec<usize>,
+    pub key_positions: Vec<usize>,
     pub checks: Vec<CompiledCheck>,
     /// What the views through which rows are written want of them.
     view_checks: Vec<CompiledCheck>,
@@ -135,7 +135,7 @@ impl TargetTable {
             || Report::internal(format!("table \"{}\" has no partition map", table.name));
         let map = state.partition_map(table.storage).ok_or_else(missing_map)?;
         let bounds = state.bounds(table.storage).ok_or_else(missing_map)?;
-        let visible: Arc<[usize]> = table.visible_columns().map(|c| place(c.attnum)).collect();
+        let visible: Arc<[usize]> = table.visible_columns().map(|c| position(c.attnum)).collect();
         let names: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let mut checks = Vec::with_capacity(table.checks.len());
         let reader = LazyCell::new(|| settings.for_definition());
@@ -194,7 +194,7 @@ impl TargetTable {
             visible,
             row_types: table.row_types().into(),
             missing: table.missing_values().into(),
-            key_places: table.partitioning.key_columns.iter().map(|a| place(*a)).collect(),
+            key_positions: table.partitioning.key_columns.iter().map(|a| position(*a)).collect(),
             checks,
             view_checks: Vec::new(),
             membership: Membership::new(state, table),
@@ -203,7 +203,7 @@ impl TargetTable {
             generated,
             sync_indexes: SyncIndex::all_of(state, table, settings)?,
             mirror: Mirror::of(state, table, settings)?,
-            indexed: indexed_places(state, table),
+            indexed: indexed_positions(state, table),
             row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
             key_constraint,
             foreign_keys: TableKeys::new(state, table, settings)?,
@@ -258,7 +258,7 @@ impl TargetTable {
     /// Whether two forms of a stored row have the same values in all unique keys.
     pub fn has_same_keys(&self, a: &[u8], b: &[u8]) -> Result<bool, Report> {
         let (a, b) = (self.decode(a)?, self.decode(b)?);
-        Ok(self.key_columns.iter().all(|attnum| a[place(*attnum)] == b[place(*attnum)]))
+        Ok(self.key_columns.iter().all(|attnum| a[position(*attnum)] == b[position(*attnum)]))
     }
 
     /// Whether rows that come or go have index entries.
@@ -305,7 +305,7 @@ impl TargetTable {
 
     /// The encoded key of a stored row.
     pub fn key(&self, stored: &[Datum]) -> Result<Bytes, Report> {
-        let values: Vec<Datum> = self.key_places.iter().map(|&at| stored[at].clone()).collect();
+        let values: Vec<Datum> = self.key_positions.iter().map(|&at| stored[at].clone()).collect();
         let mut key = Vec::with_capacity(32);
         self.table.partitioning.key.encode(&values, &mut key).map_err(|e| e.report())?;
         Ok(key.into())
@@ -672,7 +672,7 @@ fn key_columns(table: &Table, unique_indexes: &[Arc<Index>]) -> BTreeSet<i16> {
         .collect()
 }
 
-fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
+fn indexed_positions(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
     let indexes: Vec<_> = table.indexes.iter().filter_map(|oid| state.index(*oid)).collect();
     if indexes.iter().any(|index| index.computations().next().is_some()) {
         return (0..table.columns.len()).collect();
@@ -680,11 +680,11 @@ fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
     let attnums = indexes.iter().flat_map(|index| {
         index.columns.iter().map(|column| column.attnum).chain(index.include.iter().copied())
     });
-    attnums.map(place).collect()
+    attnums.map(position).collect()
 }
 
 /// A column's place in the stored row.
-pub fn place(attnum: i16) -> usize {
+pub fn position(attnum: i16) -> usize {
     usize::try_from(attnum).unwrap_or(1).saturating_sub(1)
 }
 

@@ -40,7 +40,7 @@ pub struct Member {
     pub target: Arc<TargetTable>,
     /// For each visible column of the named table, its place among the visible columns of this one;
     /// `None`: they are the same.
-    places: Option<Vec<usize>>,
+    positions: Option<Vec<usize>>,
 }
 
 impl TargetTree {
@@ -55,7 +55,7 @@ impl TargetTree {
         let gone = || Report::internal("the target of a change has gone");
         let root = view.target_through(named, checks, settings)?.ok_or_else(gone)?;
         let mut tree = Self {
-            members: vec![Member { target: root, places: None }],
+            members: vec![Member { target: root, positions: None }],
             by_oid: HashMap::new(),
             division: None,
         };
@@ -64,19 +64,21 @@ impl TargetTree {
             return Ok(tree);
         }
         for heir in view.state().descendants(named) {
-            let place = |name: &String| {
+            let position = |name: &String| {
                 heir.visible_columns().position(|column| column.name == *name).ok_or_else(gone)
             };
-            let places = tree
+            let positions = tree
                 .root()
                 .table
                 .visible_columns()
-                .map(|column| place(&column.name))
+                .map(|column| position(&column.name))
                 .collect::<Result<Vec<usize>, _>>()?;
-            let checks =
-                checks.iter().map(|check| moved(check, &places)).collect::<Result<Vec<_>, _>>()?;
+            let checks = checks
+                .iter()
+                .map(|check| moved(check, &positions))
+                .collect::<Result<Vec<_>, _>>()?;
             let target = view.target_through(heir.oid, &checks, settings)?.ok_or_else(gone)?;
-            tree.members.push(Member { target, places: Some(places) });
+            tree.members.push(Member { target, positions: Some(positions) });
         }
         tree.by_oid = tree
             .members
@@ -103,7 +105,7 @@ impl TargetTree {
     }
 
     /// The place of a table among the members.
-    pub fn place(&self, table: Oid) -> Result<usize, Report> {
+    pub fn position(&self, table: Oid) -> Result<usize, Report> {
         if self.root().table.oid == table {
             return Ok(0);
         }
@@ -115,11 +117,11 @@ impl TargetTree {
 
     /// The member whose rows are in a table.
     pub fn member(&self, table: Oid) -> Result<&Member, Report> {
-        self.place(table).map(|place| &self.members[place])
+        self.position(table).map(|position| &self.members[position])
     }
 
     /// Whether the rows are in partitions of the named table.
-    pub fn is_divided(&self) -> bool {
+    pub fn is_declaratively_partitioned(&self) -> bool {
         self.division.is_some()
     }
 
@@ -149,8 +151,8 @@ impl TargetTree {
 impl Member {
     /// A visible row in which the named table's columns have new values.
     pub fn changed(&self, mut row: Vec<Datum>, named: Vec<Datum>) -> Vec<Datum> {
-        let Some(places) = &self.places else { return named };
-        for (value, at) in named.into_iter().zip(places) {
+        let Some(positions) = &self.positions else { return named };
+        for (value, at) in named.into_iter().zip(positions) {
             row[*at] = value;
         }
         row
@@ -158,7 +160,7 @@ impl Member {
 
     /// A new visible row with these values of the named table's columns.
     pub fn placed(&self, named: Vec<Datum>) -> Vec<Datum> {
-        match self.places {
+        match self.positions {
             Some(_) => self.changed(vec![Datum::Null; self.target.visible.len()], named),
             None => named,
         }
@@ -166,8 +168,8 @@ impl Member {
 
     /// The named table's columns of a visible row.
     pub fn shown(&self, row: Vec<Datum>) -> Vec<Datum> {
-        match &self.places {
-            Some(places) => places.iter().map(|at| row[*at].clone()).collect(),
+        match &self.positions {
+            Some(positions) => positions.iter().map(|at| row[*at].clone()).collect(),
             None => row,
         }
     }
@@ -178,9 +180,9 @@ impl Member {
         named: &TargetTable,
         on_conflict: &OnConflict,
     ) -> Result<OnConflict, Report> {
-        let Some(places) = &self.places else { return Ok(on_conflict.clone()) };
-        let in_order = places.iter().enumerate().all(|(at, place)| at == *place)
-            && places.len() == self.target.visible.len();
+        let Some(positions) = &self.positions else { return Ok(on_conflict.clone()) };
+        let in_order = positions.iter().enumerate().all(|(at, position)| at == *position)
+            && positions.len() == self.target.visible.len();
         if !in_order && matches!(on_conflict.action, ConflictAction::Update { .. }) {
             return Err(Report::unsupported(
                 "ON CONFLICT DO UPDATE where a partition has its columns in another order",
@@ -231,21 +233,22 @@ impl Member {
     }
 
     /// The places here of visible columns of the named table.
-    pub fn places_of(&self, named: &[usize]) -> Vec<usize> {
-        match &self.places {
-            Some(places) => named.iter().filter_map(|at| places.get(*at).copied()).collect(),
+    pub fn positions_of(&self, named: &[usize]) -> Vec<usize> {
+        match &self.positions {
+            Some(positions) => named.iter().filter_map(|at| positions.get(*at).copied()).collect(),
             None => named.to_vec(),
         }
     }
 }
 
 /// A condition over columns `t.<i>` that have other places.
-fn moved(check: &ViewCheck, places: &[usize]) -> Result<ViewCheck, Report> {
+fn moved(check: &ViewCheck, positions: &[usize]) -> Result<ViewCheck, Report> {
     let condition = check.condition.clone().transform(|part| {
         let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
-        let place = column.name.parse().ok().and_then(|at: usize| places.get(at));
-        let moved = place
-            .map(|place| Expr::Column(Column::new(column.relation.clone(), place.to_string())));
+        let position = column.name.parse().ok().and_then(|at: usize| positions.get(at));
+        let moved = position.map(|position| {
+            Expr::Column(Column::new(column.relation.clone(), position.to_string()))
+        });
         Ok(moved.map_or_else(|| Transformed::no(part.clone()), Transformed::yes))
     });
     let condition = condition.map_err(|e| query::errors::report(&e))?.data;

@@ -82,11 +82,11 @@ impl Throttle {
             IpAddr::V4(_) => address,
         });
         let queue = &self.queues[self.hasher.hash_one((host, user)) as usize % QUEUES];
-        let place = Arc::clone(queue).acquire_owned().await;
+        let position = Arc::clone(queue).acquire_owned().await;
         if !succeeded {
             let delay = common::tasks::spawn("failed_login", async move {
                 tokio::time::sleep(FAILURE_DELAY).await;
-                drop(place);
+                drop(position);
             });
             // It fails only when the runtime shuts down.
             let _ = delay.await;

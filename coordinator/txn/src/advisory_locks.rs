@@ -271,15 +271,15 @@ impl SessionLocks {
     }
 
     /// RELEASE: the savepoint and those behind it go.
-    pub fn release(&self, place: usize) {
-        self.of_transaction.lock().savepoints.truncate(place);
+    pub fn release(&self, position: usize) {
+        self.of_transaction.lock().savepoints.truncate(position);
     }
 
     /// ROLLBACK TO: what the transaction has taken since goes.
-    pub async fn roll_back_to(&self, place: usize) -> Result<(), Report> {
+    pub async fn roll_back_to(&self, position: usize) -> Result<(), Report> {
         let gone = {
             let mut transaction = self.of_transaction.lock();
-            transaction.savepoints.truncate(place + 1);
+            transaction.savepoints.truncate(position + 1);
             let Some(kept) = transaction.savepoints.last().copied() else { return Ok(()) };
             transaction.taken.split_off(kept)
         };

@@ -31,6 +31,8 @@ use crate::advisory_locks::AdvisorySessions;
 use crate::databases::{OpenDatabase, OpenDatabases};
 use crate::effects::Effects;
 use crate::keep_alive::LiveTransactions;
+use crate::maintenance::counters::Counters;
+use crate::maintenance::frequent::FrequentStatements;
 use crate::notifications::Notifications;
 use crate::pending_notifications::Listening;
 use crate::row_cache::RowCache;
@@ -38,8 +40,6 @@ use crate::sequences::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
 use crate::transaction_ids::TransactionIds;
-use crate::upkeep::counters::Counters;
-use crate::upkeep::frequent::FrequentStatements;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]

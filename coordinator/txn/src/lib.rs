@@ -12,8 +12,8 @@
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that
 //!   followers can serve. [`effects`]: whether a statement may be run again after a failover.
 //! - [`schema_changes`]: DDL inside a transaction.
-//! - [`upkeep`]: load, statistics, checks of indexes, and backups. [`row_cache`]: rows for stale
-//!   reads.
+//! - [`maintenance`]: load, statistics, checks of indexes, and backups. [`row_cache`]: rows for
+//!   stale reads.
 //! - [`advisory_locks`] and [`sequences`].
 //! - `notifications`, [`pending_notifications`] and `notification_outbox`: LISTEN and NOTIFY.
 //!
@@ -41,6 +41,7 @@ pub mod deferred;
 pub mod effects;
 pub mod exported_snapshots;
 pub mod keep_alive;
+pub mod maintenance;
 mod notification_outbox;
 mod notifications;
 pub mod peers;
@@ -56,4 +57,3 @@ pub mod transaction;
 pub mod transaction_block;
 mod transaction_ids;
 pub mod transaction_numbers;
-pub mod upkeep;

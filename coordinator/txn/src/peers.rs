@@ -20,7 +20,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// Tells the catalog that this coordinator is there, and keeps session numbers in stock, until
 /// `stop`.
-pub async fn tell_alive(coordinator: Arc<Coordinator>, stop: CancellationToken) {
+pub async fn send_heartbeats(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     loop {
         let (name, address) =
             (coordinator.options.name.clone(), coordinator.options.address.clone());

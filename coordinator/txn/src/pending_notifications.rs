@@ -111,19 +111,19 @@ impl Pending {
     /// SAVEPOINT.
     pub fn set_savepoint(&self) {
         let mut state = self.state.lock();
-        let place = (state.work.messages.len(), state.work.listening.len());
-        state.savepoints.push(place);
+        let position = (state.work.messages.len(), state.work.listening.len());
+        state.savepoints.push(position);
     }
 
     /// RELEASE: the savepoint and those behind it go.
-    pub fn release(&self, place: usize) {
-        self.state.lock().savepoints.truncate(place);
+    pub fn release(&self, position: usize) {
+        self.state.lock().savepoints.truncate(position);
     }
 
     /// ROLLBACK TO: what came since goes.
-    pub fn roll_back_to(&self, place: usize) {
+    pub fn roll_back_to(&self, position: usize) {
         let mut state = self.state.lock();
-        state.savepoints.truncate(place + 1);
+        state.savepoints.truncate(position + 1);
         let Some((messages, listening)) = state.savepoints.last().copied() else { return };
         let work = &mut state.work;
         work.listening.truncate(listening);

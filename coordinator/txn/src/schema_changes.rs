@@ -26,7 +26,7 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use rpc::error::is_lost_answer;
-use rpc::worker_api::{LockWait, Outcome, Vote};
+use rpc::worker_api::{LockWait, Outcome, PrepareOutcome};
 use schema::schema_view::SchemaView;
 use schema::write_set::WriteSet;
 
@@ -561,14 +561,20 @@ async fn outcome(
 ) -> Option<Step> {
     let votes = participants
         .iter()
-        .map(|group| async move { coordinator.leader(*group)?.vote_of(id).await });
-    let votes: Result<Vec<Vote>, Report> =
+        .map(|group| async move { coordinator.leader(*group)?.prepare_outcome_of(id).await });
+    let votes: Result<Vec<PrepareOutcome>, Report> =
         futures::future::join_all(votes).await.into_iter().collect();
     let votes = votes.ok()?;
-    let is_lost = |vote: &Vote| {
-        matches!(vote, Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted))
+    let is_lost = |vote: &PrepareOutcome| {
+        matches!(
+            vote,
+            PrepareOutcome::Forbidden
+                | PrepareOutcome::Forgotten
+                | PrepareOutcome::Decided(Outcome::Aborted)
+        )
     };
-    let is_committed = |vote: &Vote| matches!(vote, Vote::Decided(Outcome::Committed(_)));
+    let is_committed =
+        |vote: &PrepareOutcome| matches!(vote, PrepareOutcome::Decided(Outcome::Committed(_)));
     // Votes alone decide nothing: a group that is not named here, where a serializable transaction
     // has only read, may have refused its own.
     match (votes.iter().any(is_lost), votes.iter().any(is_committed)) {

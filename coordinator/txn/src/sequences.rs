@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::objects::{Sequence, SequencePosition};
-use catalog::sequences::{self, Stand};
+use catalog::sequences::{self, SequenceState};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -40,7 +40,7 @@ const QUICK: Duration = Duration::from_millis(100);
 
 /// A run in hand.
 #[derive(Clone, Copy, Debug)]
-struct Hand {
+struct ReservedRange {
     generation: u64,
     next: i64,
     left: u32,
@@ -54,27 +54,29 @@ struct Hand {
 /// A sequence's run, and who may fetch the next one.
 #[derive(Debug, Default)]
 struct Held {
-    hand: Mutex<Option<Hand>>,
+    reserved: Mutex<Option<ReservedRange>>,
     fetching: tokio::sync::Mutex<()>,
 }
 
 impl Held {
     /// The next value of the run in hand, unless it is used up or of an older generation.
     fn draw(&self, generation: u64) -> Option<i64> {
-        let mut hand = self.hand.lock();
-        let hand = hand.as_mut().filter(|hand| hand.left > 0 && hand.generation >= generation)?;
-        let value = hand.next;
-        hand.left -= 1;
-        hand.next = hand.next.wrapping_add(hand.increment);
+        let mut reserved = self.reserved.lock();
+        let reserved = reserved
+            .as_mut()
+            .filter(|reserved| reserved.left > 0 && reserved.generation >= generation)?;
+        let value = reserved.next;
+        reserved.left -= 1;
+        reserved.next = reserved.next.wrapping_add(reserved.increment);
         Some(value)
     }
 
     /// How many values to take next.
     fn wanted(&self, sequence: &Sequence, now: Duration) -> u32 {
         let least = RUN.max(u32::try_from(sequence.cache).unwrap_or(RUN_MAX));
-        match *self.hand.lock() {
-            Some(hand) if now.saturating_sub(hand.taken_at) < QUICK => {
-                (hand.length * 2).clamp(least, RUN_MAX.max(least))
+        match *self.reserved.lock() {
+            Some(reserved) if now.saturating_sub(reserved.taken_at) < QUICK => {
+                (reserved.length * 2).clamp(least, RUN_MAX.max(least))
             }
             _ => least,
         }
@@ -116,7 +118,7 @@ struct Seen {
     current: HashMap<Oid, i64>,
     last: Option<Oid>,
     /// Where sequences stand that only this session's uncommitted changes know.
-    own: HashMap<Oid, Stand>,
+    own: HashMap<Oid, SequenceState>,
 }
 
 impl SequenceMemory {
@@ -139,12 +141,12 @@ impl SequenceMemory {
         let mut seen = self.0.lock();
         for change in changes {
             if let Change::PutSequence(sequence) = change
-                && let Some(stand) = seen.own.remove(&sequence.oid)
-                && stand.generation == sequence.generation
+                && let Some(sequence_state) = seen.own.remove(&sequence.oid)
+                && sequence_state.generation == sequence.generation
             {
                 sequence.restart = catalog::objects::SequenceRestart {
                     generation: sequence.generation,
-                    position: stand.position,
+                    position: sequence_state.position,
                 };
             }
         }
@@ -212,9 +214,10 @@ impl SequenceReader {
                 .map(Ok);
         }
         let mut seen = self.memory.0.lock();
-        let stand = seen.own.get(&sequence.oid).copied().unwrap_or_else(|| Stand::first(sequence));
-        Some(sequences::take(sequence, stand, 1).map(|(run, stand)| {
-            seen.own.insert(sequence.oid, stand);
+        let sequence_state =
+            seen.own.get(&sequence.oid).copied().unwrap_or_else(|| SequenceState::first(sequence));
+        Some(sequences::take(sequence, sequence_state, 1).map(|(run, sequence_state)| {
+            seen.own.insert(sequence.oid, sequence_state);
             run.first
         }))
     }
@@ -255,7 +258,7 @@ impl SequenceReader {
             self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Take(length)).await?;
         let end = run.value.wrapping_add(run.increment.wrapping_mul(i64::from(run.count) - 1));
         let next = run.value.wrapping_add(run.increment);
-        let hand = Hand {
+        let reserved = ReservedRange {
             generation: run.generation,
             next,
             left: run.count - 1,
@@ -264,7 +267,7 @@ impl SequenceReader {
             length,
             taken_at: now,
         };
-        *held.hand.lock() = Some(hand);
+        *held.reserved.lock() = Some(reserved);
         Ok(run.value)
     }
 
@@ -319,7 +322,7 @@ impl SequenceReader {
                 .0
                 .lock()
                 .own
-                .insert(oid, Stand { generation: sequence.generation, position });
+                .insert(oid, SequenceState { generation: sequence.generation, position });
         }
         let mut seen = self.memory.0.lock();
         if is_called {
@@ -331,26 +334,26 @@ impl SequenceReader {
     /// Where a sequence stands, so far as this coordinator has handed out its values.
     pub async fn standing(&self, sequence: &Sequence) -> Result<Standing, Report> {
         if !self.is_shared(sequence) {
-            let stand = self
+            let sequence_state = self
                 .memory
                 .0
                 .lock()
                 .own
                 .get(&sequence.oid)
                 .copied()
-                .unwrap_or_else(|| Stand::first(sequence));
+                .unwrap_or_else(|| SequenceState::first(sequence));
             return Ok(Standing {
-                last: stand.position.last,
+                last: sequence_state.position.last,
                 ahead: 0,
-                is_called: stand.position.is_called,
+                is_called: sequence_state.position.is_called,
             });
         }
         let answer = self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Read).await?;
-        let hand = *self.coordinator.sequences.held(sequence.oid).hand.lock();
-        Ok(match hand.filter(|hand| is_newest(hand, &answer)) {
-            Some(hand) => Standing {
-                last: hand.next.wrapping_sub(hand.increment),
-                ahead: hand.left,
+        let reserved = *self.coordinator.sequences.held(sequence.oid).reserved.lock();
+        Ok(match reserved.filter(|reserved| is_newest(reserved, &answer)) {
+            Some(reserved) => Standing {
+                last: reserved.next.wrapping_sub(reserved.increment),
+                ahead: reserved.left,
                 is_called: true,
             },
             None => Standing { last: answer.value, ahead: 0, is_called: answer.is_called },
@@ -369,10 +372,11 @@ impl SequenceReader {
         if !self.is_shared(sequence) {
             return Ok(());
         }
-        let hand = self.coordinator.sequences.held(sequence.oid).hand.lock().take();
-        if let Some(hand) = hand.filter(|hand| hand.left > 0) {
-            let last = hand.next.wrapping_sub(hand.increment);
-            let call = SequenceCall::GiveBack { generation: hand.generation, end: hand.end, last };
+        let reserved = self.coordinator.sequences.held(sequence.oid).reserved.lock().take();
+        if let Some(reserved) = reserved.filter(|reserved| reserved.left > 0) {
+            let last = reserved.next.wrapping_sub(reserved.increment);
+            let call =
+                SequenceCall::GiveBack { generation: reserved.generation, end: reserved.end, last };
             self.coordinator.catalog.sequence(sequence.oid, call).await?;
         }
         Ok(())
@@ -386,8 +390,8 @@ impl SequenceReader {
 }
 
 /// Whether the catalog has given no run after the one in hand.
-fn is_newest(hand: &Hand, answer: &SequenceAnswer) -> bool {
-    hand.generation == answer.generation && answer.is_called && hand.end == answer.value
+fn is_newest(reserved: &ReservedRange, answer: &SequenceAnswer) -> bool {
+    reserved.generation == answer.generation && answer.is_called && reserved.end == answer.value
 }
 
 /// Waits inside a kernel. The thread's other tasks go on elsewhere meanwhile.

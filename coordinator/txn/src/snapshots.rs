@@ -61,7 +61,7 @@ impl Drop for Snapshot {
 }
 
 /// Tells the catalog the oldest snapshot, until `stop`.
-pub async fn tell_oldest(coordinator: Arc<Coordinator>, stop: CancellationToken) {
+pub async fn report_oldest_snapshot(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let node = coordinator.options.name.clone();
     while stop.run_until_cancelled(tokio::time::sleep(EXCHANGE)).await.is_some() {
         let oldest = coordinator.snapshots.oldest().unwrap_or(Timestamp::MAX);

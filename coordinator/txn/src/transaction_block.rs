@@ -469,25 +469,25 @@ impl TransactionBlock {
 
     /// The place of the newest savepoint of that name.
     pub fn savepoint(&self, name: &str) -> Result<usize, Report> {
-        let place = self.0.as_ref().and_then(|block| {
+        let position = self.0.as_ref().and_then(|block| {
             block.savepoints.iter().rposition(|savepoint| savepoint.name == name)
         });
         let missing = || format!("savepoint \"{name}\" does not exist");
-        place.ok_or_else(|| Report::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, missing()))
+        position.ok_or_else(|| Report::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, missing()))
     }
 
     /// RELEASE: the savepoint and those behind it go, their work stays.
-    pub fn release(&mut self, place: usize) {
+    pub fn release(&mut self, position: usize) {
         if let Some(block) = &mut self.0 {
-            block.savepoints.truncate(place);
+            block.savepoints.truncate(position);
         }
     }
 
     /// ROLLBACK TO: the work since goes, with the savepoints behind; a failed block takes
     /// statements again.
-    pub async fn roll_back_to(&mut self, place: usize) -> Result<(), Report> {
+    pub async fn roll_back_to(&mut self, position: usize) -> Result<(), Report> {
         let Some(block) = &mut self.0 else { return Ok(()) };
-        block.savepoints.truncate(place + 1);
+        block.savepoints.truncate(position + 1);
         let Some(savepoint) = block.savepoints.last() else { return Ok(()) };
         let (mark, modes, deferred) =
             (savepoint.mark.clone(), savepoint.modes, savepoint.deferred.clone());

@@ -29,9 +29,9 @@ use crate::definition::{Call, Definition, columns, columns_typed, row, text};
 use crate::error::{FunctionError, Result, internal, raise, raise_row};
 use crate::family::Family;
 use crate::kernels::on_array;
-use crate::lifted::LiftedFunction;
 use crate::literals::constant;
 use crate::typed_expr::{DECIMAL128_DIGITS, DecimalForm, TypedExpr};
+use crate::vectorised::VectorisedFunction;
 
 static FAMILY: Family = Family::new(definitions);
 
@@ -167,7 +167,7 @@ fn is_float_key(expr: &Expr) -> bool {
 /// The expression that a sort key was made of.
 pub(crate) fn without_key(key: TypedExpr) -> TypedExpr {
     if let Expr::ScalarFunction(call) = &key.expr
-        && let Some(function) = call.func.inner().downcast_ref::<LiftedFunction>()
+        && let Some(function) = call.func.inner().downcast_ref::<VectorisedFunction>()
         && let (true, [ty, ..], [arg, ..]) = (
             function.is_key() || function.is("collation_class"),
             function.arg_types(),

@@ -365,7 +365,7 @@ fn numbers(args: &Args<'_>, from: usize) -> Result<Vec<i32>, ValueError> {
 
 fn element(args: &Args<'_>) -> Result<Datum, ValueError> {
     let array = args.array(0)?;
-    Ok(array.place(&numbers(args, 1)?).map_or(Datum::Null, |place| array[place].clone()))
+    Ok(array.position(&numbers(args, 1)?).map_or(Datum::Null, |place| array[place].clone()))
 }
 
 /// The bounds behind the text that tells which are open.

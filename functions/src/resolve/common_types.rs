@@ -47,7 +47,7 @@ pub fn common_type(cx: &ExprContext<'_>, exprs: &[TypedExpr], what: &str) -> Res
     }
     // The chosen type must be reachable from all.
     if let Some(other) = exprs.iter().find(|e| !casts_implicitly(e.ty, common)) {
-        let place = place_of(exprs, other, what);
+        let place = position_of(exprs, other, what);
         let message = format!(
             "{place} could not convert type {} to {}",
             type_word(other.ty),
@@ -62,7 +62,7 @@ pub fn common_type(cx: &ExprContext<'_>, exprs: &[TypedExpr], what: &str) -> Res
 }
 
 /// Where an expression stands: CASE tells its results apart, of which that of ELSE comes first.
-fn place_of<'w>(exprs: &[TypedExpr], expr: &TypedExpr, what: &'w str) -> &'w str {
+fn position_of<'w>(exprs: &[TypedExpr], expr: &TypedExpr, what: &'w str) -> &'w str {
     match what {
         CASE_WITH_ELSE if exprs.first().is_some_and(|first| std::ptr::eq(first, expr)) => {
             CASE_WITH_ELSE

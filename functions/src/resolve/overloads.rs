@@ -13,11 +13,11 @@ use crate::context::{CastContext, ExprContext};
 use crate::definition::{ArgType, Body, Build, Definition};
 use crate::error::Result;
 use crate::library::text_search;
-use crate::lifted::LiftedFunction;
 use crate::resolve::coercion::{coerce, leave_open};
 use crate::resolve::polymorphic_types::Polymorphs;
 use crate::typed_expr::TypedExpr;
 use crate::user_casts::UserCasts;
+use crate::vectorised::VectorisedFunction;
 
 /// A definition with its signature spread over the actual arguments.
 #[derive(Clone, Debug)]
@@ -379,7 +379,7 @@ pub(crate) fn apply(
     }
     text_search::objects::add_definitions(cx.settings, definition, &mut cast);
     let types = cast.iter().map(|a| a.ty.without_typmod()).collect();
-    let function = LiftedFunction::new(definition, types, result);
+    let function = VectorisedFunction::new(definition, types, result);
     let function = if candidate.spreads { function.spreading() } else { function }
         .collated(collation.collation());
     Ok(TypedExpr::new(function.of(cast.into_iter().map(|a| a.expr).collect()), result)

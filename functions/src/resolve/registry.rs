@@ -11,9 +11,9 @@ use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF, Volatility, Window
 
 use crate::collation::Derivation;
 use crate::definition::{ArgType, Body, Definition};
-use crate::lifted::LiftedFunction;
 use crate::set_returning::{PREFIX, row_type};
 use crate::udf_names::{COLLATE, SPREAD, of_hex, read_type, read_types};
+use crate::vectorised::VectorisedFunction;
 
 struct Registry {
     by_name: HashMap<&'static str, Vec<&'static Definition>>,
@@ -147,14 +147,14 @@ pub(crate) fn call_collated(
     result: SqlType,
     args: Vec<Expr>,
 ) -> Expr {
-    LiftedFunction::new(by_key(key), arg_types, result).collated(collation.collation()).of(args)
+    VectorisedFunction::new(by_key(key), arg_types, result).collated(collation.collation()).of(args)
 }
 
 /// The scalar function of a unique name; `None` when it is none of this crate's.
 pub fn scalar_udf(unique_name: &str) -> Option<Arc<ScalarUDF>> {
     let function = match unique_name.split_once(COLLATE) {
-        Some((name, collation)) => lifted(name)?.collated(Some(of_hex(collation)?)),
-        None => lifted(unique_name)?,
+        Some((name, collation)) => vectorised(name)?.collated(Some(of_hex(collation)?)),
+        None => vectorised(unique_name)?,
     };
     Some(Arc::new(function.into_udf()))
 }
@@ -170,21 +170,21 @@ pub fn asking_function(function: &ScalarUDF) -> Option<(&'static str, SqlType)> 
     }
 }
 
-fn lifted(unique_name: &str) -> Option<LiftedFunction> {
+fn vectorised(unique_name: &str) -> Option<VectorisedFunction> {
     if let Some(definition) = REGISTRY.by_key.get(unique_name) {
         let exact = |arg: &ArgType| if let ArgType::Exact(ty) = arg { Some(*ty) } else { None };
         let args: Option<Vec<SqlType>> = definition.args.iter().map(exact).collect();
-        return Some(LiftedFunction::new(definition, args?, exact(&definition.result)?));
+        return Some(VectorisedFunction::new(definition, args?, exact(&definition.result)?));
     }
     let (key, types) = unique_name.rsplit_once('#')?;
     let (args, result) = types.split_once('>')?;
     let definition = REGISTRY.by_key.get(key)?;
     if let Some(args) = args.strip_prefix(SPREAD) {
         return Some(
-            LiftedFunction::new(definition, read_types(args)?, read_type(result)?).spreading(),
+            VectorisedFunction::new(definition, read_types(args)?, read_type(result)?).spreading(),
         );
     }
-    Some(LiftedFunction::new(definition, read_types(args)?, read_type(result)?))
+    Some(VectorisedFunction::new(definition, read_types(args)?, read_type(result)?))
 }
 
 /// The aggregate of a unique name; `None` when it is none of this crate's.

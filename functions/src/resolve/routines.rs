@@ -14,7 +14,6 @@ use crate::context::ExprContext;
 use crate::definition::{ArgType, Body, Definition};
 use crate::error::{FunctionError, Result};
 use crate::library::container::{multiranges, ranges};
-use crate::lifted::LiftedFunction;
 use crate::resolve::overloads::{
     Candidate, Selection, cast_arguments, select_among, select_operator_among,
 };
@@ -22,6 +21,7 @@ use crate::resolve::polymorphic_types::Polymorphs;
 use crate::resolve::registry;
 use crate::routines::{Callee, Operator, Parameter, Routine, RoutineType};
 use crate::typed_expr::TypedExpr;
+use crate::vectorised::VectorisedFunction;
 
 impl Callee {
     /// A call with a value for each parameter.
@@ -99,26 +99,26 @@ impl Routine {
 
     /// Which parameter each argument is for, when so many have no name and the others these; `None`
     /// when it cannot be called so.
-    fn places(&self, positional: usize, named: &[&str]) -> Option<Vec<usize>> {
+    fn positions(&self, positional: usize, named: &[&str]) -> Option<Vec<usize>> {
         let last = self.parameters.len().checked_sub(1);
-        let mut places: Vec<usize> = (0..positional).collect();
+        let mut positions: Vec<usize> = (0..positional).collect();
         if positional > self.parameters.len() {
             let last = last.filter(|_| self.is_variadic)?;
-            places.iter_mut().for_each(|place| *place = (*place).min(last));
+            positions.iter_mut().for_each(|place| *place = (*place).min(last));
         }
         for name in named {
             let place = self
                 .parameters
                 .iter()
                 .position(|parameter| parameter.name.as_deref() == Some(*name))?;
-            if places.contains(&place) {
+            if positions.contains(&place) {
                 return None;
             }
-            places.push(place);
+            positions.push(place);
         }
         let is_complete = (0..self.parameters.len())
-            .all(|at| places.contains(&at) || self.parameters[at].default.is_some());
-        is_complete.then_some(places)
+            .all(|at| positions.contains(&at) || self.parameters[at].default.is_some());
+        is_complete.then_some(positions)
     }
 }
 
@@ -128,7 +128,7 @@ pub enum Chosen {
     /// parameter's array.
     Routine {
         routine: Arc<Routine>,
-        places: Vec<usize>,
+        positions: Vec<usize>,
         spreads: bool,
     },
     /// One of the server's own.
@@ -164,17 +164,17 @@ pub fn choose(
     for routine in
         routines.into_iter().filter(|routine| !routine.is_variadic || variadic || names.is_empty())
     {
-        let Some(places) = routine.places(positional, names) else { continue };
+        let Some(positions) = routine.positions(positional, names) else { continue };
         let last = routine.parameters.len().saturating_sub(1);
-        let spreads = routine.is_variadic && !variadic && places.contains(&last);
+        let spreads = routine.is_variadic && !variadic && positions.contains(&last);
         let definition = routine.definition();
-        let args = places.iter().map(|place| match definition.args[*place] {
+        let args = positions.iter().map(|place| match definition.args[*place] {
             ArgType::Exact(array) if spreads && *place == last => ArgType::Exact(array.element()),
             ArgType::AnyArray if spreads && *place == last => ArgType::AnyElement,
             ArgType::AnyCompatibleArray if spreads && *place == last => ArgType::AnyCompatible,
             other => other,
         });
-        ways.push((Candidate::of(definition, args.collect()), routine, places, spreads));
+        ways.push((Candidate::of(definition, args.collect()), routine, positions, spreads));
     }
     let own = own
         .filter(|name| names.is_empty() && !variadic && !registry::is_operator_symbol(name))
@@ -186,8 +186,8 @@ pub fn choose(
             .into_iter()
             .find(|(candidate, ..)| std::ptr::eq(candidate.definition, found.definition))
         {
-            Some((_, routine, places, spreads)) => {
-                Chosen::Routine { routine: Arc::clone(routine), places, spreads }
+            Some((_, routine, positions, spreads)) => {
+                Chosen::Routine { routine: Arc::clone(routine), positions, spreads }
             }
             None => Chosen::BuiltIn,
         },
@@ -256,9 +256,9 @@ pub fn call(
         Scalar::Multirange(_) if routine.is_constructor => {
             registry::call_hidden(multiranges::CONSTRUCTOR, types, result, args)
         }
-        _ => {
-            LiftedFunction::new(definition, types, result).collated(collation.collation()).of(args)
-        }
+        _ => VectorisedFunction::new(definition, types, result)
+            .collated(collation.collation())
+            .of(args),
     };
     Ok(TypedExpr::new(call, result).collated(collation))
 }
@@ -286,7 +286,7 @@ pub fn call_locking(number: common::ids::Oid, args: Vec<TypedExpr>, row: SqlType
         is_constructor: false,
     };
     let (types, args) = args.into_iter().map(|arg| (arg.ty, arg.expr)).unzip();
-    TypedExpr::new(LiftedFunction::new(routine.definition(), types, row).of(args), row)
+    TypedExpr::new(VectorisedFunction::new(routine.definition(), types, row).of(args), row)
 }
 
 /// The type that one of a signature with these parameters is when values of these types are given;
@@ -310,7 +310,8 @@ pub fn call_aggregate(routine: &Routine, rows: TypedExpr, given: &[SqlType]) -> 
         routine.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
     let result =
         concrete(&parameters, &routine.result, given).ok_or(FunctionError::UndecidedPolymorphic)?;
-    let call = LiftedFunction::new(routine.definition(), vec![rows.ty.without_typmod()], result)
-        .of(vec![crate::casts::canonical(rows).expr]);
+    let call =
+        VectorisedFunction::new(routine.definition(), vec![rows.ty.without_typmod()], result)
+            .of(vec![crate::casts::canonical(rows).expr]);
     Ok(TypedExpr::new(call, result))
 }

@@ -124,8 +124,11 @@ impl Reading<'_> {
     fn expr(&self, computation: &RowComputation) -> Result<Expr, Report> {
         let named = stored_expression::decode(&computation.code)?.transform(|part| {
             let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
-            let of_table =
-                column.name.parse().ok().and_then(|place: usize| self.table.columns.get(place));
+            let of_table = column
+                .name
+                .parse()
+                .ok()
+                .and_then(|position: usize| self.table.columns.get(position));
             Ok(of_table.map_or_else(
                 || Transformed::no(part.clone()),
                 |c| Transformed::yes(Expr::Column(Column::new_unqualified(&c.name))),

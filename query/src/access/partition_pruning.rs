@@ -56,7 +56,7 @@ pub(crate) fn members(
         }
         at += 1;
     }
-    found.retain(|member| !member.is_divided());
+    found.retain(|member| !member.is_declaratively_partitioned());
     found
 }
 

@@ -162,16 +162,16 @@ impl TableProvider for PartitaTable {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         let limit = if filters.is_empty() { limit } else { None };
-        if let Some((former, map)) = former_layout(&statement, &table).map_err(raise)? {
+        if let Some((retired, map)) = retired_layout(&statement, &table).map_err(raise)? {
             if columns.contains(&ScanColumn::RowKey) {
                 return Err(raise(repartitioned(&table.name)));
             }
             let bounds = Bounds::new(
                 map.partitions.iter().skip(1).map(|partition| partition.lower.clone()).collect(),
             );
-            let way = paths::by_table_key(&former, (&map, &bounds), conditions.constraints())
+            let way = paths::by_table_key(&retired, (&map, &bounds), conditions.constraints())
                 .map_err(raise)?;
-            return plan(&statement, (&former, &map), way, columns, schema, limit);
+            return plan(&statement, (&retired, &map), way, columns, schema, limit);
         }
         for way in paths::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
             if is_usable(&way, &table, &statement).await? {
@@ -192,7 +192,7 @@ impl TableProvider for PartitaTable {
 }
 
 /// The table as it was partitioned at the statement's snapshot, if that was changed online since.
-fn former_layout(
+fn retired_layout(
     statement: &StatementContext,
     table: &Table,
 ) -> Result<Option<(Arc<Table>, PartitionMap)>, Report> {
@@ -206,13 +206,13 @@ fn former_layout(
     if statement.read.own.as_ref().is_some_and(|own| own.writes.up_to >= origin.complete_from) {
         return Err(repartitioned(&table.name));
     }
-    let former = Table {
+    let retired = Table {
         storage: origin.map.relation,
         partitioning: origin.partitioning.clone(),
         indexes: Vec::new(),
         ..table.clone()
     };
-    Ok(Some((Arc::new(former), origin.map.clone())))
+    Ok(Some((Arc::new(retired), origin.map.clone())))
 }
 
 /// The error of a transaction that cannot go on with a table because its partitioning has changed.
@@ -251,7 +251,7 @@ fn plan(
     if streams.is_empty() {
         return Ok(Arc::new(EmptyExec::new(schema)));
     }
-    let places = (slots.into(), targets.into());
+    let positions = (slots.into(), targets.into());
     let layout = Layout::of_scan(table, map, &columns);
     let spec = ScanSpec {
         table: table.oid,
@@ -285,13 +285,14 @@ fn plan(
                 _ => None,
             };
             Ok(Arc::new(
-                ScatterExec::new(Arc::new(leaf), places, layout, vec![route]).with_copies(copies),
+                ScatterExec::new(Arc::new(leaf), positions, layout, vec![route])
+                    .with_copies(copies),
             ))
         }
         Structure::LocalIndex(index) => {
             let access = AccessPath::LocalIndex { index: index.oid, storage: index.storage };
             let leaf = ScanExec::new(Arc::new(ScanSpec { access, ..spec }), schema);
-            Ok(Arc::new(ScatterExec::new(Arc::new(leaf), places, layout, vec![route])))
+            Ok(Arc::new(ScatterExec::new(Arc::new(leaf), positions, layout, vec![route])))
         }
         Structure::GlobalIndex(index) => {
             let included = index.include.iter().filter_map(|a| table.column(*a)).map(|c| c.ty);
@@ -308,7 +309,7 @@ fn plan(
             let entry_schema =
                 Arc::new(Schema::new(vec![Field::new("key", DataType::Binary, true)]));
             let leaf = ScanExec::new(Arc::new(entries), entry_schema);
-            let input = Arc::new(ScatterExec::new(Arc::new(leaf), places, None, vec![route]));
+            let input = Arc::new(ScatterExec::new(Arc::new(leaf), positions, None, vec![route]));
             let repeats = way.ranges > 1 || statement.freshness != IndexFreshness::Strong;
             Ok(Arc::new(IndexLookupExec::new(
                 input,
@@ -354,16 +355,18 @@ fn key_order(partitioning: &Partitioning, table: &Table, spec: &ScanSpec) -> Vec
     let mut keys = Vec::new();
     for (attnum, column) in partitioning.key_columns.iter().zip(&partitioning.key.columns) {
         let stored = usize::try_from(attnum - 1).ok();
-        let place = spec
+        let position = spec
             .columns
             .iter()
             .position(|c| stored.is_some_and(|stored| *c == ScanColumn::Stored(stored)));
-        let (Some(place), Some(ty)) = (place, table.column(*attnum).map(|c| c.ty)) else { break };
+        let (Some(position), Some(ty)) = (position, table.column(*attnum).map(|c| c.ty)) else {
+            break;
+        };
         if !sorts_as_stored(ty) {
             break;
         }
         keys.push(MergeColumn {
-            place,
+            position,
             descending: column.descending,
             nulls_first: column.nulls_first,
         });

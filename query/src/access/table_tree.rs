@@ -92,11 +92,11 @@ impl TableTree {
         let provider = PartitaTable::new(table);
         let own = provider.schema();
         let stored = read.iter().filter(|at| self.schema.field(**at).name() != TABLE_OID);
-        let places = stored
+        let positions = stored
             .map(|at| Ok(own.index_of(self.schema.field(*at).name())?))
             .collect::<Result<Vec<usize>>>()?;
-        let scan = provider.scan(state, Some(&places), asked.filters, asked.limit).await?;
-        if places.len() == read.len() {
+        let scan = provider.scan(state, Some(&positions), asked.filters, asked.limit).await?;
+        if positions.len() == read.len() {
             return Ok(scan);
         }
         let mut behind = 0;
@@ -212,8 +212,8 @@ impl TableProvider for TableTree {
                 plan = Arc::new(FilterExec::try_new(Arc::clone(predicate), plan)?);
             }
             if read.len() > wanted.len() {
-                let column = |(at, place): (usize, &usize)| {
-                    let name = self.schema.field(*place).name();
+                let column = |(at, position): (usize, &usize)| {
+                    let name = self.schema.field(*position).name();
                     (Arc::new(Column::new(name, at)) as Arc<dyn PhysicalExpr>, name.clone())
                 };
                 plan = Arc::new(ProjectionExec::try_new(
@@ -231,8 +231,11 @@ impl TableProvider for TableTree {
 /// then.
 fn refuse_older_snapshot(statement: &StatementContext, table: &Table) -> Result<()> {
     let ReadAt::Snapshot(at) = statement.read.at else { return Ok(()) };
-    let map =
-        if table.is_divided() { statement.catalog.partition_map(table.storage) } else { None };
+    let map = if table.is_declaratively_partitioned() {
+        statement.catalog.partition_map(table.storage)
+    } else {
+        None
+    };
     match map.is_some_and(|map| at < map.raised_at) {
         true => {
             let message = format!(

@@ -82,7 +82,7 @@ impl ExchangeExec {
             &(Arc::new(ProjectionExec::try_new(outputs, Arc::clone(fragment))?) as Plan),
         )?;
         let streams = scatter
-            .places()
+            .positions()
             .1
             .iter()
             .map(|target| (target.group, known_at.contains(&target.group)))

@@ -49,16 +49,17 @@ pub(super) fn placed(join: &HashJoinExec, estimator: &mut Estimator<'_>) -> Resu
     if join.null_aware {
         return Ok(None);
     }
-    let merges = estimator.facts.joins.merges && !join.contains_projection();
+    let merges = estimator.plan_statistics.joins.merges && !join.contains_projection();
     let rows = estimator
-        .facts
+        .plan_statistics
         .is_large
         .then(|| estimator.rows(join.left()).zip(estimator.rows(join.right())))
         .flatten();
-    let rows =
-        rows.filter(|(left, right)| left.max(*right) >= estimator.facts.joins.large_rows as f64);
+    let rows = rows.filter(|(left, right)| {
+        left.max(*right) >= estimator.plan_statistics.joins.large_rows as f64
+    });
     let Some((beside, layout)) =
-        at_workers(join, merges, rows, estimator.facts.exchanges.as_deref())?
+        at_workers(join, merges, rows, estimator.plan_statistics.exchanges.as_deref())?
     else {
         return match rows {
             // DataFusion would move a projection below a merge join, and leave the columns of its
@@ -91,11 +92,11 @@ pub(super) fn placed(join: &HashJoinExec, estimator: &mut Estimator<'_>) -> Resu
             .reset_state()
             .build_exec()?
     };
-    Ok(Some(Arc::new(ScatterExec::new(inside, beside.places, layout, beside.routes))))
+    Ok(Some(Arc::new(ScatterExec::new(inside, beside.positions, layout, beside.routes))))
 }
 
 /// `rows` are those of the sides if one is large, and `known_at` is as in
-/// [`crate::statistics::Facts::exchanges`].
+/// [`crate::statistics::PlanStatistics::exchanges`].
 fn at_workers(
     join: &HashJoinExec,
     merges: bool,
@@ -122,7 +123,7 @@ fn at_workers(
     let copyable =
         sides.filter(|(.., is_left)| !merges && reference::may_copy(*join.join_type(), *is_left));
     for (small, large, is_left) in copyable.clone() {
-        if let Some(copy) = reference::copied(small, large.places().1.len())? {
+        if let Some(copy) = reference::copied(small, large.positions().1.len())? {
             let as_copy = |route: &Arc<Route>| {
                 Arc::new(Route {
                     why: "a reference table: each worker reads its copy".into(),
@@ -140,7 +141,7 @@ fn at_workers(
     let Some((rows, known_at)) = rows.zip(known_at) else { return Ok(None) };
     for (small, large, is_left) in copyable {
         let ((few, many), readers) =
-            (if is_left { rows } else { (rows.1, rows.0) }, large.places().1.len());
+            (if is_left { rows } else { (rows.1, rows.0) }, large.positions().1.len());
         if few <= WHOLE_ROWS_MAX
             && few * readers as f64 <= many
             && let Some(copy) = ExchangeExec::new(small, Vec::new(), readers, known_at)?
@@ -159,16 +160,16 @@ fn at_workers(
                 && theirs.data_type(&right.schema()).is_ok_and(|other| other == ty)
         })
     };
-    let ((left_keys, right_keys), places): ((Vec<_>, Vec<_>), _) =
+    let ((left_keys, right_keys), positions): ((Vec<_>, Vec<_>), _) =
         (join.on().iter().filter(|keys| is_hashed(keys)).cloned().unzip(), left.places_with(right));
     if left_keys.is_empty() {
         return Ok(None);
     }
-    let sides = ExchangeExec::new(left, left_keys, places.1.len(), known_at)?
-        .zip(ExchangeExec::new(right, right_keys, places.1.len(), known_at)?);
+    let sides = ExchangeExec::new(left, left_keys, positions.1.len(), known_at)?
+        .zip(ExchangeExec::new(right, right_keys, positions.1.len(), known_at)?);
     let routes = [left.routes(), right.routes()].concat();
     Ok(sides.map(|(left, right)| {
-        (Beside { left: Arc::new(left), right: Arc::new(right), places, routes }, None)
+        (Beside { left: Arc::new(left), right: Arc::new(right), positions, routes }, None)
     }))
 }
 
@@ -179,14 +180,24 @@ fn with_copy(
     (copy, copied): (Plan, Vec<Arc<Route>>),
     is_left: bool,
 ) -> (Beside, Option<Layout>) {
-    let (own, places) = (Arc::clone(large.fragment()), large.places());
+    let (own, positions) = (Arc::clone(large.fragment()), large.positions());
     match is_left {
         true => (
-            Beside { left: copy, right: own, places, routes: [&copied, large.routes()].concat() },
+            Beside {
+                left: copy,
+                right: own,
+                positions,
+                routes: [&copied, large.routes()].concat(),
+            },
             joined_layout(join, None, large.layout()),
         ),
         false => (
-            Beside { left: own, right: copy, places, routes: [large.routes(), &copied].concat() },
+            Beside {
+                left: own,
+                right: copy,
+                positions,
+                routes: [large.routes(), &copied].concat(),
+            },
             joined_layout(join, large.layout(), None),
         ),
     }
@@ -213,10 +224,10 @@ fn for_merging(filter: &JoinFilter) -> Result<JoinFilter> {
     let mut order: Vec<usize> = (0..filter.column_indices().len()).collect();
     order.sort_by_key(|at| filter.column_indices()[*at].side != JoinSide::Left);
     let moved = Arc::clone(filter.expression()).transform_up(|expr| {
-        let place = |column: &Column| {
+        let position = |column: &Column| {
             Some(Column::new(column.name(), order.iter().position(|at| *at == column.index())?))
         };
-        Ok(expr.downcast_ref().and_then(place).map_or_else(
+        Ok(expr.downcast_ref().and_then(position).map_or_else(
             || Transformed::no(Arc::clone(&expr)),
             |column| Transformed::yes(Arc::new(column) as _),
         ))
@@ -255,18 +266,18 @@ fn joined_layout(
     right: Option<&Layout>,
 ) -> Option<Layout> {
     let width = join.left().schema().fields().len();
-    let at = |place: usize| match &join.projection {
-        Some(projection) => projection.iter().position(|p| *p == place),
-        None => Some(place),
+    let at = |position: usize| match &join.projection {
+        Some(projection) => projection.iter().position(|p| *p == position),
+        None => Some(position),
     };
     match join.join_type() {
-        JoinType::Inner => {
-            left.and_then(|left| left.moved(at)).or_else(|| right?.moved(|place| at(place + width)))
-        }
+        JoinType::Inner => left
+            .and_then(|left| left.moved(at))
+            .or_else(|| right?.moved(|position| at(position + width))),
         JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => {
             left?.moved(at)
         }
-        JoinType::Right => right?.moved(|place| at(place + width)),
+        JoinType::Right => right?.moved(|position| at(position + width)),
         JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => right?.moved(at),
         JoinType::Full => None,
     }

@@ -61,11 +61,11 @@ impl Layout {
         if !is_hash || !partitioning.key.salts.is_empty() {
             return None;
         }
-        let place = |attnum: &i16| {
+        let position = |attnum: &i16| {
             let stored = usize::try_from(attnum - 1).ok()?;
             columns.iter().position(|c| *c == ScanColumn::Stored(stored))
         };
-        let columns = partitioning.columns.iter().map(place).collect::<Option<Vec<usize>>>()?;
+        let columns = partitioning.columns.iter().map(position).collect::<Option<Vec<usize>>>()?;
         let key = partitioning.key.columns[..partitioning.key.hash_columns].to_vec();
         let partitions = map.partitions.iter().map(|p| (p.lower.clone(), p.group)).collect();
         Some(Self {
@@ -77,8 +77,8 @@ impl Layout {
     /// Whether these keys pair the partition columns of two sides whose equal values are in the
     /// same stream.
     pub(crate) fn is_joined_with(&self, other: &Self, on: JoinOnRef<'_>) -> bool {
-        let is = |key: &Arc<dyn PhysicalExpr>, place: usize| {
-            key.downcast_ref().map(Column::index) == Some(place)
+        let is = |key: &Arc<dyn PhysicalExpr>, position: usize| {
+            key.downcast_ref().map(Column::index) == Some(position)
         };
         let is_key = |(own, theirs): (&usize, &usize)| {
             on.iter().any(|(left, right)| is(left, *own) && is(right, *theirs))
@@ -90,15 +90,17 @@ impl Layout {
     pub(crate) fn above(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<Self> {
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let exprs = projection.expr();
-            return self.moved(|place| {
+            return self.moved(|position| {
                 exprs.iter().position(|p| {
-                    p.expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place)
+                    p.expr.downcast_ref::<Column>().is_some_and(|c| c.index() == position)
                 })
             });
         }
         if let Some(filter) = plan.downcast_ref::<FilterExec>() {
             return match filter.projection() {
-                Some(projection) => self.moved(|place| projection.iter().position(|p| *p == place)),
+                Some(projection) => {
+                    self.moved(|position| projection.iter().position(|p| *p == position))
+                }
                 None => Some(self.clone()),
             };
         }
@@ -122,19 +124,19 @@ pub fn streams(
     map: &PartitionMap,
 ) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let mut places = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     let mut counts: BTreeMap<GroupId, usize> = BTreeMap::new();
     for partition in &map.partitions {
         let count = counts.entry(partition.group).or_default();
-        places.insert(partition.id, *count);
+        positions.insert(partition.id, *count);
         *count += 1;
     }
     let mut dealt: BTreeMap<Slot, Vec<ScanPiece>> = BTreeMap::new();
     for GroupPieces { group, pieces } in groups {
         let count = counts.get(group).copied().unwrap_or(1).min(cores).clamp(1, STREAMS_MAX);
         for piece in pieces {
-            let place = places.get(&piece.partition.id).copied().unwrap_or(0);
-            dealt.entry((*group, place % count)).or_default().push(piece.clone());
+            let position = positions.get(&piece.partition.id).copied().unwrap_or(0);
+            dealt.entry((*group, position % count)).or_default().push(piece.clone());
         }
     }
     let (mut slots, mut targets, mut streams) = (Vec::new(), Vec::new(), Vec::new());
@@ -158,7 +160,7 @@ pub fn in_slots(
     if have == wanted {
         return Ok(Arc::clone(fragment));
     }
-    let places: Vec<Option<usize>> =
+    let positions: Vec<Option<usize>> =
         wanted.iter().map(|slot| have.iter().position(|h| h == slot)).collect();
     let moved = Arc::clone(fragment).transform_up(|node| {
         match node.downcast_ref::<crate::exec::scan::ScanExec>() {
@@ -169,10 +171,12 @@ pub fn in_slots(
             Some(scan) => {
                 // Each stream has all of a copy.
                 let absent = matches!(scan.spec().access, AccessPath::Copy { .. }).then_some(0);
-                let streams = places
+                let streams = positions
                     .iter()
-                    .map(|place| {
-                        place.or(absent).map_or_else(Vec::new, |at| scan.spec().streams[at].clone())
+                    .map(|position| {
+                        position
+                            .or(absent)
+                            .map_or_else(Vec::new, |at| scan.spec().streams[at].clone())
                     })
                     .collect();
                 Ok(Transformed::yes(Arc::new(scan.with_streams(streams)) as Arc<dyn ExecutionPlan>))

@@ -25,7 +25,7 @@ use crate::distributed::codec::needs_coordinator;
 use crate::distributed::joins;
 use crate::distributed::scatter::{ScatterExec, limited};
 use crate::optimizer::equivalences::VaryingExec;
-use crate::statistics::Facts;
+use crate::statistics::PlanStatistics;
 use crate::statistics::estimates::Estimator;
 
 /// Pushes what stands right above scatters.
@@ -61,7 +61,7 @@ impl PhysicalOptimizerRule for Colocate {
         plan: Arc<dyn ExecutionPlan>,
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut estimator = Estimator::new(Facts::of(config)?);
+        let mut estimator = Estimator::new(PlanStatistics::of(config)?);
         let moved = plan.transform_up(|node| {
             if let Some(join) = node.downcast_ref::<HashJoinExec>() {
                 return Ok(changed(joins::placed(join, &mut estimator)?, &node));
@@ -110,10 +110,10 @@ fn grouped(whole: &AggregateExec) -> Result<Option<ScatterExec>> {
         return Ok(None);
     };
     let groups = partial.group_expr().expr();
-    let group_of = |place: usize| {
-        groups
-            .iter()
-            .position(|(expr, _)| expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place))
+    let group_of = |position: usize| {
+        groups.iter().position(|(expr, _)| {
+            expr.downcast_ref::<Column>().is_some_and(|c| c.index() == position)
+        })
     };
     let Some(layout) = layout.moved(group_of) else { return Ok(None) };
     let node: Arc<dyn ExecutionPlan> = Arc::new(partial.clone());

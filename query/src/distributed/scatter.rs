@@ -81,7 +81,7 @@ impl LocalPlan for LocalFragment {
 pub struct Beside {
     pub left: Arc<dyn ExecutionPlan>,
     pub right: Arc<dyn ExecutionPlan>,
-    pub places: (Arc<[Slot]>, Arc<[Target]>),
+    pub positions: (Arc<[Slot]>, Arc<[Target]>),
     pub routes: Vec<Arc<Route>>,
 }
 
@@ -150,7 +150,7 @@ impl ScatterExec {
 
     /// The same with an operator more in its fragment.
     pub fn with_fragment(&self, fragment: Arc<dyn ExecutionPlan>, layout: Option<Layout>) -> Self {
-        Self::new(fragment, self.places(), layout, self.routes.clone())
+        Self::new(fragment, self.positions(), layout, self.routes.clone())
             .with_copies(self.copy_access.clone())
     }
 
@@ -167,7 +167,7 @@ impl ScatterExec {
     }
 
     /// Its streams, and who runs them.
-    pub fn places(&self) -> (Arc<[Slot]>, Arc<[Target]>) {
+    pub fn positions(&self) -> (Arc<[Slot]>, Arc<[Target]>) {
         (Arc::clone(&self.slots), Arc::clone(&self.targets))
     }
 
@@ -196,7 +196,7 @@ impl ScatterExec {
         let left = in_slots(&self.fragment, &self.slots, &slots)?;
         let right = in_slots(&other.fragment, &other.slots, &slots)?;
         let routes = self.routes.iter().chain(&other.routes).cloned().collect();
-        Ok(Beside { left, right, places: (slots, targets), routes })
+        Ok(Beside { left, right, positions: (slots, targets), routes })
     }
 
     /// What runs beside the data.

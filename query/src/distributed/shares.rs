@@ -149,7 +149,7 @@ fn parts(batches: &[RecordBatch], share: &Share) -> Result<Vec<RecordBatch>, Arr
     if share.keys.is_empty() {
         return Ok(vec![sent; share.readers as usize]);
     }
-    let (mut hashes, mut places) =
+    let (mut hashes, mut positions) =
         (vec![0; all.num_rows()], vec![Vec::new(); share.readers as usize]);
     all.project(&share.keys)?
         .columns()
@@ -157,8 +157,8 @@ fn parts(batches: &[RecordBatch], share: &Share) -> Result<Vec<RecordBatch>, Arr
         .try_for_each(|key| add_to_hashes(key, &mut hashes))?;
     (0_u32..)
         .zip(hashes)
-        .for_each(|(row, hash)| places[(hash % u64::from(share.readers)) as usize].push(row));
-    places.into_iter().map(|rows| take_record_batch(&sent, &UInt32Array::from(rows))).collect()
+        .for_each(|(row, hash)| positions[(hash % u64::from(share.readers)) as usize].push(row));
+    positions.into_iter().map(|rows| take_record_batch(&sent, &UInt32Array::from(rows))).collect()
 }
 
 /// Whether equal keys of a type have the same bytes.

@@ -222,11 +222,11 @@ impl Lookup {
             .iter()
             .filter_map(|c| if let ScanColumn::Stored(at) = c { Some(*at) } else { None })
             .collect();
-        let places: Vec<usize> = (0..self.columns.len())
+        let positions: Vec<usize> = (0..self.columns.len())
             .filter(|at| matches!(self.columns[*at], ScanColumn::Stored(_)))
             .collect();
         let internal = |e: arrow::error::ArrowError| Report::internal(e.to_string());
-        let schema = Arc::new(self.schema.project(&places).map_err(internal)?);
+        let schema = Arc::new(self.schema.project(&positions).map_err(internal)?);
         let mut builder = BatchBuilder::new(
             (&self.table.row_types(), &self.table.missing_values()),
             &stored,

@@ -10,7 +10,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::HashJoinExec;
 
-use crate::statistics::Facts;
+use crate::statistics::PlanStatistics;
 use crate::statistics::estimates::Estimator;
 
 /// Fewer rows are held whatever the other side has.
@@ -28,7 +28,7 @@ impl PhysicalOptimizerRule for BuildSmallerSides {
         plan: Arc<dyn ExecutionPlan>,
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut estimator = Estimator::new(Facts::of(config)?);
+        let mut estimator = Estimator::new(PlanStatistics::of(config)?);
         let chosen = plan.transform_up(|node| {
             let may_swap =
                 |join: &&HashJoinExec| !join.null_aware && join.join_type().supports_swap();

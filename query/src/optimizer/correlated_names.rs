@@ -52,15 +52,15 @@ fn for_each_correlated(plan: &LogicalPlan, found: &mut dyn FnMut(&Expr)) -> Resu
 /// The filter over copies of the columns that it reads, without them in what it gives.
 fn with_copies(filter: Filter, prefix: &str) -> Result<LogicalPlan> {
     let columns = filter.input.schema().columns();
-    let place = |column: &Column| columns.iter().position(|other| other == column);
+    let position = |column: &Column| columns.iter().position(|other| other == column);
     let copy = |at: usize| format!("{prefix}_{at}");
     let read: BTreeSet<usize> =
-        filter.predicate.column_refs().into_iter().filter_map(place).collect();
+        filter.predicate.column_refs().into_iter().filter_map(position).collect();
     let own = columns.iter().cloned().map(Expr::Column);
     let copies = read.iter().map(|at| Expr::Column(columns[*at].clone()).alias(copy(*at)));
     let input = Projection::try_new(own.chain(copies).collect(), filter.input)?;
     let predicate = filter.predicate.transform(|part| match &part {
-        Expr::Column(column) => match place(column) {
+        Expr::Column(column) => match position(column) {
             Some(at) => Ok(Transformed::yes(Expr::Column(Column::new_unqualified(copy(at))))),
             None => Ok(Transformed::no(part)),
         },

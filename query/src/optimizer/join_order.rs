@@ -15,7 +15,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 
 use self::region::{Inputs, Region};
-use crate::statistics::Facts;
+use crate::statistics::PlanStatistics;
 use crate::statistics::estimates::{Estimate, Estimator, UNKNOWN_SHARE};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -33,9 +33,9 @@ pub(crate) struct OrderJoins;
 
 impl PhysicalOptimizerRule for OrderJoins {
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
-        let facts = Facts::of(config)?;
-        if facts.is_large && facts.joins.reorders {
-            ordered(plan, &mut Estimator::new(facts))
+        let plan_statistics = PlanStatistics::of(config)?;
+        if plan_statistics.is_large && plan_statistics.joins.reorders {
+            ordered(plan, &mut Estimator::new(plan_statistics))
         } else {
             Ok(plan)
         }
@@ -67,7 +67,7 @@ fn ordered(plan: Plan, estimator: &mut Estimator<'_>) -> Result<Plan> {
 
 /// How a set of inputs is joined.
 #[derive(Clone, Copy)]
-struct Way {
+struct JoinPlan {
     /// The inputs on the left side of the last join.
     left: Inputs,
     rows: f64,
@@ -83,8 +83,9 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// For each set of inputs, if it can be joined without a cross product.
-    fn best(&self) -> Result<Vec<Option<Way>>> {
-        let (shares, mut best) = (self.shares()?, vec![None::<Way>; 1 << self.estimates.len()]);
+    fn best(&self) -> Result<Vec<Option<JoinPlan>>> {
+        let (shares, mut best) =
+            (self.shares()?, vec![None::<JoinPlan>; 1 << self.estimates.len()]);
         for inputs in 1..best.len() {
             let rows: f64 = shares
                 .iter()
@@ -93,7 +94,7 @@ impl Search<'_> {
                 .product();
             if inputs.is_power_of_two() {
                 let at = inputs.ilog2() as usize;
-                best[inputs] = Some(Way {
+                best[inputs] = Some(JoinPlan {
                     left: inputs,
                     rows: self.estimates[at].rows,
                     cost: 0.0,
@@ -136,7 +137,12 @@ impl Search<'_> {
         Ok(shares)
     }
 
-    fn joined(&self, (left, right): (Inputs, Inputs), sides: (Way, Way), rows: f64) -> Way {
+    fn joined(
+        &self,
+        (left, right): (Inputs, Inputs),
+        sides: (JoinPlan, JoinPlan),
+        rows: f64,
+    ) -> JoinPlan {
         let (held, probed) = if sides.0.rows <= sides.1.rows { sides } else { (sides.1, sides.0) };
         let is_colocated = sides
             .0
@@ -151,7 +157,7 @@ impl Search<'_> {
         let cost =
             held.cost + probed.cost + HELD * held.rows + probed.rows + MADE * rows + MOVED * moved;
         let is_turned = sides.0.rows > sides.1.rows && self.region.semi(right).is_none();
-        Way { left: if is_turned { right } else { left }, rows, cost, home }
+        JoinPlan { left: if is_turned { right } else { left }, rows, cost, home }
     }
 
     fn are_colocated(&self, one: usize, other: usize) -> bool {

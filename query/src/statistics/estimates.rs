@@ -21,7 +21,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 
-use super::Facts;
+use super::PlanStatistics;
 use crate::distributed::exchange::ExchangeExec;
 use crate::distributed::layout::Layout;
 use crate::distributed::scatter::ScatterExec;
@@ -94,9 +94,9 @@ impl Estimate {
         self.sample = passed.map(|(_, sample)| sample).or(self.sample.take());
     }
 
-    fn project(&mut self, places: &[usize]) {
-        self.distinct = places.iter().filter_map(|at| self.distinct.get(*at).copied()).collect();
-        self.sample = self.sample.as_ref().and_then(|sample| sample.project(places).ok());
+    fn project(&mut self, positions: &[usize]) {
+        self.distinct = positions.iter().filter_map(|at| self.distinct.get(*at).copied()).collect();
+        self.sample = self.sample.as_ref().and_then(|sample| sample.project(positions).ok());
     }
 }
 
@@ -124,14 +124,14 @@ fn distinct_values(sample: &ArrayRef, table_rows: f64) -> Option<f64> {
 
 /// Estimates the operators of a plan, each once.
 pub(crate) struct Estimator<'a> {
-    pub(crate) facts: &'a Facts,
+    pub(crate) plan_statistics: &'a PlanStatistics,
     /// By address; the operator is kept so that no other gets that.
     known: HashMap<usize, (Plan, Option<Estimate>)>,
 }
 
 impl<'a> Estimator<'a> {
-    pub(crate) fn new(facts: &'a Facts) -> Self {
-        Self { facts, known: HashMap::new() }
+    pub(crate) fn new(plan_statistics: &'a PlanStatistics) -> Self {
+        Self { plan_statistics, known: HashMap::new() }
     }
 
     pub(crate) fn rows(&mut self, plan: &Plan) -> Option<f64> {
@@ -167,7 +167,7 @@ impl<'a> Estimator<'a> {
         }
         if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
             let mut joined = self.join(plan, *join.join_type(), join.on())?;
-            join.projection.iter().for_each(|places| joined.project(places));
+            join.projection.iter().for_each(|positions| joined.project(positions));
             return Some(joined);
         }
         if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
@@ -180,7 +180,7 @@ impl<'a> Estimator<'a> {
             split_conjunction(filter.predicate())
                 .into_iter()
                 .for_each(|condition| estimate.filter(condition));
-            filter.projection().iter().for_each(|places| estimate.project(places));
+            filter.projection().iter().for_each(|positions| estimate.project(positions));
         } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let exprs = || projection.expr().iter().map(|output| &output.expr);
             estimate.distinct = exprs().map(|expr| estimate.distinct([expr])).collect();
@@ -215,13 +215,20 @@ impl<'a> Estimator<'a> {
 
     fn scan(&self, scan: &ScanExec) -> Option<Estimate> {
         let (spec, schema) = (scan.spec(), scan.schema());
-        let (rows, sampled) =
-            self.facts.tables.get(&spec.storage).map(|(rows, sampled)| (*rows as f64, sampled))?;
+        let (rows, sampled) = self
+            .plan_statistics
+            .tables
+            .get(&spec.storage)
+            .map(|(rows, sampled)| (*rows as f64, sampled))?;
         let column = |(column, field): (&ScanColumn, &Arc<arrow::datatypes::Field>)| {
-            let ScanColumn::Stored(place) = *column else { return None };
+            let ScanColumn::Stored(position) = *column else { return None };
             let alone = Arc::new(Schema::new([Arc::clone(field)]));
-            let mut builder =
-                BatchBuilder::new((&spec.row_types, &spec.missing), &[place], alone, sampled.len());
+            let mut builder = BatchBuilder::new(
+                (&spec.row_types, &spec.missing),
+                &[position],
+                alone,
+                sampled.len(),
+            );
             sampled.iter().try_for_each(|row| builder.append(row)).ok()?;
             builder.finish().ok()?.columns().first().cloned()
         };

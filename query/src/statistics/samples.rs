@@ -9,7 +9,7 @@ use bytes::Bytes;
 use common::ids::RelationId;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use tokio::time::Instant;
 
 use crate::context::Reader;
@@ -100,14 +100,16 @@ async fn take(reader: &Reader<'_>, relation: RelationId, table_rows: u64) -> Opt
         reader
             .directory
             .leader(group)?
-            .upkeep(UpkeepRequest::Sample { relation, share, bytes_max })
+            .maintenance(MaintenanceRequest::Sample { relation, share, bytes_max })
             .await
     });
     let replies = try_join_all(calls).await.ok()?;
     Some(
         replies
             .into_iter()
-            .flat_map(|reply| if let UpkeepReply::Sample(rows) = reply { rows } else { Vec::new() })
+            .flat_map(
+                |reply| if let MaintenanceReply::Sample(rows) = reply { rows } else { Vec::new() },
+            )
             .collect(),
     )
 }

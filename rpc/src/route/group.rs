@@ -256,7 +256,7 @@ fn effect_of(call: &WorkerCall) -> Effect {
         | WorkerCall::HeldLocks { .. }
         | WorkerCall::IndexFresh { .. }
         | WorkerCall::IndexLag { .. }
-        | WorkerCall::Upkeep { .. }
+        | WorkerCall::Maintenance { .. }
         | WorkerCall::Sizes { .. } => Effect::None,
         _ => Effect::Idempotent,
     }

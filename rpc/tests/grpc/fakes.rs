@@ -31,18 +31,18 @@ use rpc::locks::{
     AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter,
     WaitTicket,
 };
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse};
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest,
     GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
-    PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
-    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    PartitionSize, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
+    StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// [`WorkerApi::vote_of`] this transaction never answers.
+/// [`WorkerApi::prepare_outcome_of`] this transaction never answers.
 pub(crate) const WAITS_FOREVER: u64 = 999;
 /// It panics for this one, is interrupted for the next, and waits for [`FakeWorker::release`] for
 /// the last two: without and with its thread.
@@ -171,9 +171,9 @@ impl FakeWorker {
 impl WorkerApi for FakeWorker {
     async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
         self.note(&request);
-        // As `vote_of` does for the transaction of that number.
+        // As `prepare_outcome_of` does for the transaction of that number.
         if request.relation != RelationId(8) {
-            self.vote_of(TransactionId(request.relation.0.into())).await?;
+            self.prepare_outcome_of(TransactionId(request.relation.0.into())).await?;
         }
         let row = |key: &Bytes| Bytes::from([b"row of ", key.as_ref()].concat());
         Ok(request
@@ -312,7 +312,7 @@ impl WorkerApi for FakeWorker {
         Ok(())
     }
 
-    async fn vote_of(&self, transaction: TransactionId) -> Answer<Vote> {
+    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
         match transaction.0 {
             0 => Err(failure()),
             WAITS_FOREVER => {
@@ -330,9 +330,9 @@ impl WorkerApi for FakeWorker {
                     });
                 }
                 self.release.cancelled().await;
-                Ok(Vote::Forbidden)
+                Ok(PrepareOutcome::Forbidden)
             }
-            _ => Ok(Vote::Decided(Outcome::Aborted)),
+            _ => Ok(PrepareOutcome::Decided(Outcome::Aborted)),
         }
     }
 
@@ -362,8 +362,8 @@ impl WorkerApi for FakeWorker {
         Ok(vec![index_lag()])
     }
 
-    async fn upkeep(&self, _: UpkeepRequest) -> Answer<UpkeepReply> {
-        Ok(UpkeepReply::Done)
+    async fn maintenance(&self, _: MaintenanceRequest) -> Answer<MaintenanceReply> {
+        Ok(MaintenanceReply::Done)
     }
 
     async fn handover(&self, _: HandoverRequest) -> Answer<HandoverReply> {
@@ -504,7 +504,7 @@ impl CatalogApi for FakeCatalog {
         Ok(())
     }
 
-    async fn votes_decided(
+    async fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,

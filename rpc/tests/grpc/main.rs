@@ -37,9 +37,9 @@ use rpc::route::{GroupRoute, Member};
 use rpc::worker_api::{
     Answer, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest,
     IndexFeedChange, IndexFeedRequest, LocalPlan, LockMode, LockRequest, LockTableRequest,
-    LockWait, LockedRow, Outcome, PartitionRef, PartitionWrites, Precondition, PrepareRequest,
-    PrepareResponse, RangeRequest, ReadAt, ReadContext, RowWrite, UndoRequest, Vote, WaitLimit,
-    WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    LockWait, LockedRow, Outcome, PartitionRef, PartitionWrites, Precondition, PrepareOutcome,
+    PrepareRequest, PrepareResponse, RangeRequest, ReadAt, ReadContext, RowWrite, UndoRequest,
+    WaitLimit, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -312,7 +312,10 @@ async fn writes_cross_the_network() {
 
     client.decide(transaction, Outcome::Committed(Timestamp(8))).await.unwrap();
     worker.assert_last(&(transaction, Outcome::Committed(Timestamp(8))));
-    assert_eq!(client.vote_of(transaction).await.unwrap(), Vote::Decided(Outcome::Aborted));
+    assert_eq!(
+        client.prepare_outcome_of(transaction).await.unwrap(),
+        PrepareOutcome::Decided(Outcome::Aborted)
+    );
     client.keep_alive(vec![transaction, TransactionId(78)]).await.unwrap();
     worker.assert_last(&vec![transaction, TransactionId(78)]);
 
@@ -419,7 +422,7 @@ async fn the_catalog_answers_over_the_network() {
 async fn errors_survive_whole() {
     let node = Node::start(Some(Arc::default()), None).await;
     let client = node.worker();
-    assert_eq!(client.vote_of(TransactionId(0)).await.unwrap_err(), failure());
+    assert_eq!(client.prepare_outcome_of(TransactionId(0)).await.unwrap_err(), failure());
     assert_eq!(client.fragment(scan("refuse")).await.err().unwrap(), failure());
     let mut batches = client.fragment(scan("fail in the middle")).await.unwrap();
     assert_eq!(batches.next().await.unwrap().unwrap(), batch(0, 10));
@@ -531,17 +534,20 @@ async fn dropping_a_call_cancels_it() {
         .map(|_| {
             let client = Arc::clone(&client);
             common::tasks::spawn("waiting", async move {
-                client.vote_of(TransactionId(fakes::WAITS_FOREVER)).await
+                client.prepare_outcome_of(TransactionId(fakes::WAITS_FOREVER)).await
             })
         })
         .collect();
     timeout(SOON, worker.wait_for_waiting(1_000)).await.expect("all calls have arrived");
-    timeout(SOON, client.vote_of(TransactionId(1))).await.expect("another call passes").unwrap();
+    timeout(SOON, client.prepare_outcome_of(TransactionId(1)))
+        .await
+        .expect("another call passes")
+        .unwrap();
     waiting.iter().for_each(tokio::task::JoinHandle::abort);
     timeout(SOON, worker.wait_for_dropped(1_000))
         .await
         .expect("dropped calls are dropped at the server");
-    client.vote_of(TransactionId(1)).await.unwrap();
+    client.prepare_outcome_of(TransactionId(1)).await.unwrap();
     node.stop().await;
 }
 
@@ -550,17 +556,18 @@ async fn a_dead_server_is_an_error_of_class_08() {
     let worker = Arc::new(FakeWorker::default());
     let node = Node::start(Some(Arc::clone(&worker)), None).await;
     let (client, address) = (node.worker(), node.address.clone());
-    client.vote_of(TransactionId(1)).await.unwrap();
+    client.prepare_outcome_of(TransactionId(1)).await.unwrap();
     let waiting = Arc::clone(&client);
     let waiting = common::tasks::spawn("waiting", async move {
-        waiting.vote_of(TransactionId(fakes::WAITS_FOREVER)).await
+        waiting.prepare_outcome_of(TransactionId(fakes::WAITS_FOREVER)).await
     });
     worker.wait_for_waiting(1).await;
     node.stop().await;
     let told = timeout(SOON, waiting).await.expect("a call in flight ends").unwrap().unwrap_err();
     assert!(rpc::error::is_lost_answer(&told), "{told:?}");
 
-    let refused = timeout(SOON, client.vote_of(TransactionId(1))).await.unwrap().unwrap_err();
+    let refused =
+        timeout(SOON, client.prepare_outcome_of(TransactionId(1))).await.unwrap().unwrap_err();
     assert_eq!(refused.sqlstate, SqlState::CONNECTION_FAILURE);
     assert_eq!(refused.message, "connection to worker 3 failed: connection refused");
     assert!(refused.retryable, "what never left the node may be sent again");
@@ -577,7 +584,7 @@ async fn a_dead_server_is_an_error_of_class_08() {
         ..Served::default()
     };
     let served = common::tasks::spawn("node", serve(listener, again, member(), stop.clone()));
-    client.vote_of(TransactionId(1)).await.unwrap();
+    client.prepare_outcome_of(TransactionId(1)).await.unwrap();
     stop.cancel();
     served.await.unwrap().unwrap();
 }
@@ -620,7 +627,7 @@ async fn the_directory_follows_the_catalog() {
             is_replicated: false,
         }));
     };
-    let call = async |id| directory.leader(GroupId(id))?.vote_of(TransactionId(1)).await;
+    let call = async |id| directory.leader(GroupId(id))?.prepare_outcome_of(TransactionId(1)).await;
     let unknown = call(3).await.unwrap_err();
     assert_eq!(
         (unknown.sqlstate, unknown.message.as_str()),

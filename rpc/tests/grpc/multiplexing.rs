@@ -9,7 +9,7 @@ use common::ids::{RelationId, TransactionId, WorkerId};
 use common::tasks::spawn;
 use futures::future::join_all;
 use rpc::error::is_lost_answer;
-use rpc::worker_api::{GetRequest, Vote, WorkerApi};
+use rpc::worker_api::{GetRequest, PrepareOutcome, WorkerApi};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -58,16 +58,19 @@ async fn calls_that_wait_block_or_unwind_leave_the_others_alone() {
     let (worker, node) = start().await;
     let client = node.worker();
     let (blocked, waiting) = (Arc::clone(&client), Arc::clone(&client));
-    let blocked = spawn("blocked", async move { blocked.vote_of(TransactionId(BLOCKS)).await });
+    let blocked =
+        spawn("blocked", async move { blocked.prepare_outcome_of(TransactionId(BLOCKS)).await });
     let waiting = spawn("waiting", async move { waiting.get(get(WAITS, Bytes::new())).await });
     timeout(SOON, worker.wait_for_waiting(2)).await.unwrap();
     for fault in [PANICS, IS_INTERRUPTED] {
         assert!(is_lost_answer(&client.get(get(fault, Bytes::new())).await.unwrap_err()));
-        assert!(is_lost_answer(&client.vote_of(TransactionId(fault)).await.unwrap_err()));
+        assert!(is_lost_answer(
+            &client.prepare_outcome_of(TransactionId(fault)).await.unwrap_err()
+        ));
     }
     timeout(SOON, client.get(get(8, Bytes::new()))).await.unwrap().unwrap();
     worker.release.cancel();
-    assert_eq!(blocked.await.unwrap(), Ok(Vote::Forbidden));
+    assert_eq!(blocked.await.unwrap(), Ok(PrepareOutcome::Forbidden));
     waiting.await.unwrap().unwrap();
     node.stop().await;
 }
@@ -79,15 +82,15 @@ async fn a_stopping_server_finishes_running_calls_and_declines_new_ones() {
     let stop = async {
         worker.wait_for_waiting(1).await;
         node.stop.cancel();
-        let declined = client.vote_of(TransactionId(WAITS)).await.unwrap_err();
+        let declined = client.prepare_outcome_of(TransactionId(WAITS)).await.unwrap_err();
         worker.release.cancel();
         declined
     };
     let (running, declined) =
-        timeout(SOON, futures::future::join(client.vote_of(TransactionId(WAITS)), stop))
+        timeout(SOON, futures::future::join(client.prepare_outcome_of(TransactionId(WAITS)), stop))
             .await
             .unwrap();
-    assert_eq!(running, Ok(Vote::Forbidden));
+    assert_eq!(running, Ok(PrepareOutcome::Forbidden));
     assert_eq!(
         (declined.retryable, declined.message.as_str()),
         (true, "connection to worker 3 failed: the node is shutting down")
@@ -129,7 +132,7 @@ async fn a_broken_connection_may_have_carried_the_call_out() {
     };
     let error = timeout(
         SOON,
-        futures::future::join(client.vote_of(TransactionId(WAITS_FOREVER)), breaking),
+        futures::future::join(client.prepare_outcome_of(TransactionId(WAITS_FOREVER)), breaking),
     )
     .await
     .unwrap()

@@ -33,7 +33,7 @@ fn call_of(kind: &str) -> WorkerCall {
     let (writes, validation) = (Vec::new(), None);
     match kind {
         "read" => WorkerCall::Get { request: read(false) },
-        "vote" => WorkerCall::VoteOf { transaction },
+        "vote" => WorkerCall::PrepareOutcomeOf { transaction },
         "write" => WorkerCall::Write {
             request: WriteRequest {
                 catalog_version,

@@ -29,7 +29,7 @@ async fn a_call_for_another_node_is_refused() {
         node.address
     );
     for error in [
-        client.vote_of(TransactionId(1)).await.unwrap_err(),
+        client.prepare_outcome_of(TransactionId(1)).await.unwrap_err(),
         client.fragment(scan("three")).await.err().unwrap(),
     ] {
         assert_eq!((error.sqlstate, &error.message, error.retryable), (REFUSED, &expected, true));
@@ -69,7 +69,7 @@ async fn either_end_may_join_its_cluster_after_the_stream_has_opened() {
     let [client, early, foreign] =
         [caller.clone(), member(), Membership::default()].map(|membership| {
             let client = worker_client(WorkerId(3), &node.address, &membership);
-            (async move || client.vote_of(TransactionId(1)).await, membership)
+            (async move || client.prepare_outcome_of(TransactionId(1)).await, membership)
         });
     client.0().await.unwrap();
     foreign.0().await.unwrap();
@@ -82,7 +82,7 @@ async fn either_end_may_join_its_cluster_after_the_stream_has_opened() {
     assert_eq!(foreign.0().await.unwrap_err().sqlstate, REFUSED);
     let outsider = worker_client(WorkerId(3), &node.address, &Membership::default());
     assert_eq!(
-        outsider.vote_of(TransactionId(1)).await.unwrap_err().sqlstate,
+        outsider.prepare_outcome_of(TransactionId(1)).await.unwrap_err().sqlstate,
         REFUSED,
         "without a cluster, only the catalog answers"
     );

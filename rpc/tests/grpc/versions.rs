@@ -15,7 +15,7 @@ use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::REFUSED;
 use rpc::grpc::PROTOCOL;
 use rpc::host_api::Addressee;
-use rpc::worker_api::{Answer, Vote, WorkerApi};
+use rpc::worker_api::{Answer, PrepareOutcome, WorkerApi};
 use tokio::net::TcpListener;
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -95,20 +95,24 @@ async fn send(path: &'static str, packets: Vec<Packet>) -> Streaming<Packet> {
         .into_inner()
 }
 
-fn vote_of() -> Packet {
+fn prepare_outcome_of() -> Packet {
     let to = Addressee { worker: WorkerId(3), group: GroupId(3) };
-    Packet::of(7, 0, worker_request(to, WorkerCall::VoteOf { transaction: TransactionId(1) }))
+    Packet::of(
+        7,
+        0,
+        worker_request(to, WorkerCall::PrepareOutcomeOf { transaction: TransactionId(1) }),
+    )
 }
 
 #[tokio::test]
 async fn callers_of_this_version_and_the_next_are_served() {
     for version in [PROTOCOL, PROTOCOL + 1] {
-        let mut answers = send(CALLS, vec![Packet::greeting(version), vote_of()]).await;
+        let mut answers = send(CALLS, vec![Packet::greeting(version), prepare_outcome_of()]).await;
         assert_eq!(answers.message().await.unwrap(), Some(Packet::greeting(PROTOCOL)));
         let Frame { id, kind, data } = answers.message().await.unwrap().unwrap().frames.remove(0);
         assert!(matches!(
             (id, kind, rmp_serde::from_slice(&data).unwrap()),
-            (7, 0, WorkerReply::VoteOf(Vote::Decided(_)))
+            (7, 0, WorkerReply::PrepareOutcomeOf(PrepareOutcome::Decided(_)))
         ));
     }
 }
@@ -118,7 +122,7 @@ async fn callers_of_other_versions_are_told_why_they_are_refused() {
     // Version 1 does not state its number.
     for (stated, version) in [(0, 1), (2, 2), (PROTOCOL + 2, PROTOCOL + 2)] {
         for path in [CALLS, "/partita.Node/Call", "/partita.Node/Stream"] {
-            let answers: Vec<_> = send(path, vec![Packet::greeting(stated), vote_of()])
+            let answers: Vec<_> = send(path, vec![Packet::greeting(stated), prepare_outcome_of()])
                 .await
                 .try_collect()
                 .await
@@ -140,7 +144,11 @@ async fn callers_of_other_versions_are_told_why_they_are_refused() {
 async fn an_unreadable_request_fails_alone_and_an_unknown_frame_ends_the_stream() {
     let mut answers = send(
         CALLS,
-        vec![Packet::greeting(PROTOCOL), Packet::of(1, 0, Bytes::from_static(b"noise")), vote_of()],
+        vec![
+            Packet::greeting(PROTOCOL),
+            Packet::of(1, 0, Bytes::from_static(b"noise")),
+            prepare_outcome_of(),
+        ],
     )
     .await;
     let mut kinds = Vec::new();
@@ -178,7 +186,10 @@ impl tonic::server::StreamingService<Packet> for OtherNode {
     fn call(&mut self, request: Request<Streaming<Packet>>) -> Self::Future {
         let (version, vote) = (
             self.0,
-            Bytes::from(rmp_serde::to_vec_named(&WorkerReply::VoteOf(Vote::Forbidden)).unwrap()),
+            Bytes::from(
+                rmp_serde::to_vec_named(&WorkerReply::PrepareOutcomeOf(PrepareOutcome::Forbidden))
+                    .unwrap(),
+            ),
         );
         let answer = move |packet: Packet| {
             packet
@@ -214,20 +225,20 @@ impl Service<http::Request<Body>> for OtherNode {
     }
 }
 
-async fn call_a_node_of(version: u32) -> Answer<Vote> {
+async fn call_a_node_of(version: u32) -> Answer<PrepareOutcome> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = worker_client(WorkerId(3), &listener.local_addr().unwrap().to_string(), &member());
     common::tasks::spawn(
         "other",
         Server::builder().serve_with_incoming(OtherNode(version), TcpIncoming::from(listener)),
     );
-    client.vote_of(TransactionId(1)).await
+    client.prepare_outcome_of(TransactionId(1)).await
 }
 
 #[tokio::test]
 async fn only_nodes_of_this_version_and_the_next_are_called() {
-    assert_eq!(call_a_node_of(PROTOCOL).await, Ok(Vote::Forbidden));
-    assert_eq!(call_a_node_of(PROTOCOL + 1).await, Ok(Vote::Forbidden));
+    assert_eq!(call_a_node_of(PROTOCOL).await, Ok(PrepareOutcome::Forbidden));
+    assert_eq!(call_a_node_of(PROTOCOL + 1).await, Ok(PrepareOutcome::Forbidden));
     for (version, named) in
         [(2, "2 or older".to_owned()), (PROTOCOL + 2, (PROTOCOL + 2).to_string())]
     {

@@ -22,7 +22,7 @@ use rpc::host_api::HostApi;
 use storage::disk::{Disk, RealDisk};
 use telemetry::latency::Latencies;
 use txn::coordinator::Coordinator;
-use txn::upkeep::counters::ROUTES;
+use txn::maintenance::counters::ROUTES;
 
 /// What takes longer to look up is left out.
 const LOOKUP_WAIT: Duration = Duration::from_secs(3);

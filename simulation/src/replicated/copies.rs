@@ -11,7 +11,7 @@ use common::ids::{GroupId, RelationId, ShardId, Timestamp};
 use storage::{Engine, ScanRange};
 
 use crate::cluster::Cluster;
-use crate::network::Place;
+use crate::network::Address;
 use crate::nodes;
 
 /// The key under which a replica's engine has the id of its last entry.
@@ -27,10 +27,10 @@ pub(super) fn is_settled(group: &Group) -> bool {
 /// All nodes serve, no other belongs to the cluster, and each group has a leader and as many voters
 /// as it can have.
 pub(super) fn are_placed(cluster: &Cluster) -> Result<(), String> {
-    let (state, places) = (cluster.nodes.state()?, cluster.places());
+    let (state, addresses) = (cluster.nodes.state()?, cluster.addresses());
     let (hosts, running): (BTreeSet<_>, BTreeSet<_>) = (
         state.hosts().map(|host| host.id).collect(),
-        places.iter().filter_map(|place| cluster.nodes.id(*place)).collect(),
+        addresses.iter().filter_map(|address| cluster.nodes.id(*address)).collect(),
     );
     if !cluster.is_whole() || hosts != running || state.hosts().any(|host| host.is_removed) {
         return Err(format!(
@@ -38,7 +38,7 @@ pub(super) fn are_placed(cluster: &Cluster) -> Result<(), String> {
             Vec::from_iter(state.hosts())
         ));
     }
-    let copies = (places.len().min(state.cluster_settings().replicas as usize) - 1) | 1;
+    let copies = (addresses.len().min(state.cluster_settings().replicas as usize) - 1) | 1;
     let is_well = |group: &Group| {
         is_settled(group)
             && group.wanted.len() == copies
@@ -53,7 +53,7 @@ pub(super) fn are_placed(cluster: &Cluster) -> Result<(), String> {
 /// The engines of all replicas at a moment at which those of each group have applied the same
 /// entries.
 pub(super) struct Level {
-    groups: BTreeMap<GroupId, Vec<(Place, Arc<Engine>)>>,
+    groups: BTreeMap<GroupId, Vec<(Address, Arc<Engine>)>>,
     relations: BTreeSet<RelationId>,
 }
 
@@ -62,8 +62,9 @@ pub(super) struct Level {
 pub(super) fn are_level(cluster: &Cluster) -> Result<Level, String> {
     are_placed(cluster)?;
     let (state, mut groups) = (cluster.nodes.state()?, BTreeMap::<_, Vec<_>>::new());
-    for place in cluster.places() {
-        for replica in nodes::life(cluster, place).ok_or("a node is away")?.host.replicas_running()
+    for address in cluster.addresses() {
+        for replica in
+            nodes::life(cluster, address).ok_or("a node is away")?.host.replicas_running()
         {
             let engine =
                 replica.engine().ok_or_else(|| format!("replica {} has no data", replica.key()))?;
@@ -74,7 +75,7 @@ pub(super) fn are_level(cluster: &Cluster) -> Result<Level, String> {
                     replica.key()
                 ));
             }
-            groups.entry(replica.key().group).or_default().push((place, engine));
+            groups.entry(replica.key().group).or_default().push((address, engine));
         }
     }
     for group in state.all_groups().filter(|group| group.is_replicated) {
@@ -110,12 +111,12 @@ impl Level {
                 ))
             };
             let (first, expected) = (engines[0].0, contents(&engines[0].1)?);
-            for (place, engine) in &engines[1..] {
+            for (address, engine) in &engines[1..] {
                 let found = contents(engine)?;
                 if found != expected {
                     return Err(format!(
                         "group {group} differs between {first:?} and \
-                         {place:?}:\n{expected:?}\n{found:?}"
+                         {address:?}:\n{expected:?}\n{found:?}"
                     ));
                 }
             }

@@ -16,10 +16,10 @@ use rpc::worker_api::Answer;
 use tokio::sync::oneshot;
 
 use super::copies;
-use crate::chance::Climate;
 use crate::cluster::{Cluster, Topology};
 use crate::network::Network;
 use crate::nodes;
+use crate::random::FaultProfile;
 
 /// Between failures, and between changes, at most.
 const FAILURE_PAUSE_MS_MAX: u64 = 1_200;
@@ -31,33 +31,33 @@ const CAMPAIGN: Duration = Duration::from_millis(700);
 
 /// Makes nodes and links fail, for ever.
 pub(super) async fn failures(cluster: &Arc<Cluster>) {
-    let (network, chance) = (&cluster.network, &cluster.network.chance);
+    let (network, random) = (&cluster.network, &cluster.network.random);
     loop {
-        tokio::time::sleep(chance.millis(FAILURE_PAUSE_MS_MAX)).await;
-        let mut others = cluster.places();
+        tokio::time::sleep(random.millis(FAILURE_PAUSE_MS_MAX)).await;
+        let mut others = cluster.addresses();
         let leader =
-            nodes::lease_holders(cluster, GroupId::CATALOG).pop().filter(|_| chance.permille(300));
-        let victim = leader.unwrap_or_else(|| *chance.pick(&others));
-        others.retain(|place| *place != victim);
-        match chance.below(10) {
+            nodes::lease_holders(cluster, GroupId::CATALOG).pop().filter(|_| random.permille(300));
+        let victim = leader.unwrap_or_else(|| *random.pick(&others));
+        others.retain(|address| *address != victim);
+        match random.below(10) {
             0 => network.kill(victim),
             1 => cluster
-                .places()
+                .addresses()
                 .into_iter()
-                .filter(|_| chance.permille(700))
-                .for_each(|place| network.kill_for(place, chance.millis(200))),
+                .filter(|_| random.permille(700))
+                .for_each(|address| network.kill_for(address, random.millis(200))),
             2 => nodes::life(cluster, victim).into_iter().for_each(|life| life.leave.cancel()),
             3 => network.pause(victim),
             4 | 5 => others.iter().for_each(|other| network.cut(victim, *other, true)),
             6 => others.iter().for_each(|other| network.cut_one_way(*other, victim, true)),
             7 => others
                 .iter()
-                .filter(|_| chance.permille(700))
+                .filter(|_| random.permille(700))
                 .for_each(|other| network.cut_one_way(victim, *other, true)),
-            8 => network.cut(victim, *chance.pick(&others), true),
+            8 => network.cut(victim, *random.pick(&others), true),
             _ => restart_a_promiser(cluster).await,
         }
-        tokio::time::sleep(chance.millis(FAILURE_MS_MAX)).await;
+        tokio::time::sleep(random.millis(FAILURE_MS_MAX)).await;
         network.mend();
     }
 }
@@ -65,42 +65,42 @@ pub(super) async fn failures(cluster: &Arc<Cluster>) {
 /// The lease of the catalog's leader rests on one follower alone, which restarts at once and then
 /// hears only the others, who campaign.
 async fn restart_a_promiser(cluster: &Cluster) {
-    let (network, mut others) = (&cluster.network, cluster.places());
+    let (network, mut others) = (&cluster.network, cluster.addresses());
     let Some(leader) = nodes::lease_holders(cluster, GroupId::CATALOG).pop() else { return };
-    others.retain(|place| *place != leader);
-    let promiser = *network.chance.pick(&others);
+    others.retain(|address| *address != leader);
+    let promiser = *network.random.pick(&others);
     others
         .iter()
         .filter(|other| **other != promiser)
         .for_each(|other| network.cut(leader, *other, true));
-    tokio::time::sleep(CAMPAIGN + network.chance.millis(100)).await;
+    tokio::time::sleep(CAMPAIGN + network.random.millis(100)).await;
     network.kill_for(promiser, Duration::ZERO);
     network.cut(leader, promiser, true);
 }
 
 /// Adds, removes and wipes nodes, and changes the number of copies, in some seeds; for ever.
-pub(super) async fn changes(cluster: &Arc<Cluster>, climate: Climate) {
-    let chance = &cluster.network.chance;
+pub(super) async fn changes(cluster: &Arc<Cluster>, fault_profile: FaultProfile) {
+    let random = &cluster.network.random;
     while cluster.topology == Topology::Growing
         && set_replicas(cluster, ClusterSettings::REPLICAS).await.is_err()
     {
-        tokio::time::sleep(chance.millis(FAILURE_PAUSE_MS_MAX)).await;
+        tokio::time::sleep(random.millis(FAILURE_PAUSE_MS_MAX)).await;
     }
-    if climate == Climate::Failovers || chance.permille(400) {
+    if fault_profile == FaultProfile::Failovers || random.permille(400) {
         return;
     }
     // A request whose answer was lost may take effect at any later time.
     let (mut may_shrink, mut leaving) = (false, Vec::new());
     loop {
-        tokio::time::sleep(chance.millis(CHANGE_PAUSE_MS_MAX)).await;
-        let place = *chance.pick(&cluster.places());
+        tokio::time::sleep(random.millis(CHANGE_PAUSE_MS_MAX)).await;
+        let address = *random.pick(&cluster.addresses());
         let is_ready = |id: &WorkerId| {
             cluster.nodes.state().is_ok_and(|state| can_lose(&state, *id, &leaving))
         };
-        match (chance.below(8), cluster.nodes.id(place).filter(is_ready)) {
+        match (random.below(8), cluster.nodes.id(address).filter(is_ready)) {
             (0 | 1, Some(id)) if !may_shrink => {
                 leaving.push(id);
-                nodes::wipe(cluster, place);
+                nodes::wipe(cluster, address);
             }
             (2 | 3, Some(id)) => {
                 leaving.push(id);
@@ -117,7 +117,7 @@ pub(super) async fn changes(cluster: &Arc<Cluster>, climate: Climate) {
                     .nodes
                     .state()
                     .is_ok_and(|state| state.hosts().all(|host| !leaving.contains(&host.id)));
-                let replicas = *chance.pick(&[if is_whole { 1 } else { 3 }, 3, 5]);
+                let replicas = *random.pick(&[if is_whole { 1 } else { 3 }, 3, 5]);
                 may_shrink |= replicas == 1;
                 _ = set_replicas(cluster, replicas).await;
             }
@@ -158,7 +158,7 @@ where
     T: Send + 'static,
     W: Future<Output = Answer<T>> + Send + 'static,
 {
-    let life = nodes::life(cluster, *cluster.network.chance.pick(&cluster.places()));
+    let life = nodes::life(cluster, *cluster.network.random.pick(&cluster.addresses()));
     let (node, view) =
         life.and_then(|life| Some((life.node, life.view?))).ok_or("the node is away")?;
     let (asked, (answer, answered)) = (call(view.catalog()), oneshot::channel());

@@ -73,9 +73,9 @@ impl Relations {
 
     /// Pauses before one of so many steps, and connects to some node.
     async fn connect(&self, steps: u32) -> Option<Connection> {
-        let chance = &self.cluster.network.chance;
-        tokio::time::sleep(chance.millis(2 * PAUSES_MS / u64::from(steps))).await;
-        Connection::open(&self.cluster, *chance.pick(&self.cluster.entrances()), &[]).ok()
+        let random = &self.cluster.network.random;
+        tokio::time::sleep(random.millis(2 * PAUSES_MS / u64::from(steps))).await;
+        Connection::open(&self.cluster, *random.pick(&self.cluster.entrances()), &[]).ok()
     }
 
     async fn run(&self, connection: &Connection, text: &str) -> Option<Table> {
@@ -85,12 +85,12 @@ impl Relations {
     }
 
     async fn write(self: Arc<Self>) {
-        let chance = &self.cluster.network.chance;
+        let random = &self.cluster.network.random;
         for _ in 0..WRITES {
             let Some(connection) = self.connect(WRITES).await else { continue };
             let (id, parent, color) =
-                (chance.pick(&KEYS), chance.pick(&KEYS), chance.pick(&COLORS));
-            let text = match chance.below(8) {
+                (random.pick(&KEYS), random.pick(&KEYS), random.pick(&COLORS));
+            let text = match random.below(8) {
                 0 => format!("insert into parents values ({parent})"),
                 1 | 2 => format!("delete from parents where id = {parent}"),
                 3 | 4 => format!(
@@ -108,7 +108,7 @@ impl Relations {
     async fn read(self: Arc<Self>) {
         for _ in 0..READS {
             let Some(connection) = self.connect(READS).await else { continue };
-            let color = *self.cluster.network.chance.pick(&COLORS);
+            let color = *self.cluster.network.random.pick(&COLORS);
             if let Some(Err(why)) = self.read_snapshot(&connection, &[color]).await {
                 self.cluster.nodes.violate(why);
             }
@@ -156,7 +156,7 @@ impl Relations {
         }
         for number in 0..CHANGES {
             let Some(connection) = self.connect(CHANGES).await else { continue };
-            let (create, query, drop) = match self.cluster.network.chance.below(2) {
+            let (create, query, drop) = match self.cluster.network.random.below(2) {
                 0 => (
                     format!("alter table children add column c{number} int default 7"),
                     format!("select c{number} from children"),
@@ -173,7 +173,7 @@ impl Relations {
             if self.run(&connection, &create).await.is_none() {
                 continue;
             }
-            let stays = self.cluster.network.chance.permille(600);
+            let stays = self.cluster.network.random.permille(600);
             if stays || self.run(&connection, &drop).await.is_some() {
                 self.expected.lock().insert(query, stays);
             }

@@ -479,8 +479,8 @@ impl Binder<'_> {
         let from_start = resolve::binary_operator(&cx, ">=", at.clone(), number(0))?.expr;
         let to_end = resolve::binary_operator(&cx, "<", at.clone(), number(64))?.expr;
         let text = resolve::cast(&cx, name, Scalar::Text.into(), CastContext::Explicit)?;
-        let place = resolve::binary_operator(&cx, "+", at, number(1))?;
-        let letter = resolve::call(&cx, "substr", vec![text, place, number(1)], false)?;
+        let position = resolve::binary_operator(&cx, "+", at, number(1))?;
+        let letter = resolve::call(&cx, "substr", vec![text, position, number(1)], false)?;
         let letter = resolve::cast(&cx, letter, Scalar::Char.into(), CastContext::Explicit)?;
         let within = datafusion::logical_expr::when(from_start.and(to_end), letter.expr).end()?;
         Ok(TypedExpr { expr: within, ..letter })

@@ -61,8 +61,8 @@ pub fn pinned<T: Clone + VisitMut, M: PartialEq>(
     let mut tree = original.clone();
     let mut names = Names { settings, has_changed: false };
     let _ = tree.visit(&mut names);
-    let places = Attempt::of(&mut tree.clone(), settings, 0..0, 0).places;
-    if places == 0 && !names.has_changed {
+    let positions = Attempt::of(&mut tree.clone(), settings, 0..0, 0).positions;
+    if positions == 0 && !names.has_changed {
         return Ok(tree);
     }
     let Some(meant) = meaning(original, settings) else { return Ok(tree) };
@@ -72,7 +72,7 @@ pub fn pinned<T: Clone + VisitMut, M: PartialEq>(
     };
     // The last places come first: one that has its form is a place no longer, and those before it
     // keep their numbers.
-    let mut open = vec![(0..places, 0)];
+    let mut open = vec![(0..positions, 0)];
     for _ in 0..TRIALS_MAX {
         let Some((range, form)) = open.pop() else { break };
         let mut trial = tree.clone();
@@ -286,7 +286,7 @@ struct Attempt<'s> {
     settings: &'s SessionSettings,
     changed: Range<usize>,
     form: usize,
-    places: usize,
+    positions: usize,
     has_changed: bool,
 }
 
@@ -297,7 +297,7 @@ impl<'s> Attempt<'s> {
         changed: Range<usize>,
         form: usize,
     ) -> Self {
-        let mut attempt = Self { settings, changed, form, places: 0, has_changed: false };
+        let mut attempt = Self { settings, changed, form, positions: 0, has_changed: false };
         let _ = tree.visit(&mut attempt);
         attempt
     }
@@ -306,11 +306,11 @@ impl<'s> Attempt<'s> {
         if forms.is_empty() {
             return;
         }
-        if self.changed.contains(&self.places) && self.form < forms.len() {
+        if self.changed.contains(&self.positions) && self.form < forms.len() {
             *part = forms.swap_remove(self.form);
             self.has_changed = true;
         }
-        self.places += 1;
+        self.positions += 1;
     }
 
     /// A function's name as that of each function that it may mean.

@@ -37,7 +37,7 @@ impl Binder<'_> {
         // What is wrong is told by the general way.
         let Ok(info) = self.relation(name) else { return Ok(None) };
         if info.kind != RelationKind::Table
-            || (info.tree.is_some() && !info.is_divided)
+            || (info.tree.is_some() && !info.is_declaratively_partitioned)
             || self.is_secured(&info)?
         {
             return Ok(None);

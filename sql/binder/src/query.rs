@@ -578,9 +578,9 @@ fn refuse_other_collation(
     let (None, Some(overall)) = (first.collation.collation(), next.collation.collation()) else {
         return Ok(());
     };
-    let (place, overall) = (at + 1, &overall.definition().name);
+    let (position, overall) = (at + 1, &overall.definition().name);
     let message = format!(
-        "recursive query \"{query}\" column {place} has collation \"default\" in non-recursive \
+        "recursive query \"{query}\" column {position} has collation \"default\" in non-recursive \
          term but collation \"{overall}\" overall"
     );
     let hint = "Use the COLLATE clause to set the collation of the non-recursive term.";

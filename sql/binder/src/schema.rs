@@ -127,7 +127,7 @@ pub struct RelationInfo {
     /// means then: as [`Self::source`], with [`TABLE_OID`] at the end.
     pub tree: Option<Arc<dyn TableSource>>,
     /// Its rows are in partitions, which inherit from it.
-    pub is_divided: bool,
+    pub is_declaratively_partitioned: bool,
     /// The provider. Its schema has the visible columns under their names, in order; a table's has
     /// three more at the end: [`ROW_KEY`] (Binary: the row's encoded key), [`ROW_VERSION`] (UInt64:
     /// the commit timestamp that wrote it) and [`ROW_XMIN`] (UInt32); a system view's has

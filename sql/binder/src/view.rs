@@ -98,10 +98,10 @@ impl Binder<'_> {
                 columns.push(ScopeColumn { name: name.clone(), ..table.columns[at].clone() });
             }
         }
-        let place = |at: &usize| {
+        let position = |at: &usize| {
             used.columns.iter().position(|(attnum, _)| info.columns[*at].attnum == *attnum)
         };
-        table.primary_key = table.primary_key.iter().filter_map(place).collect();
+        table.primary_key = table.primary_key.iter().filter_map(position).collect();
         if table.row_type.is_some() {
             let all = info.columns.iter().zip(&table.columns);
             let later = all.filter(|(known, _)| {

@@ -276,11 +276,11 @@ impl<'a> Parser<'a> {
     /// An error of the grammar at the next token.
     fn wrong(&self, what: &str) -> Report {
         let token = self.peek();
-        let place = match token.kind {
+        let position = match token.kind {
             Kind::End => "at end of input".to_owned(),
             _ => format!("at or near \"{}\"", self.text_of(token)),
         };
-        self.error(token, SqlState::SYNTAX_ERROR, format!("{what} {place}"))
+        self.error(token, SqlState::SYNTAX_ERROR, format!("{what} {position}"))
     }
 
     fn unexpected(&self) -> Report {

@@ -22,8 +22,8 @@ const REFUSAL: char = '\u{1}';
 
 /// What [`refusal`] said.
 fn refused(text: &str, source: &str) -> Option<Report> {
-    let (message, place) = text.rsplit_once(" at Line: ")?;
-    let (line, column) = place.split_once(", Column: ")?;
+    let (message, index) = text.rsplit_once(" at Line: ")?;
+    let (line, column) = index.split_once(", Column: ")?;
     let mut report = Report::new(SqlState::parse(message.get(..5)?), message.get(5..)?);
     if report.message.starts_with("unrecognized row security option") {
         report =
@@ -54,11 +54,11 @@ fn syntax_error(error: ParserError, source: &str) -> Report {
     if message.contains("found: EOF") {
         return at_end(source);
     }
-    let place = message.rsplit_once(" at Line: ").and_then(|(_, place)| {
-        let (line, column) = place.split_once(", Column: ")?;
+    let position = message.rsplit_once(" at Line: ").and_then(|(_, position)| {
+        let (line, column) = position.split_once(", Column: ")?;
         Some(Location::new(line.trim().parse().ok()?, column.trim().parse().ok()?))
     });
-    let Some(location) = place else {
+    let Some(location) = position else {
         return Report::new(
             SqlState::SYNTAX_ERROR,
             format!("syntax error: {}", message.trim_start_matches("sql parser error: ")),

@@ -102,9 +102,9 @@ fn with_operators(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
     for _ in 0..COMMENTS_MAX {
         let Some(comment) = operators::normalise(&mut tokens, first, text) else { break };
         first = tokens.len();
-        let placed = |place: Location| match place.line {
-            1 => Location::new(comment.line, comment.column + place.column - 1),
-            line => Location::new(comment.line + line - 1, place.column),
+        let placed = |position: Location| match position.line {
+            1 => Location::new(comment.line, comment.column + position.column - 1),
+            line => Location::new(comment.line + line - 1, position.column),
         };
         let rest = raw_tokens(&text[Places::new(text).offset(comment)..])?;
         tokens.extend(rest.into_iter().map(|t| TokenWithSpan {
@@ -230,19 +230,20 @@ fn junk(what: &str, token: &TokenWithSpan, source: &str) -> Report {
 
 /// Makes plain names of the words that are no keywords where they stand.
 fn free_names(tokens: &mut [TokenWithSpan]) {
-    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    for (place, &at) in places.iter().enumerate() {
-        let token = |place: usize| places.get(place).map_or(&Token::EOF, |at| &tokens[*at].token);
+    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    for (position, &at) in positions.iter().enumerate() {
+        let token =
+            |position: usize| positions.get(position).map_or(&Token::EOF, |at| &tokens[*at].token);
         let keyword =
             |token: &Token| if let Token::Word(word) = token { word.keyword } else { K::NoKeyword };
-        let (before, next) = (token(place.wrapping_sub(1)), token(place + 1));
+        let (before, next) = (token(position.wrapping_sub(1)), token(position + 1));
         let ends_item =
             matches!(next, Token::EOF | Token::SemiColon | Token::Comma | Token::RParen)
                 || keyword(next) == K::FROM;
-        let is_name = match keyword(token(place)) {
+        let is_name = match keyword(token(position)) {
             K::NoKeyword => false,
             _ if *before == Token::Period => true,
-            _ if (keyword(token(place.wrapping_sub(2))), keyword(before))
+            _ if (keyword(token(position.wrapping_sub(2))), keyword(before))
                 == (K::INSERT, K::INTO) =>
             {
                 true
@@ -266,7 +267,7 @@ fn free_names(tokens: &mut [TokenWithSpan]) {
             // A label.
             K::TABLE | K::SELECT if keyword(before) == K::AS => {
                 matches!(next, Token::EOF | Token::Comma | Token::RParen)
-                    || keyword(token(place)) == K::TABLE && keyword(next) == K::FROM
+                    || keyword(token(position)) == K::TABLE && keyword(next) == K::FROM
             }
             K::AND
             | K::OR

@@ -7,9 +7,9 @@
 //!
 //! This is done on words, not on syntax, and so the template may mean something else, or nothing:
 //! `ORDER BY $1` orders by a value, `numeric($1)` is no type. A template is therefore tried only
-//! for statements that begin and look like the simplest ones (see [`lift`]), and who uses it must
-//! hold to two rules: it serves only where it binds to a read or a change of rows by key, and
-//! whenever anything is wrong with it the text itself is taken.
+//! for statements that begin and look like the simplest ones (see [`parameterise`]), and who uses
+//! it must hold to two rules: it serves only where it binds to a read or a change of rows by key,
+//! and whenever anything is wrong with it the text itself is taken.
 //!
 //! Literals that are only compared keep their meaning as parameters, and hide no indexed
 //! expression. Such a template may serve any statement that looks rows up.
@@ -36,7 +36,7 @@ pub enum Literal {
 
 /// A text without its literals.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lifted {
+pub struct Parameterised {
     /// The text with `$1`, `$2`, … in the places of the literals.
     pub template: String,
     pub literals: Vec<Literal>,
@@ -101,16 +101,16 @@ impl Place {
 
 /// Lifts literals out of one statement; `None` when it has none, or is not of the simplest kind:
 /// SELECT, INSERT, UPDATE or DELETE without comments, parameters and escapes.
-pub fn lift(text: &str, which: Which) -> Option<Lifted> {
+pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
     if text.len() > TEXT_BYTES_MAX || !begins_simply(text) {
         return None;
     }
-    let mut lifted = Lifted {
+    let mut parameterised = Parameterised {
         template: String::with_capacity(text.len() + 8),
         literals: Vec::new(),
         are_compared: true,
     };
-    let (mut at, mut place) = (0, Place::Other);
+    let (mut at, mut position) = (0, Place::Other);
     while at < text.len() {
         let (literal, end) = token(text, at)?;
         let (token, is_literal) = (&text[at..end], literal.is_some());
@@ -118,17 +118,17 @@ pub fn lift(text: &str, which: Which) -> Option<Lifted> {
             return None;
         }
         let is_compared =
-            literal.as_ref().is_some_and(|literal| place.compares(literal, &text[end..]));
+            literal.as_ref().is_some_and(|literal| position.compares(literal, &text[end..]));
         match literal.filter(|_| is_compared || which == Which::All) {
             Some(literal) => {
-                lifted.push(literal)?;
-                lifted.are_compared &= is_compared;
+                parameterised.push(literal)?;
+                parameterised.are_compared &= is_compared;
             }
-            None => lifted.template.push_str(token),
+            None => parameterised.template.push_str(token),
         }
-        (at, place) = (end, place.after(token, is_literal));
+        (at, position) = (end, position.after(token, is_literal));
     }
-    (!lifted.literals.is_empty()).then_some(lifted)
+    (!parameterised.literals.is_empty()).then_some(parameterised)
 }
 
 /// Where the token that begins at a place ends, with its value if it is a literal. `None`: the text
@@ -204,7 +204,7 @@ fn string(text: &str, at: usize) -> Option<(Literal, usize)> {
     }
 }
 
-impl Lifted {
+impl Parameterised {
     fn push(&mut self, literal: Literal) -> Option<()> {
         if self.literals.len() >= LITERALS_MAX {
             return None;
@@ -226,8 +226,12 @@ mod tests {
     use super::*;
 
     fn check(text: &str, template: &str, literals: &[Literal]) {
-        let lifted = lift(text, Which::All).unwrap_or_else(|| panic!("{text} is not lifted"));
-        assert_eq!((lifted.template.as_str(), lifted.literals.as_slice()), (template, literals));
+        let parameterised =
+            parameterise(text, Which::All).unwrap_or_else(|| panic!("{text} is not lifted"));
+        assert_eq!(
+            (parameterised.template.as_str(), parameterised.literals.as_slice()),
+            (template, literals)
+        );
     }
 
     fn unknown(text: &str) -> Literal {
@@ -265,21 +269,23 @@ mod tests {
         let template = "select 1, d->>'k' from t where d->>'k' = $1 and a in ($2, $3) and b \
                         between $4 and $5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
         assert_eq!(
-            lift(text, Which::Compared).map(|lifted| lifted.template).as_deref(),
+            parameterise(text, Which::Compared)
+                .map(|parameterised| parameterised.template)
+                .as_deref(),
             Some(template)
         );
         assert!(
-            lift("select a from t where b = 1", Which::All)
-                .is_some_and(|lifted| lifted.are_compared)
+            parameterise("select a from t where b = 1", Which::All)
+                .is_some_and(|parameterised| parameterised.are_compared)
         );
-        let update = lift("update t set a = 'x' where b = 1", Which::Compared);
+        let update = parameterise("update t set a = 'x' where b = 1", Which::Compared);
         assert_eq!(
-            update.map(|lifted| lifted.template).as_deref(),
+            update.map(|parameterised| parameterised.template).as_deref(),
             Some("update t set a = 'x' where b = $1")
         );
         assert!(
-            lift("select a + 1 from t where b = 1", Which::All)
-                .is_some_and(|lifted| !lifted.are_compared)
+            parameterise("select a + 1 from t where b = 1", Which::All)
+                .is_some_and(|parameterised| !parameterised.are_compared)
         );
     }
 
@@ -299,7 +305,7 @@ mod tests {
             "create table t1 (a numeric(10, 2))",
             "explain select a from t where a = 1",
         ] {
-            assert_eq!(lift(text, Which::All), None, "{text}");
+            assert_eq!(parameterise(text, Which::All), None, "{text}");
         }
         // Numbers of other forms stay where they are.
         check(

@@ -178,14 +178,14 @@ fn statements_of(text: &str, is_from_client: bool) -> Result<Vec<ParsedStatement
     let source: Arc<str> = text.into();
     let (mut tokens, notices) = tokens_and_notices(text)?;
     atomic_bodies::normalise(&mut tokens, text);
-    let mut places = Places::new(text);
+    let mut positions = Places::new(text);
     let mut statements = Vec::new();
     for piece in tokens.split(|t| t.token == Token::SemiColon) {
         let mut significant = piece.iter().filter(|t| !matches!(t.token, Token::Whitespace(_)));
         let Some(first) = significant.next() else { continue };
         let last = significant.next_back().unwrap_or(first);
-        let start = places.offset(first.span.start);
-        let end = places.offset(last.span.end);
+        let start = positions.offset(first.span.start);
+        let end = positions.offset(last.span.end);
         let own = text.get(start..end).unwrap_or(text);
         let faults = [refuse_neighbours(piece, &source), grammar::check(piece, &source)];
         if let Some(first) =

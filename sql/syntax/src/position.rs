@@ -11,9 +11,9 @@ pub(crate) fn near(token: &TokenWithSpan, source: &str) -> Report {
     if token.token == Token::EOF || token.span.start.line == 0 {
         return at_end(source);
     }
-    let mut places = Places::new(source);
-    let start = places.offset(token.span.start);
-    let end = places.offset(token.span.end).max(start);
+    let mut positions = Places::new(source);
+    let start = positions.offset(token.span.start);
+    let end = positions.offset(token.span.end).max(start);
     let shown = source
         .get(start..end)
         .filter(|s| !s.is_empty())

@@ -12,11 +12,11 @@ use crate::position::Places;
 pub fn split_at_references(text: &str) -> Vec<&str> {
     let tokens =
         if text.contains(REFERENCE) { tokenize(text).unwrap_or_default() } else { Vec::new() };
-    let (mut places, mut parts, mut from) = (Places::new(text), Vec::new(), 0);
+    let (mut positions, mut parts, mut from) = (Places::new(text), Vec::new(), 0);
     for token in tokens.iter().filter(
         |token| matches!(&token.token, Token::Word(word) if word.value.starts_with(REFERENCE)),
     ) {
-        let at = places.offset(token.span.start);
+        let at = positions.offset(token.span.start);
         parts.push(text.get(from..at).unwrap_or_default());
         from = at + '"'.len_utf8() + REFERENCE.len_utf8();
     }

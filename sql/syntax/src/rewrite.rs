@@ -100,21 +100,23 @@ pub(crate) fn expressions(
 
 /// `SET ROLE TO name`, as any setting is set, and SET LOCAL SESSION AUTHORIZATION.
 fn role_settings(tokens: &mut Vec<TokenWithSpan>) {
-    let places: Vec<usize> =
+    let positions: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |place: usize, keyword| {
-        places.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    let is = |position: usize, keyword| {
+        positions.get(position).is_some_and(|at| is_keyword(&tokens[*at], keyword))
     };
     if !is(0, Keyword::SET) {
         return;
     }
     let role = if is(1, Keyword::SESSION) || is(1, Keyword::LOCAL) { 2 } else { 1 };
-    let is_equal = places.get(role + 1).is_some_and(|at| tokens[*at].token == Token::Eq);
-    if is(role, Keyword::ROLE) && (is_equal || is(role + 1, Keyword::TO)) && places.len() > role + 2
+    let is_equal = positions.get(role + 1).is_some_and(|at| tokens[*at].token == Token::Eq);
+    if is(role, Keyword::ROLE)
+        && (is_equal || is(role + 1, Keyword::TO))
+        && positions.len() > role + 2
     {
-        tokens.remove(places[role + 1]);
+        tokens.remove(positions[role + 1]);
     } else if is(1, Keyword::LOCAL) && is(2, Keyword::SESSION) && is(3, Keyword::AUTHORIZATION) {
-        tokens.remove(places[2]);
+        tokens.remove(positions[2]);
     }
 }
 
@@ -123,16 +125,17 @@ pub const EXECUTED: &str = "\u{1}execute ";
 
 /// `CREATE TABLE … AS EXECUTE name(…)`: a query of a function whose name says it.
 fn executed_tables(tokens: &mut Vec<TokenWithSpan>) {
-    let places: Vec<usize> =
+    let positions: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |place: usize, keyword| {
-        places.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    let is = |position: usize, keyword| {
+        positions.get(position).is_some_and(|at| is_keyword(&tokens[*at], keyword))
     };
-    let makes_table = is(0, Keyword::CREATE) && (1..4).any(|place| is(place, Keyword::TABLE));
-    let found =
-        (1..places.len()).find(|place| is(place - 1, Keyword::AS) && is(*place, Keyword::EXECUTE));
-    let (true, Some(place)) = (makes_table, found) else { return };
-    let (Some(execute), Some(name)) = (places.get(place).copied(), places.get(place + 1).copied())
+    let makes_table = is(0, Keyword::CREATE) && (1..4).any(|position| is(position, Keyword::TABLE));
+    let found = (1..positions.len())
+        .find(|position| is(position - 1, Keyword::AS) && is(*position, Keyword::EXECUTE));
+    let (true, Some(position)) = (makes_table, found) else { return };
+    let (Some(execute), Some(name)) =
+        (positions.get(position).copied(), positions.get(position + 1).copied())
     else {
         return;
     };
@@ -142,7 +145,8 @@ fn executed_tables(tokens: &mut Vec<TokenWithSpan>) {
     } else {
         word.value.to_ascii_lowercase()
     };
-    let has_arguments = places.get(place + 2).is_some_and(|at| tokens[*at].token == Token::LParen);
+    let has_arguments =
+        positions.get(position + 2).is_some_and(|at| tokens[*at].token == Token::LParen);
     let span = tokens[name].span;
     let at = |token| TokenWithSpan { token, span };
     let mut new = vec![
@@ -224,20 +228,20 @@ fn value_stars(tokens: &mut Vec<TokenWithSpan>) {
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let (mut depth, mut values_at) = (0_usize, None);
     let mut stars = Vec::new();
-    for (place, at) in significant.iter().enumerate() {
+    for (position, at) in significant.iter().enumerate() {
         match &tokens[*at].token {
             Token::LParen => depth += 1,
             Token::RParen => depth = depth.saturating_sub(1),
             Token::Word(word) if word.keyword == Keyword::VALUES => values_at = Some(depth),
             Token::Word(_) if values_at == Some(depth) => values_at = None,
-            Token::Mul if place >= 3 && values_at.is_some_and(|values| depth == values + 1) => {
+            Token::Mul if position >= 3 && values_at.is_some_and(|values| depth == values + 1) => {
                 let [before, name, point] =
-                    [3, 2, 1].map(|back| &tokens[significant[place - back]].token);
+                    [3, 2, 1].map(|back| &tokens[significant[position - back]].token);
                 if matches!(
                     (before, name, point),
                     (Token::LParen | Token::Comma, Token::Word(_), Token::Period)
                 ) {
-                    stars.push((significant[place - 2], *at));
+                    stars.push((significant[position - 2], *at));
                 }
             }
             _ => {}
@@ -263,8 +267,8 @@ fn frame_distances(tokens: &mut Vec<TokenWithSpan>) {
     let is_one_of = |token: &TokenWithSpan, keywords: &[Keyword]| {
         keywords.iter().any(|keyword| is_keyword(token, *keyword))
     };
-    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    for found in places.windows(3).rev() {
+    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    for found in positions.windows(3).rev() {
         let [before, string, behind] = [0, 1, 2].map(|n| &tokens[found[n]]);
         let is_distance =
             behind.token == Token::DoubleColon || is_one_of(behind, &[PRECEDING, FOLLOWING]);
@@ -417,13 +421,16 @@ fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
         ),
         _ => false,
     };
-    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    for (place, &at) in places.iter().enumerate().rev() {
+    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    for (position, &at) in positions.iter().enumerate().rev() {
         let is = |back: usize, keyword| {
-            place.checked_sub(back).is_some_and(|place| is_keyword(&tokens[places[place]], keyword))
+            position
+                .checked_sub(back)
+                .is_some_and(|position| is_keyword(&tokens[positions[position]], keyword))
         };
         let begins_list = is(0, Keyword::SELECT) || is(0, Keyword::ALL) && is(1, Keyword::SELECT);
-        if begins_list && places.get(place + 1).is_none_or(|next| ends(&tokens[*next].token)) {
+        if begins_list && positions.get(position + 1).is_none_or(|next| ends(&tokens[*next].token))
+        {
             let span = tokens[at].span;
             let column = [
                 Token::Whitespace(Whitespace::Space),
@@ -441,16 +448,20 @@ fn merge_actions(tokens: &mut Vec<TokenWithSpan>) {
     const WORDS: [Keyword; 4] = [Keyword::THEN, Keyword::INSERT, Keyword::DEFAULT, Keyword::VALUES];
     let significant: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    for places in significant.windows(WORDS.len()).rev() {
-        if places.iter().zip(WORDS).all(|(place, word)| is_keyword(&tokens[*place], word)) {
-            let span = tokens[places[2]].span;
+    for positions in significant.windows(WORDS.len()).rev() {
+        if positions.iter().zip(WORDS).all(|(position, word)| is_keyword(&tokens[*position], word))
+        {
+            let span = tokens[positions[2]].span;
             let values = [
                 Token::make_keyword("VALUES"),
                 Token::LParen,
                 Token::make_keyword("DEFAULT"),
                 Token::RParen,
             ];
-            tokens.splice(places[2]..=places[3], values.map(|token| TokenWithSpan { token, span }));
+            tokens.splice(
+                positions[2]..=positions[3],
+                values.map(|token| TokenWithSpan { token, span }),
+            );
         }
     }
 }
@@ -627,15 +638,18 @@ pub const DISTINCT_GROUPS: &str = "\u{1}distinct";
 fn distinct_groups(tokens: &mut Vec<TokenWithSpan>) {
     let significant: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    for places in significant.windows(3).rev() {
-        if places
+    for positions in significant.windows(3).rev() {
+        if positions
             .iter()
             .zip([Keyword::GROUP, Keyword::BY, Keyword::DISTINCT])
             .all(|(at, word)| is_keyword(&tokens[*at], word))
         {
-            let span = tokens[places[2]].span;
+            let span = tokens[positions[2]].span;
             let item = [Token::SingleQuotedString(DISTINCT_GROUPS.to_owned()), Token::Comma];
-            tokens.splice(places[2]..=places[2], item.map(|token| TokenWithSpan { token, span }));
+            tokens.splice(
+                positions[2]..=positions[2],
+                item.map(|token| TokenWithSpan { token, span }),
+            );
         }
     }
 }
@@ -656,16 +670,16 @@ fn frame_exclusions(tokens: &mut Vec<TokenWithSpan>) {
         if !tokens.get(at).is_some_and(|token| is_keyword(token, Keyword::EXCLUDE)) {
             continue;
         }
-        let (places, words): (Vec<usize>, Vec<String>) = significant(&tokens[at..])
+        let (positions, words): (Vec<usize>, Vec<String>) = significant(&tokens[at..])
             .skip(1)
             .take(3)
             .map(|(behind, token)| (at + behind, word(token)))
             .unzip();
         match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["NO", "OTHERS", ")"] => drop(tokens.drain(at..places[2])),
-            ["CURRENT", "ROW", ")"] => exclude(tokens, at, places[2], "current row"),
-            ["GROUP", ")", ..] => exclude(tokens, at, places[1], "group"),
-            ["TIES", ")", ..] => exclude(tokens, at, places[1], "ties"),
+            ["NO", "OTHERS", ")"] => drop(tokens.drain(at..positions[2])),
+            ["CURRENT", "ROW", ")"] => exclude(tokens, at, positions[2], "current row"),
+            ["GROUP", ")", ..] => exclude(tokens, at, positions[1], "group"),
+            ["TIES", ")", ..] => exclude(tokens, at, positions[1], "ties"),
             _ => {}
         }
     }

@@ -110,7 +110,7 @@ impl Cursor<'_> {
     }
 
     /// Where the next token stands in the text.
-    pub(crate) fn place(&mut self) -> Option<u32> {
+    pub(crate) fn position(&mut self) -> Option<u32> {
         let start = self.peek()?.span.start;
         position_of(start, self.source)
     }

@@ -116,7 +116,7 @@ impl Copier<'_> {
     ) -> Result<bool, StorageError> {
         let path = &*self.source.path;
         while run.bytes() < RUN_BYTES {
-            let Some((place, content)) =
+            let Some((position, content)) =
                 versions.next().transpose().map_err(StorageError::base(path))?
             else {
                 return Ok(false);
@@ -126,7 +126,7 @@ impl Copier<'_> {
             if let Some(tag) = content.tag {
                 *self.tags.entry(tag.0).or_default() += 1;
             }
-            run.push(place.value(), content);
+            run.push(position.value(), content);
         }
         Ok(true)
     }

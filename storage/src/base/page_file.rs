@@ -319,7 +319,7 @@ impl PageFile {
     /// Reads and verifies pages of one stripe; of a detached file, one page.
     fn read_run(&self, first: u64, out: &mut [u8]) -> Result<(), StorageError> {
         let mut block = [0; PAGE_BYTES];
-        let (place, pages) = (checksum_place(first), out.len() / PAGE_BYTES);
+        let (position, pages) = (checksum_place(first), out.len() / PAGE_BYTES);
         let expected = &mut block[..pages * CHECKSUM_BYTES];
         let state = self.state.read();
         if let Some(written) =
@@ -329,16 +329,15 @@ impl PageFile {
             return Ok(());
         }
         let owner = state.header.owner;
-        let in_memory = state
-            .checksums
-            .get(&(first / STRIPE))
-            .map(|block| expected.copy_from_slice(&block[place..place + pages * CHECKSUM_BYTES]));
+        let in_memory = state.checksums.get(&(first / STRIPE)).map(|block| {
+            expected.copy_from_slice(&block[position..position + pages * CHECKSUM_BYTES])
+        });
         drop(state);
         if self.is_plain {
             return self.read_at(out, first * PAGE);
         }
         if in_memory.is_none() {
-            self.read_at(expected, checksums_offset(first / STRIPE) + place as u64)?;
+            self.read_at(expected, checksums_offset(first / STRIPE) + position as u64)?;
         }
         self.read_at(out, page_offset(first))?;
         for ((page, bytes), expected) in

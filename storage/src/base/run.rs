@@ -21,8 +21,8 @@ pub(crate) struct Run {
 
 impl Run {
     /// Adds a version after the others.
-    pub(crate) fn push(&mut self, place: &[u8], content: Content<'_>) {
-        self.bytes.extend_from_slice(place);
+    pub(crate) fn push(&mut self, position: &[u8], content: Content<'_>) {
+        self.bytes.extend_from_slice(position);
         let middle = self.bytes.len();
         content.encode(&mut self.bytes);
         self.ends.push((middle, self.bytes.len()));
@@ -43,16 +43,16 @@ impl Run {
             .map(|(begin, &(middle, end))| (&self.bytes[begin..middle], &self.bytes[middle..end]))
             .collect();
         let mut rest = pairs.as_slice();
-        while let Some((&(place, content), behind)) = rest.split_first() {
+        while let Some((&(position, content), behind)) = rest.split_first() {
             if rest.len() < RUN_MIN {
-                versions.insert(place, content)?;
+                versions.insert(position, content)?;
                 rest = behind;
                 continue;
             }
-            let mut cursor = versions.lower_bound_mut(Bound::Included(place))?;
+            let mut cursor = versions.lower_bound_mut(Bound::Included(position))?;
             let mut written = 0;
-            for (place, content) in rest {
-                match cursor.insert_before(place, content) {
+            for (position, content) in rest {
+                match cursor.insert_before(position, content) {
                     Ok(()) => written += 1,
                     Err(CursorError::UnorderedKey) => break,
                     Err(error) => return Err(error.into()),
@@ -62,8 +62,8 @@ impl Run {
             rest = &rest[written..];
             // A stored version stands here after all, that of the same place or one that the next
             // go behind.
-            if let Some((&(place, content), behind)) = rest.split_first() {
-                versions.insert(place, content)?;
+            if let Some((&(position, content), behind)) = rest.split_first() {
+                versions.insert(position, content)?;
                 rest = behind;
             }
         }

@@ -20,7 +20,7 @@ use crate::base::{Base, BaseView};
 use crate::checkpoint_file::CheckpointState;
 use crate::engine::{Shard, Shared};
 use crate::error::StorageError;
-use crate::fold::{self, Rules};
+use crate::flush::{self, Rules};
 use crate::memtable::Memtable;
 use crate::view::Layers;
 
@@ -175,7 +175,7 @@ impl Shared {
         let Some(frozen) = shard.layers.load().frozen.clone() else { return Ok(()) };
         self.remove_dropped(checkpointer, id, &frozen.drops(), rules)?;
         self.with_base(checkpointer, id, |base, publish| {
-            fold::fold(base, &frozen, rules, publish)
+            flush::flush(base, &frozen, rules, publish)
         })?;
         let layers = shard.layers.load_full();
         let next =
@@ -195,9 +195,9 @@ impl Shared {
             state.bases.insert(id, checkpointer.bases[&id].sequence()?);
         }
         self.bases.sync()?;
-        state.number = self.witness.mark().checkpoint + 1;
+        state.number = self.sync_marker.mark().checkpoint + 1;
         state.store(&*self.disk, &self.directory)?;
-        self.witness.advance(|mark| {
+        self.sync_marker.advance(|mark| {
             mark.checkpoint = state.number;
             mark.last_segment = self.files.last_segment();
             mark.synced_end = mark.synced_end.max(state.position.0);
@@ -211,7 +211,7 @@ impl Shared {
         &self,
         checkpointer: &mut Checkpointer,
         id: ShardId,
-        work: impl FnOnce(&Base, fold::Publish<'_>) -> Result<T, StorageError>,
+        work: impl FnOnce(&Base, flush::Publish<'_>) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         if checkpointer.bases.contains_key(&id) {
             self.make_writable(checkpointer, id)?;
@@ -237,7 +237,7 @@ impl Shared {
         let rules = self.rules(position, Timestamp(self.oldest_snapshot.load(Ordering::Acquire)));
         let ids: Vec<_> = checkpointer.bases.keys().copied().collect();
         let sweep = |id| {
-            self.with_base(checkpointer, id, |base, publish| fold::sweep(base, &rules, publish))
+            self.with_base(checkpointer, id, |base, publish| flush::sweep(base, &rules, publish))
         };
         let results: Vec<_> = ids.into_iter().map(sweep).collect();
         results.into_iter().try_fold(false, |more, result| Ok(more | result?))
@@ -291,7 +291,7 @@ impl Shared {
         else {
             return Ok(());
         };
-        self.witness.advance(|mark| {
+        self.sync_marker.advance(|mark| {
             mark.first_segment = mark.first_segment.max(start.0);
             mark.last_segment = self.files.last_segment();
         })?;

@@ -16,7 +16,7 @@ use crate::base::{Base, BaseState, DROPPED, REMOVED};
 use crate::engine::Shared;
 use crate::engine::checkpoint::Checkpointer;
 use crate::error::StorageError;
-use crate::fold::{self, Rules};
+use crate::flush::{self, Rules};
 use crate::memtable::Dropped;
 
 /// Drops of this much in all shards, or this many in one, cause a checkpoint.
@@ -91,7 +91,7 @@ impl Shared {
             Err(_) => return self.rewrite(checkpointer, id, drops),
         }
         self.with_base(checkpointer, id, |base, publish| {
-            fold::drop_ranges(base, drops, rules, publish)
+            flush::drop_ranges(base, drops, rules, publish)
         })
     }
 

@@ -21,10 +21,10 @@ use crate::log::{LogFiles, LogWriter};
 use crate::memtable::Memtable;
 use crate::record::{Frame, TransactionState};
 use crate::space::Space;
+use crate::sync_marker::SyncMarker;
 use crate::transactions::{TransactionTable, Undone};
 use crate::version::{Content, VersionKey};
 use crate::view::Layers;
-use crate::witness::Witness;
 use crate::{directory, migration};
 
 /// The bases of a directory, open.
@@ -47,13 +47,13 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     let identity = migration::make_current(&disk, &directory)?;
     directory::sync(&*disk, &directory)?;
     let state = CheckpointState::load(&*disk, &directory, Format::Current(identity))?;
-    let witness = Witness::open(&*disk, &directory, identity.id)?;
-    witness.check_against(&state)?;
+    let sync_marker = SyncMarker::open(&*disk, &directory, identity.id)?;
+    sync_marker.check_against(&state)?;
     let files = Arc::new(LogFiles::open(
         Arc::clone(&disk),
         &directory.join(directory::LOG),
         identity.seal(),
-        Some(witness.mark()),
+        Some(sync_marker.mark()),
     )?);
     let columns = ColumnCache::new(
         options.column_cache_bytes,
@@ -74,7 +74,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     let shared = Shared {
         directory,
         bases,
-        witness,
+        sync_marker,
         memtable_bytes_max: options.memtable_bytes_max,
         disk,
         shards: opened.shards,
@@ -107,11 +107,11 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     };
     replay(&shared, state.position, &opened.applied)?;
     let end = shared.files.end().0;
-    let witnessed = shared.witness.advance(|mark| {
+    let marked = shared.sync_marker.advance(|mark| {
         (mark.checkpoint, mark.last_segment, mark.synced_end) =
             (mark.checkpoint.max(state.number), shared.files.last_segment(), end);
     });
-    witnessed.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })?;
+    marked.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })?;
     shared.files.remove_leftovers()?;
     Ok(shared)
 }
@@ -166,8 +166,10 @@ fn open_bases(
 fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result<(), StorageError> {
     shared.files.verify_before(from)?;
     shared.files.sync_last()?;
-    let tail =
-        shared.files.replay(from, shared.witness.mark().synced_end, &mut |end, frame: Frame| {
+    let tail = shared.files.replay(
+        from,
+        shared.sync_marker.mark().synced_end,
+        &mut |end, frame: Frame| {
             for (id, record) in &frame {
                 let number = id.0 as usize;
                 let Some(shard) = shared.shards.get(number) else {
@@ -188,7 +190,8 @@ fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result
                 }
             }
             Ok(())
-        })?;
+        },
+    )?;
     for (number, applied) in (0..).zip(applied) {
         check_not_ahead(&shared.bases.path(ShardId(number)), *applied, tail.end)?;
     }

@@ -140,7 +140,8 @@ impl Part {
             Self::Versions { shard, view, rest } => {
                 fill(Chunk::new(Kind::Versions, *shard), |chunk| {
                     let next = rest.next().transpose().map_err(StorageError::base(&view.path))?;
-                    Ok(next.map(|(place, content)| chunk.push(place.value(), content.value())))
+                    Ok(next
+                        .map(|(position, content)| chunk.push(position.value(), content.value())))
                 })
             }
             Self::Stale { shard, view, rest } => fill(Chunk::new(Kind::Stale, *shard), |chunk| {

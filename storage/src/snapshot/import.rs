@@ -19,8 +19,8 @@ use crate::directory::{self, Format, Identity};
 use crate::disk::{Disk, DiskFile};
 use crate::error::StorageError;
 use crate::log::segment_name;
+use crate::sync_marker::{Mark, SyncMarker};
 use crate::version::Content;
-use crate::witness::{Mark, Witness};
 
 /// A directory that is being written from a snapshot.
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl Import {
             .collect::<Result<_, StorageError>>()?;
         self.files.sync()?;
         let (directory, first) = (self.identity.id, self.log_start.0);
-        Witness::create(
+        SyncMarker::create(
             disk,
             path,
             Mark {
@@ -186,12 +186,12 @@ fn add_versions(
     pairs: &Pairs,
 ) -> Result<(), StorageError> {
     let (mut run, mut tags) = (Run::default(), BTreeMap::<u64, u64>::new());
-    for (place, content) in pairs {
+    for (position, content) in pairs {
         let content = Content::decode(content).ok_or_else(|| malformed(path))?;
         if let Some(tag) = content.tag {
             *tags.entry(tag.0).or_default() += 1;
         }
-        run.push(place, content);
+        run.push(position, content);
     }
     run.write(&mut transaction.open_table(VERSIONS).map_err(StorageError::base(path))?)
         .map_err(StorageError::base(path))?;

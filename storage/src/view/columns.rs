@@ -21,7 +21,7 @@ use common::row::RowError;
 use redb::AccessGuard;
 
 use super::scan::{self, Version, forward, memory_streams};
-use super::{Layers, Reader, ScanEnd, ScanRange, Verdict, View, content_of};
+use super::{Layers, Reader, ScanEnd, ScanRange, View, Visibility, content_of};
 use crate::base::{self, BaseView};
 use crate::column_cache::{Contents, Found};
 use crate::columns::{RowColumns, RowLayout};
@@ -98,7 +98,7 @@ impl Until {
 }
 
 /// A stretch of the base in columns.
-struct Stretch {
+struct ScannedBlock {
     lo: Box<[u8]>,
     end: Until,
     contents: Arc<Contents>,
@@ -170,11 +170,11 @@ impl ColumnScan<'_> {
         if !self.progress.wide && self.progress.rows < narrow {
             return self.rows(position, narrow - self.progress.rows, visit);
         }
-        let Some(stretch) = self.stretch(base, position)? else {
+        let Some(scanned) = self.scanned(base, position)? else {
             return Ok(self.by_rows(base, position));
         };
-        let end = self.earlier(stretch.end.clone());
-        let merged = self.merged(&stretch, position, &end)?;
+        let end = self.earlier(scanned.end.clone());
+        let merged = self.merged(&scanned, position, &end)?;
         if merged.is_some() {
             self.progress.failures = 0;
         }
@@ -245,12 +245,16 @@ impl ColumnScan<'_> {
 
     /// The stretch of the base that a key is in, with the wanted columns; `None` where the base has
     /// what columns cannot show.
-    fn stretch(&self, base: &BaseView, position: &[u8]) -> Result<Option<Stretch>, StorageError> {
+    fn scanned(
+        &self,
+        base: &BaseView,
+        position: &[u8],
+    ) -> Result<Option<ScannedBlock>, StorageError> {
         let block = match base.blocks.find(self.relation, position) {
             Found::Block(block) => block,
             // A fold is about to write in new ones.
             Found::Gap(_) if self.view.layers.frozen.is_some() => return Ok(None),
-            Found::Gap(next) => return self.new_stretch(base, position, next.as_deref()),
+            Found::Gap(next) => return self.new_block(base, position, next.as_deref()),
         };
         let end = Until::of(block.hi.as_deref());
         let mut contents = block.contents();
@@ -279,16 +283,16 @@ impl ColumnScan<'_> {
             block.hold(&all);
             contents = Some(all);
         }
-        Ok(contents.map(|contents| Stretch { lo: block.lo.clone(), end, contents }))
+        Ok(contents.map(|contents| ScannedBlock { lo: block.lo.clone(), end, contents }))
     }
 
     /// Makes a block of the rows from a key on.
-    fn new_stretch(
+    fn new_block(
         &self,
         base: &BaseView,
         position: &[u8],
         next: Option<&[u8]>,
-    ) -> Result<Option<Stretch>, StorageError> {
+    ) -> Result<Option<ScannedBlock>, StorageError> {
         let end = self.earlier(Until::of(next));
         let range =
             ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
@@ -304,23 +308,23 @@ impl ColumnScan<'_> {
         if contents.rows() > base.blocks.block_rows() / KEPT_PART_MIN {
             base.blocks.insert(self.relation, position, end.key(), &contents);
         }
-        Ok(Some(Stretch { lo: Box::from(position), end, contents }))
+        Ok(Some(ScannedBlock { lo: Box::from(position), end, contents }))
     }
 
     /// The wanted columns of a part of a stretch, with the memtables' rows, and how many rows there
     /// are; `None` when they must be read as rows.
     fn merged(
         &self,
-        stretch: &Stretch,
+        scanned: &ScannedBlock,
         position: &[u8],
         end: &Until,
     ) -> Result<Option<(Vec<ArrayRef>, usize)>, StorageError> {
-        let contents = &*stretch.contents;
+        let contents = &*scanned.contents;
         if contents.newest > self.at {
             return Ok(None);
         }
-        let from = if position == &*stretch.lo { 0 } else { contents.row_at(position) };
-        let to = if *end == stretch.end {
+        let from = if position == &*scanned.lo { 0 } else { contents.row_at(position) };
+        let to = if *end == scanned.end {
             contents.rows()
         } else {
             end.key().map_or(contents.rows(), |key| contents.row_at(key))
@@ -403,11 +407,11 @@ impl<'a> Overlay<'a> {
         {
             return ControlFlow::Break(());
         }
-        let place = self.contents.row_at(version.key());
-        self.order.extend((self.next..place).map(|row| (0, row)));
+        let position = self.contents.row_at(version.key());
+        self.order.extend((self.next..position).map(|row| (0, row)));
         let is_there =
-            place < self.contents.rows() && self.contents.keys.value(place) == version.key();
-        self.next = place + usize::from(is_there);
+            position < self.contents.rows() && self.contents.keys.value(position) == version.key();
+        self.next = position + usize::from(is_there);
         if let Some(value) = version.value() {
             self.order.push((1, self.fresh.rows()));
             if let Err(error) = self.fresh.append(version.key(), at, value) {
@@ -480,7 +484,7 @@ fn read(
         let is_older =
             pending.as_ref().is_some_and(|(pending, ..)| VersionKey::key(pending.value()) == key);
         let tag = content_of(base, content.value())?.tag;
-        let Verdict::Visible(version) = judge.judge(VersionKey::timestamp(encoded.value()), tag)
+        let Visibility::Visible(version) = judge.judge(VersionKey::timestamp(encoded.value()), tag)
         else {
             end = Some(Until::Key(Box::from(key)));
             is_clean = false;

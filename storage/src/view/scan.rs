@@ -12,7 +12,7 @@ use std::sync::Arc;
 use common::ids::{Timestamp, TransactionId};
 use redb::{AccessGuard, Range};
 
-use super::{Layers, Reader, ScanEnd, ScanRange, Verdict, Visitor, content_of};
+use super::{Layers, Reader, ScanEnd, ScanRange, Visibility, Visitor, content_of};
 use crate::base::{self, BaseView};
 use crate::error::StorageError;
 use crate::memtable::{Dropped, Held, Memtable};
@@ -234,7 +234,7 @@ fn judge(
     version: &Version<'_>,
     base: Option<&BaseView>,
     reader: &mut Reader<'_>,
-) -> Result<Verdict, StorageError> {
+) -> Result<Visibility, StorageError> {
     Ok(reader.judge(version.written(), tag_of(version, base)?))
 }
 
@@ -277,9 +277,9 @@ pub(super) fn forward(
             continue;
         }
         match judge(&version, base, &mut reader)? {
-            Verdict::Skip => {}
-            Verdict::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
-            Verdict::Visible(at) => {
+            Visibility::Skip => {}
+            Visibility::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
+            Visibility::Visible(at) => {
                 if visit(&version, at).is_break() {
                     return Ok(ScanEnd::Stopped);
                 }
@@ -301,7 +301,7 @@ fn backward(
 ) -> Result<ScanEnd, StorageError> {
     // The newest version so far, of the key that the merge stands at, that the reader sees or must
     // wait for.
-    let mut candidate: Option<(Version<'_>, Verdict)> = None;
+    let mut candidate: Option<(Version<'_>, Visibility)> = None;
     loop {
         let index = first(&streams, true);
         let next = match index {
@@ -318,16 +318,16 @@ fn backward(
         };
         if ended && let Some((version, verdict)) = candidate.take() {
             match verdict {
-                Verdict::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
-                Verdict::Visible(at) if lend(&version, at, visit).is_break() => {
+                Visibility::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
+                Visibility::Visible(at) if lend(&version, at, visit).is_break() => {
                     return Ok(ScanEnd::Stopped);
                 }
-                Verdict::Visible(_) | Verdict::Skip => {}
+                Visibility::Visible(_) | Visibility::Skip => {}
             }
         }
         let Some((version, base)) = next else { return Ok(ScanEnd::Done) };
         let verdict = judge(&version, base, &mut reader)?;
-        if verdict != Verdict::Skip {
+        if verdict != Visibility::Skip {
             candidate = Some((version, verdict));
         }
         if let Some(index) = index.filter(|index| streams[*index].head.is_none()) {

@@ -611,7 +611,7 @@ fn fewer_shards_than_before_are_refused() {
 }
 
 #[test]
-fn full_memtables_are_folded_in_the_background() {
+fn full_memtables_are_flushed_in_the_background() {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::open(EngineOptions {
         memtable_bytes_max: 100 << 10,

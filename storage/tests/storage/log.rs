@@ -71,8 +71,8 @@ fn five_frames_of_which_four_are_synced() -> (tempfile::TempDir, Vec<u64>, Vec<u
     let engine = Engine::open(options(dir.path())).unwrap();
     let mut ends: Vec<_> = (1..=4).map(|at| engine.append(&[frame(at)]).unwrap().0).collect();
     ends.push(engine.append_buffered(&[frame(5)]).unwrap().0);
-    let witness = fs::read(dir.path().join("SYNCED")).unwrap();
-    (dir, ends, witness)
+    let sync_marker = fs::read(dir.path().join("SYNCED")).unwrap();
+    (dir, ends, sync_marker)
 }
 
 /// Opens, checks which frames are there, appends frame 9, and opens again.
@@ -88,7 +88,7 @@ fn check_and_go_on(dir: &Path, expected: &[u64]) {
 
 #[test]
 fn a_tail_cut_at_any_byte_loses_only_its_frame() {
-    let (dir, ends, witness) = five_frames_of_which_four_are_synced();
+    let (dir, ends, sync_marker) = five_frames_of_which_four_are_synced();
     let path = segments(dir.path()).remove(0);
     let whole = fs::read(&path).unwrap();
     for cut in ends[3]..ends[4] {
@@ -98,7 +98,7 @@ fn a_tail_cut_at_any_byte_loses_only_its_frame() {
                 bytes.resize(whole.len(), 0);
             }
             fs::write(&path, bytes).unwrap();
-            fs::write(dir.path().join("SYNCED"), &witness).unwrap();
+            fs::write(dir.path().join("SYNCED"), &sync_marker).unwrap();
             check_and_go_on(dir.path(), &[1, 2, 3, 4]);
         }
     }
@@ -133,11 +133,11 @@ fn a_damaged_frame_that_was_acknowledged_is_an_error_even_if_it_is_the_last() {
 fn a_witness_that_is_behind_leaves_it_to_later_frames_to_show_damage() {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::open(options(dir.path())).unwrap();
-    let witness = fs::read(dir.path().join("SYNCED")).unwrap();
+    let sync_marker = fs::read(dir.path().join("SYNCED")).unwrap();
     engine.append(&[frame(1)]).unwrap();
     engine.append(&[frame(2)]).unwrap();
     drop(engine);
-    fs::write(dir.path().join("SYNCED"), witness).unwrap();
+    fs::write(dir.path().join("SYNCED"), sync_marker).unwrap();
     let path = segments(dir.path()).remove(0);
     let mut bytes = fs::read(&path).unwrap();
     bytes[30] ^= 1;

@@ -32,7 +32,7 @@ type Result<T> = std::result::Result<T, ValueError>;
 type Places<'a> = Box<dyn Iterator<Item = Result<usize>> + 'a>;
 
 /// An expression, ready to deal out texts.
-pub(crate) struct Dealer {
+pub(crate) struct CaptureResolver {
     whole: Part,
     groups: usize,
     options: Options,
@@ -57,7 +57,7 @@ enum Inside {
     Rounds(Box<Part>, Count),
 }
 
-impl Dealer {
+impl CaptureResolver {
     pub(crate) fn new(parsed: &Parsed) -> Result<Self> {
         Ok(Self {
             whole: Part::new(from_ref(&parsed.node), &Budget::new(STATES_MAX))?,

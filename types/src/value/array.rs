@@ -103,7 +103,7 @@ pub fn slice(array: &Array, bounds: &[Bounds]) -> Array {
         }
         cut.push(Dimension { length: upper - lower + 1, lower });
     }
-    let places = places_of(array.dimensions(), &cut);
+    let places = positions_of(array.dimensions(), &cut);
     let elements = places.into_iter().map(|place| array[place].clone()).collect();
     let shape = cut.into_iter().map(|d| Dimension { lower: 1, ..d }).collect();
     Array::new(shape, elements).unwrap_or_default()
@@ -111,7 +111,7 @@ pub fn slice(array: &Array, bounds: &[Bounds]) -> Array {
 
 /// The places, in row-major order, of what lies within `part` in an array of dimensions `whole`,
 /// which includes it.
-fn places_of(whole: &[Dimension], part: &[Dimension]) -> Vec<usize> {
+fn positions_of(whole: &[Dimension], part: &[Dimension]) -> Vec<usize> {
     let mut places = vec![0];
     for (dimension, range) in whole.iter().zip(part) {
         let width = dimension.length as usize;
@@ -149,8 +149,9 @@ pub fn assign_element(
         elements[place] = value;
         return build(vec![grown], elements);
     }
-    let place =
-        array.place(subscripts).ok_or_else(|| subscript_error("array subscript out of range"))?;
+    let place = array
+        .position(subscripts)
+        .ok_or_else(|| subscript_error("array subscript out of range"))?;
     let mut elements = array.to_vec();
     elements[place] = value;
     Ok(array.with_elements(elements))
@@ -229,7 +230,7 @@ pub fn assign_slice(array: &Array, bounds: &[Bounds], source: &Array) -> Result<
         }
         _ => (dimensions.to_vec(), array.to_vec()),
     };
-    let places = places_of(&shape, &part);
+    let places = positions_of(&shape, &part);
     let values = source.get(..places.len()).ok_or_else(too_small)?;
     for (place, value) in places.into_iter().zip(values) {
         elements[place] = value.clone();

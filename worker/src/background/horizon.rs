@@ -28,7 +28,7 @@ impl Core {
 /// what was committed below that may be forgotten.
 async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
     let up_to = core.decided_up_to().await?;
-    let all = core.catalog.votes_decided(core.id, up_to).await?;
+    let all = core.catalog.prepares_decided(core.id, up_to).await?;
     core.engine.set_decided_up_to(all.into_iter().collect());
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::objects::rebalancing::Former;
+use catalog::objects::rebalancing::RetiredPartition;
 use catalog::state::CatalogState;
 use common::fail_point;
 use common::ids::{CatalogVersion, PartitionId, RelationId, Timestamp};
@@ -115,9 +115,9 @@ impl Core {
     pub(super) async fn clean(self: &Arc<Self>, version: CatalogVersion) -> Result<HandoverReply> {
         let drops = |state: &CatalogState| {
             let expired = state
-                .formers()
-                .filter(|former| former.is_expired && former.placed.partition.group == self.id);
-            Some(expired.flat_map(|former| self.drops(state, former)).collect())
+                .retired_partitions()
+                .filter(|retired| retired.is_expired && retired.placed.partition.group == self.id);
+            Some(expired.flat_map(|retired| self.drops(state, retired)).collect())
         };
         self.append_fenced(version, None, drops).await?;
         self.sizes.forget_dropped(&self.cache.current());
@@ -126,9 +126,9 @@ impl Core {
 
     /// The records that remove a former partition's index entries, and those of its rows that
     /// nothing else in the shard has.
-    fn drops(&self, state: &CatalogState, former: &Former) -> Frame {
-        self.fence.note_cleaning(former.until);
-        let Former { relation, placed, .. } = former;
+    fn drops(&self, state: &CatalogState, retired: &RetiredPartition) -> Frame {
+        self.fence.note_cleaning(retired.until);
+        let RetiredPartition { relation, placed, .. } = retired;
         // The rows of a dropped key space go all at once, and a backup may read them until then.
         if state.partition_map(*relation).is_none() {
             return Frame::new();
@@ -139,7 +139,7 @@ impl Core {
             .filter(|owned| owned.shard == placed.partition.shard)
             .map(|owned| owned.range);
         let read = state
-            .formers_of(*relation)
+            .retired_partitions_of(*relation)
             .filter(|other| !other.is_expired)
             .map(|other| &other.placed);
         let parts = state

@@ -96,25 +96,28 @@ impl EntryMaker {
     }
 
     pub(crate) fn new(table: &Table, index: &Index) -> Result<Self> {
-        let place = |attnum: i16| usize::try_from(attnum - 1).unwrap_or(0);
+        let position = |attnum: i16| usize::try_from(attnum - 1).unwrap_or(0);
         let indexed = IndexedValues::new(table, index)?;
-        let include: Vec<usize> = index.include.iter().map(|attnum| place(*attnum)).collect();
+        let include: Vec<usize> = index.include.iter().map(|attnum| position(*attnum)).collect();
         // The feed of an asynchronous index begins again until the transaction that adds such a
         // column has committed.
-        if indexed.places().chain(include.iter().copied()).any(|place| place >= table.columns.len())
+        if indexed
+            .positions()
+            .chain(include.iter().copied())
+            .any(|position| position >= table.columns.len())
         {
             return Err(WorkerError::UnknownIndex(index.oid));
         }
         let row_types = table.row_types();
         let value_types = std::iter::once(Scalar::Bytea.into())
-            .chain(include.iter().map(|&place| row_types[place]))
+            .chain(include.iter().map(|&position| row_types[position]))
             .collect();
         let mut read = Vec::new();
-        for place in indexed.places().chain(include.iter().copied()) {
+        for position in indexed.positions().chain(include.iter().copied()) {
             read.extend(
-                row_types[..=place].iter().skip(read.len()).map(|ty| (false, width_of(*ty))),
+                row_types[..=position].iter().skip(read.len()).map(|ty| (false, width_of(*ty))),
             );
-            read[place].0 = true;
+            read[position].0 = true;
         }
         let (key, local) = match &index.scope {
             IndexScope::Local => (index.key.clone(), true),
@@ -200,7 +203,7 @@ impl EntryMaker {
         if !unique {
             key.extend_from_slice(table_key);
         }
-        let included = self.include.iter().map(|&place| values[place].clone());
+        let included = self.include.iter().map(|&position| values[position].clone());
         let fields: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key)))
             .chain(included)
             .collect();
@@ -213,15 +216,15 @@ impl EntryMaker {
     fn read(&self, row: &[u8]) -> Result<Vec<Datum>> {
         let mut reader = RowReader::new(row)?;
         let mut values = vec![Datum::Null; self.read.len()];
-        for (place, value) in values.iter_mut().enumerate() {
-            if let (false, width) = self.read[place] {
+        for (position, value) in values.iter_mut().enumerate() {
+            if let (false, width) = self.read[position] {
                 reader.next_bytes(width)?;
                 continue;
             }
-            let ty = self.row_types[place];
+            let ty = self.row_types[position];
             *value = match reader.next_field(ty)? {
                 Some(field) => field.to_datum(ty)?,
-                None => self.missing.get(place).cloned().unwrap_or(Datum::Null),
+                None => self.missing.get(position).cloned().unwrap_or(Datum::Null),
             };
         }
         Ok(values)

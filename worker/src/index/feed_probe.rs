@@ -6,7 +6,7 @@
 //! sends nothing: if it finds no change of those entries, they are as fresh as after a real step.
 
 use common::ids::{CatalogVersion, LogPosition, PartitionId, RelationId};
-use rpc::upkeep_api::{FeedProbe, UpkeepReply};
+use rpc::maintenance_api::{FeedProbe, MaintenanceReply};
 use storage::Change;
 
 use crate::core::Core;
@@ -18,20 +18,20 @@ use crate::index::feed_log::LogReader;
 const PROBED_BYTES_MAX: usize = 256 << 10;
 
 impl Core {
-    /// See [`rpc::upkeep_api::UpkeepRequest::Hurry`].
+    /// See [`rpc::maintenance_api::MaintenanceRequest::Hurry`].
     pub(crate) async fn hurry_feed(
         &self,
         storage: RelationId,
         unless: Option<FeedProbe>,
-    ) -> UpkeepReply {
+    ) -> MaintenanceReply {
         // The feed meets the same errors, and deals with them.
         if let Some(probe) = unless
             && let Ok(Some(version)) = self.probe(storage, &probe).await
         {
-            return UpkeepReply::Untouched(version);
+            return MaintenanceReply::Untouched(version);
         }
         self.feeds.hurry(storage);
-        UpkeepReply::Done
+        MaintenanceReply::Done
     }
 
     async fn probe(

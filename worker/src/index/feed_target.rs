@@ -23,8 +23,8 @@ use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, ShardId, Timestamp};
 use futures::FutureExt;
 use futures::future::join_all;
+use rpc::maintenance_api::{FeedProbe, MaintenanceReply, MaintenanceRequest};
 use rpc::reads::Span;
-use rpc::upkeep_api::{FeedProbe, UpkeepReply, UpkeepRequest};
 use rpc::worker_api::IndexFeedRequest;
 use storage::{Change, Frame, Record};
 use tokio::sync::watch;
@@ -302,10 +302,10 @@ impl Core {
                     .clone()
                     .filter(|_| after > Timestamp::MIN)
                     .map(|keys| FeedProbe { index, after, at, keys });
-                if let UpkeepReply::Untouched(version) = self
+                if let MaintenanceReply::Untouched(version) = self
                     .directory
                     .leader(source.0)?
-                    .upkeep(UpkeepRequest::Hurry { storage, unless })
+                    .maintenance(MaintenanceRequest::Hurry { storage, unless })
                     .await?
                 {
                     self.state(version).await?;

@@ -13,7 +13,7 @@ use super::entry::{Entry, Owner, Request};
 
 /// Owners whose locks are crowds, at most: each lock that is asked for is looked for in all of
 /// them.
-const CROWDS_MAX: usize = 8;
+const LOCK_GROUPS_MAX: usize = 8;
 
 /// Stands for a key in the table: its hash. A transaction may lock millions of rows, and keys would
 /// take several times the memory. Two keys of one hash (there are 2^64) are one lock: who wants the
@@ -47,7 +47,7 @@ impl Hasher for IdHasher {
 
 /// Locks that one owner holds alone, all in the same modes.
 #[derive(Debug)]
-struct Crowd {
+struct LockGroup {
     owner: Owner,
     modes: ModeSet,
     ids: HashSet<LockId, BuildHasherDefault<IdHasher>>,
@@ -57,32 +57,33 @@ struct Crowd {
 #[derive(Debug, Default)]
 pub(super) struct Shard {
     entries: HashMap<LockId, Entry, BuildHasherDefault<IdHasher>>,
-    crowds: Vec<Crowd>,
+    lock_groups: Vec<LockGroup>,
 }
 
 impl Shard {
     /// How many locks there are.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        self.entries.len() + self.crowds.iter().map(|crowd| crowd.ids.len()).sum::<usize>()
+        self.entries.len()
+            + self.lock_groups.iter().map(|lock_group| lock_group.ids.len()).sum::<usize>()
     }
 
-    fn crowd_of(&self, id: LockId) -> Option<usize> {
-        self.crowds.iter().position(|crowd| crowd.ids.contains(&id))
+    fn lock_group_of(&self, id: LockId) -> Option<usize> {
+        self.lock_groups.iter().position(|lock_group| lock_group.ids.contains(&id))
     }
 
-    fn leave_crowd(&mut self, at: usize, id: LockId) {
-        self.crowds[at].ids.remove(&id);
-        if self.crowds[at].ids.is_empty() {
-            self.crowds.swap_remove(at);
+    fn leave_lock_group(&mut self, at: usize, id: LockId) {
+        self.lock_groups[at].ids.remove(&id);
+        if self.lock_groups[at].ids.is_empty() {
+            self.lock_groups.swap_remove(at);
         }
     }
 
     /// The lock, if somebody holds it.
     pub(super) fn entry(&mut self, id: LockId) -> Option<&mut Entry> {
-        if let Some(at) = self.crowd_of(id) {
-            let entry = Entry::held_by(self.crowds[at].owner, self.crowds[at].modes);
-            self.leave_crowd(at, id);
+        if let Some(at) = self.lock_group_of(id) {
+            let entry = Entry::held_by(self.lock_groups[at].owner, self.lock_groups[at].modes);
+            self.leave_lock_group(at, id);
             self.entries.insert(id, entry);
         }
         self.entries.get_mut(&id)
@@ -95,10 +96,12 @@ impl Shard {
 
     /// Takes the lock if nobody is in the way.
     pub(super) fn request(&mut self, id: LockId, owner: Owner, mode: LockMode) -> Request {
-        let is_covered = |crowd: &Crowd| {
-            crowd.owner == owner && crowd.modes.covers(mode) && crowd.ids.contains(&id)
+        let is_covered = |lock_group: &LockGroup| {
+            lock_group.owner == owner
+                && lock_group.modes.covers(mode)
+                && lock_group.ids.contains(&id)
         };
-        if self.crowds.iter().any(is_covered) {
+        if self.lock_groups.iter().any(is_covered) {
             return Request::Already;
         }
         match self.entry(id) {
@@ -118,17 +121,21 @@ impl Shard {
     }
 
     pub(super) fn release(&mut self, id: LockId, owner: Owner) {
-        match self.crowds.iter().position(|crowd| crowd.owner == owner && crowd.ids.contains(&id)) {
-            Some(at) => self.leave_crowd(at, id),
+        match self
+            .lock_groups
+            .iter()
+            .position(|lock_group| lock_group.owner == owner && lock_group.ids.contains(&id))
+        {
+            Some(at) => self.leave_lock_group(at, id),
             None => self.change(id, |entry| entry.release(owner)),
         }
     }
 
     /// Everybody who holds the lock, and how.
     pub(super) fn holders(&self, id: LockId) -> Vec<(Owner, ModeSet)> {
-        match (self.entries.get(&id), self.crowd_of(id)) {
+        match (self.entries.get(&id), self.lock_group_of(id)) {
             (Some(entry), _) => entry.held().collect(),
-            (None, Some(at)) => vec![(self.crowds[at].owner, self.crowds[at].modes)],
+            (None, Some(at)) => vec![(self.lock_groups[at].owner, self.lock_groups[at].modes)],
             (None, None) => Vec::new(),
         }
     }
@@ -139,21 +146,23 @@ impl Shard {
     }
 
     /// Puts a lock in its owner's crowd, if nobody else has to do with it.
-    pub(super) fn crowd(&mut self, id: LockId, owner: Owner) {
+    pub(super) fn lock_group(&mut self, id: LockId, owner: Owner) {
         let Some(modes) = self.entries.get(&id).and_then(|entry| entry.held_alone_by(owner)) else {
             return;
         };
-        let at =
-            match self.crowds.iter().position(|crowd| crowd.owner == owner && crowd.modes == modes)
-            {
-                Some(at) => at,
-                None if self.crowds.len() < CROWDS_MAX => {
-                    self.crowds.push(Crowd { owner, modes, ids: HashSet::default() });
-                    self.crowds.len() - 1
-                }
-                None => return,
-            };
+        let at = match self
+            .lock_groups
+            .iter()
+            .position(|lock_group| lock_group.owner == owner && lock_group.modes == modes)
+        {
+            Some(at) => at,
+            None if self.lock_groups.len() < LOCK_GROUPS_MAX => {
+                self.lock_groups.push(LockGroup { owner, modes, ids: HashSet::default() });
+                self.lock_groups.len() - 1
+            }
+            None => return,
+        };
         self.entries.remove(&id);
-        self.crowds[at].ids.insert(id);
+        self.lock_groups[at].ids.insert(id);
     }
 }

@@ -24,8 +24,8 @@ use storage::{Engine, ReadOutcome, ScanEnd, ScanRange};
 use crate::core::{Core, OwnedPartition, is_local_index};
 use crate::error::Result;
 use crate::index::entries::{PARTITION_PREFIX, partition_prefix, with_prefix};
+use crate::maintenance::activity::Touched;
 use crate::read::{after, read};
-use crate::upkeep::activity::Touched;
 
 /// More keys, or a higher limit, than this are read away from the runtime's threads.
 const INLINE_ROWS: usize = 256;

@@ -11,7 +11,7 @@ use arrow::datatypes::SchemaRef;
 use common::ids::GroupId;
 use futures::{StreamExt, TryStreamExt, stream};
 use query::scan::ScanSpec;
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest, ReadAt, ReadContext};
 
 use crate::core::Core;
@@ -34,7 +34,7 @@ impl Core {
             return leader.fragment(fetch(spec)?).await;
         };
         if let Some((since, batches)) = self.references.find(&scan) {
-            let asked = UpkeepRequest::HasChanged {
+            let asked = MaintenanceRequest::HasChanged {
                 context,
                 relation: spec.storage,
                 partition: piece.partition,
@@ -44,7 +44,7 @@ impl Core {
             let is_same = since == at && !context.is_known;
             if is_same
                 || (!context.may_follow
-                    && leader.upkeep(asked).await? == UpkeepReply::HasChanged(false))
+                    && leader.maintenance(asked).await? == MaintenanceReply::HasChanged(false))
             {
                 self.references.keep(scan, at, batches.clone());
                 return Ok(stream::iter(batches.into_iter().map(Ok)).boxed());

@@ -37,8 +37,8 @@ use storage::{
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{partition_prefix, stored_key, with_prefix};
+use crate::maintenance::activity::Touched;
 use crate::read::{after, read};
-use crate::upkeep::activity::Touched;
 
 /// Rows of a batch.
 const BATCH_ROWS: usize = 8_192;
@@ -92,7 +92,8 @@ impl StorageScan {
                 bounds.overlapping(&range).all(|at| bounds.range(at) == range)
             })
         };
-        let (mut places, mut is_whole) = (VecDeque::with_capacity(pieces.len()), index.is_none());
+        let (mut positions, mut is_whole) =
+            (VecDeque::with_capacity(pieces.len()), index.is_none());
         for piece in pieces {
             self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
             let partition = piece.partition.id;
@@ -121,8 +122,12 @@ impl StorageScan {
             };
             let progress = Progress::new(whole(&lo, &hi));
             is_whole &= whole(&lo, &hi);
-            let place = Place { shard: piece.partition.shard, lo, hi, progress };
-            if spec.reverse { places.push_front(place) } else { places.push_back(place) }
+            let position = Place { shard: piece.partition.shard, lo, hi, progress };
+            if spec.reverse {
+                positions.push_front(position)
+            } else {
+                positions.push_back(position)
+            }
         }
         let columns = Columns::new(spec, schema)?;
         Ok(Scan {
@@ -130,7 +135,7 @@ impl StorageScan {
             table: spec.storage,
             index,
             is_whole,
-            places,
+            positions,
             view: None,
             context,
             settled: None,
@@ -284,7 +289,7 @@ struct Scan {
     index: Option<RelationId>,
     /// Whether it reads partitions from end to end.
     is_whole: bool,
-    places: VecDeque<Place>,
+    positions: VecDeque<Place>,
     /// Of the first place's shard: one state for the whole piece, whatever it reads at.
     view: Option<View>,
     context: ReadContext,
@@ -324,7 +329,7 @@ impl Scan {
             if let Some(batch) = self.ready.pop_front() {
                 return Ok(Some((batch, self)));
             }
-            if self.places.is_empty() || self.remaining == 0 {
+            if self.positions.is_empty() || self.remaining == 0 {
                 return Ok(None);
             }
             let is_short = self.remaining.min(self.batch_rows) <= INLINE_ROWS;
@@ -372,7 +377,7 @@ impl Scan {
 
     /// Collects rows until the batch is full.
     fn fill(&mut self) -> Result<Filled> {
-        while !self.places.is_empty() {
+        while !self.positions.is_empty() {
             if self.columns.rows() >= self.batch_rows
                 || self.columns.bytes > self.batch_bytes
                 || is_enough(&self.ready, self.batch_bytes)
@@ -383,12 +388,14 @@ impl Scan {
                 ScanEnd::Undecided(transaction) => return Ok(Filled::Undecided(transaction)),
                 ScanEnd::Stopped => return Ok(Filled::Full),
                 ScanEnd::Done => {
-                    let single_rows =
-                        self.places.pop_front().map_or(0, |place| place.progress.single_rows());
+                    let single_rows = self
+                        .positions
+                        .pop_front()
+                        .map_or(0, |position| position.progress.single_rows());
                     if self.single_rows < SINGLE_ROWS_MANY
                         && self.single_rows + single_rows >= SINGLE_ROWS_MANY
                     {
-                        self.core.engine.fold_soon();
+                        self.core.engine.flush_soon();
                     }
                     self.single_rows += single_rows;
                     self.view = None;
@@ -401,9 +408,9 @@ impl Scan {
     /// Collects rows of the first place.
     fn fill_from_first(&mut self) -> Result<ScanEnd> {
         let at = self.at();
-        let Some(place) = self.places.front_mut() else { return Ok(ScanEnd::Done) };
+        let Some(position) = self.positions.front_mut() else { return Ok(ScanEnd::Done) };
         let is_new = self.view.is_none();
-        let view = self.view.get_or_insert_with(|| self.core.engine.view(place.shard));
+        let view = self.view.get_or_insert_with(|| self.core.engine.view(position.shard));
         if is_new {
             self.core.refuse_old(at)?;
         }
@@ -425,8 +432,8 @@ impl Scan {
         };
         let range = ScanRange {
             relation: self.index.unwrap_or(self.table),
-            lo: &place.lo,
-            hi: place.hi.as_deref(),
+            lo: &position.lo,
+            hi: position.hi.as_deref(),
             reverse: self.reverse,
         };
         let end = if self.by_columns {
@@ -435,7 +442,7 @@ impl Scan {
                 range,
                 (at, self.context.own),
                 &layout,
-                &mut place.progress,
+                &mut position.progress,
                 &mut |piece| visit.piece(piece),
             )?
         } else if self.index.is_some() {
@@ -451,11 +458,11 @@ impl Scan {
         }
         self.remaining = self.remaining.saturating_sub(taken);
         if let Some(next) = next {
-            place.lo = next;
+            position.lo = next;
         } else if visited > 0 && self.reverse {
-            place.hi = Some(Bytes::copy_from_slice(&self.last));
+            position.hi = Some(Bytes::copy_from_slice(&self.last));
         } else if visited > 0 {
-            place.lo = after(&self.last);
+            position.lo = after(&self.last);
         }
         Ok(undecided.map_or(end, ScanEnd::Undecided))
     }
@@ -589,8 +596,8 @@ impl Columns {
             ScanColumn::RowKey => Ok(RowColumn::Key),
             ScanColumn::RowVersion => Ok(RowColumn::Version),
             ScanColumn::RowXmin => Ok(RowColumn::Xmin),
-            ScanColumn::Stored(place) if place < spec.row_types.len() => {
-                Ok(RowColumn::Stored(place))
+            ScanColumn::Stored(position) if position < spec.row_types.len() => {
+                Ok(RowColumn::Stored(position))
             }
             ScanColumn::Stored(_) => {
                 Err(Report::internal("a scan wants a column that rows do not have"))
@@ -602,12 +609,12 @@ impl Columns {
         let rows = RowColumns::new(&layout);
         let mut defaults = Vec::new();
         for column in &layout.columns {
-            if let RowColumn::Stored(place) = *column
+            if let RowColumn::Stored(position) = *column
                 && let Some(default) =
-                    layout.missing.get(place).filter(|default| !default.is_null())
+                    layout.missing.get(position).filter(|default| !default.is_null())
             {
                 encode_row(
-                    &layout.types[place..=place],
+                    &layout.types[position..=position],
                     std::slice::from_ref(default),
                     &mut defaults,
                 )?;

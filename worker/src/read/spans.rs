@@ -16,8 +16,8 @@ use storage::{Engine, ReadOutcome, ScanEnd, ScanRange, View};
 use crate::core::Core;
 use crate::error::Result;
 use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key, with_prefix};
+use crate::maintenance::activity::Touched;
 use crate::read::point::Reader;
-use crate::upkeep::activity::Touched;
 
 /// A request that may touch more rows and spans than this is read away from the runtime's threads.
 const INLINE_ROWS: usize = 2_048;

@@ -23,7 +23,7 @@ const ROWS_MAX: usize = 8_192;
 /// A piece gives one of its first so many rows: the very first tends to be the first of its kind.
 const OFFSETS: u64 = 16;
 
-/// See [`rpc::upkeep_api::UpkeepRequest::Sample`]. The partitions have been counted.
+/// See [`rpc::maintenance_api::MaintenanceRequest::Sample`]. The partitions have been counted.
 pub(crate) async fn sample(
     core: &Arc<Core>,
     relation: RelationId,

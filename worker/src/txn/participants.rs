@@ -56,7 +56,7 @@ pub(crate) enum Phase {
 }
 
 #[derive(Debug)]
-struct Possessions {
+struct TransactionResources {
     held: Held,
     explicit: ExplicitLocks,
     /// With the stages in which they came.
@@ -91,12 +91,12 @@ pub(crate) struct Participant {
     /// The number of the client's session that it belongs to; 0 as long as no call has told it.
     session: AtomicI32,
     phase: watch::Sender<Phase>,
-    possessions: Mutex<Possessions>,
+    resources: Mutex<TransactionResources>,
 }
 
 impl Participant {
     fn new(id: TransactionId, locks: &Arc<LockTable>, now: Duration) -> Self {
-        let possessions = Possessions {
+        let resources = TransactionResources {
             held: Held::new(locks, Owner::Transaction(id)),
             explicit: ExplicitLocks::default(),
             writing: Vec::new(),
@@ -117,7 +117,7 @@ impl Participant {
             aborting: CancellationToken::new(),
             session: AtomicI32::new(0),
             phase: watch::channel(Phase::Open).0,
-            possessions: Mutex::new(possessions),
+            resources: Mutex::new(resources),
         }
     }
 
@@ -158,49 +158,49 @@ impl Participant {
 
     /// Notes a sign of life.
     pub(crate) fn hear(&self, now: Duration) {
-        self.possessions.lock().heard = now;
+        self.resources.lock().heard = now;
     }
 
     /// When it was last heard of.
     pub(crate) fn heard(&self) -> Duration {
-        self.possessions.lock().heard
+        self.resources.lock().heard
     }
 
     /// Keeps locks until the end, or until the transaction goes back behind that stage; as all that
     /// is kept.
     pub(crate) fn keep(&self, stage: u32, held: Held) {
-        self.possessions.lock().held.absorb_in(stage, held);
+        self.resources.lock().held.absorb_in(stage, held);
     }
 
     /// Notes that it uses partitions; answers those that it did not before.
     pub(crate) fn add_partitions(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
-        let used = &mut self.possessions.lock().partitions;
+        let used = &mut self.resources.lock().partitions;
         partitions.iter().copied().filter(|partition| used.insert(*partition)).collect()
     }
 
     /// Takes back what [`Self::add_partitions`] has answered.
     pub(crate) fn remove_partitions(&self, partitions: &[PartitionId]) {
-        self.possessions.lock().partitions.retain(|used| !partitions.contains(used));
+        self.resources.lock().partitions.retain(|used| !partitions.contains(used));
     }
 
     pub(crate) fn uses(&self, partition: PartitionId) -> bool {
-        self.possessions.lock().partitions.contains(&partition)
+        self.resources.lock().partitions.contains(&partition)
     }
 
     /// Whether it may have been prepared before this term, which does not know its partitions.
     pub(crate) fn is_recovered(&self) -> bool {
         matches!(self.phase(), Phase::Prepared(_) | Phase::Busy)
-            && self.possessions.lock().partitions.is_empty()
+            && self.resources.lock().partitions.is_empty()
     }
 
     /// Works on the list of the locks that it has asked for by name.
     pub(crate) fn with_explicit_locks<T>(&self, work: impl FnOnce(&mut ExplicitLocks) -> T) -> T {
-        work(&mut self.possessions.lock().explicit)
+        work(&mut self.resources.lock().explicit)
     }
 
     /// The tables and global indexes that it writes.
     pub(crate) fn written_relations(&self) -> Vec<RelationId> {
-        self.possessions
+        self.resources
             .lock()
             .writing
             .iter()
@@ -211,76 +211,72 @@ impl Participant {
 
     /// Keeps a table's lock announced.
     pub(crate) fn keep_table(&self, stage: u32, table: AnnouncedTable) {
-        self.possessions.lock().tables.push((stage, table));
+        self.resources.lock().tables.push((stage, table));
     }
 
     /// Keeps a catalog state from being passed.
     pub(crate) fn keep_writing(&self, stage: u32, writing: Writing) {
-        let mut possessions = self.possessions.lock();
-        if !possessions.writing.iter().any(|(_, earlier)| earlier.covers(&writing)) {
-            possessions.writing.push((stage, writing));
+        let mut resources = self.resources.lock();
+        if !resources.writing.iter().any(|(_, earlier)| earlier.covers(&writing)) {
+            resources.writing.push((stage, writing));
         }
     }
 
     /// Lets go of what came in later stages than this.
     pub(crate) fn go_back(&self, stage: u32) {
-        let mut possessions = self.possessions.lock();
-        possessions.held.go_back(stage);
-        possessions.explicit.go_back(stage);
-        possessions.writing.retain(|(came, _)| *came <= stage);
-        possessions.tables.retain(|(came, _)| *came <= stage);
+        let mut resources = self.resources.lock();
+        resources.held.go_back(stage);
+        resources.explicit.go_back(stage);
+        resources.writing.retain(|(came, _)| *came <= stage);
+        resources.tables.retain(|(came, _)| *came <= stage);
     }
 
     /// Adds to what its commit changes of partitions' sizes.
     pub(crate) fn add_sizes(&self, at: Timestamp, sizes: Vec<(PartitionId, SizeChange)>) {
-        self.possessions.lock().sizes.push((at, sizes));
+        self.resources.lock().sizes.push((at, sizes));
     }
 
     /// Remembers keys for the validation.
     pub(crate) fn remember(&self, plan: &Plan) {
-        plan.add_keys(&mut self.possessions.lock().written);
+        plan.add_keys(&mut self.resources.lock().written);
     }
 
     /// What it has written, if it was remembered.
     pub(crate) fn written(&self) -> KeySets {
-        self.possessions.lock().written.clone()
+        self.resources.lock().written.clone()
     }
 
     /// Protects what was validated until the end.
     pub(crate) fn keep_entered(&self, entered: Entered) {
-        self.possessions.lock().entered = Some(entered);
+        self.resources.lock().entered = Some(entered);
     }
 
     /// Refuses a call from before the last undo.
     pub(crate) fn refuse_late(&self, stage: u32) -> Result<()> {
-        if stage < self.possessions.lock().stage {
-            Err(WorkerError::Undone(self.id))
-        } else {
-            Ok(())
-        }
+        if stage < self.resources.lock().stage { Err(WorkerError::Undone(self.id)) } else { Ok(()) }
     }
 
     /// Notes that the writes above `after` are undone, with which that stage begins.
     pub(crate) fn set_undone(&self, after: Timestamp, stage: u32) {
-        let mut possessions = self.possessions.lock();
-        possessions.stage = stage;
-        possessions.sizes.retain(|(at, _)| *at <= after);
+        let mut resources = self.resources.lock();
+        resources.stage = stage;
+        resources.sizes.retain(|(at, _)| *at <= after);
     }
 
     pub(crate) fn has_written(&self) -> bool {
-        self.possessions.lock().has_written
+        self.resources.lock().has_written
     }
 
     pub(crate) fn set_written(&self) {
-        self.possessions.lock().has_written = true;
+        self.resources.lock().has_written = true;
     }
 
     pub(crate) fn others(&self, me: GroupId) -> Vec<GroupId> {
-        self.possessions.lock().participants.iter().copied().filter(|group| *group != me).collect()
+        self.resources.lock().participants.iter().copied().filter(|group| *group != me).collect()
     }
 
     pub(crate) fn set_participants(&self, participants: Vec<GroupId>) {
-        self.possessions.lock().participants = participants;
+        self.resources.lock().participants = participants;
     }
 }
 
@@ -357,14 +353,14 @@ impl Participants {
         self.forbid(participant.id);
         self.live.lock().remove(&participant.id);
         let (held, writing, tables, sizes, entered) = {
-            let mut possessions = participant.possessions.lock();
+            let mut resources = participant.resources.lock();
             let none = Held::new(&self.locks, Owner::Transaction(participant.id));
             (
-                std::mem::replace(&mut possessions.held, none),
-                std::mem::take(&mut possessions.writing),
-                std::mem::take(&mut possessions.tables),
-                std::mem::take(&mut possessions.sizes),
-                possessions.entered.take(),
+                std::mem::replace(&mut resources.held, none),
+                std::mem::take(&mut resources.writing),
+                std::mem::take(&mut resources.tables),
+                std::mem::take(&mut resources.sizes),
+                resources.entered.take(),
             )
         };
         participant.set_phase(Phase::Ended(outcome));

@@ -9,8 +9,8 @@ use common::fail_point;
 use common::ids::{CatalogVersion, ShardId, Timestamp, TransactionId};
 use rpc::locks::LockWait;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareRequest, PrepareResponse,
-    UndoRequest, Validation, Vote, WriteRequest, WriteResponse,
+    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareOutcome, PrepareRequest,
+    PrepareResponse, UndoRequest, Validation, WriteRequest, WriteResponse,
 };
 use storage::{Frame, Record, TransactionState};
 use tokio::sync::OwnedMutexGuard;
@@ -211,7 +211,7 @@ impl Core {
         fail_point::reached("worker.before_vote");
         let at = self.pipeline.submit(job).await?;
         fail_point::reached("worker.voted");
-        Ok(PrepareResponse::Voted(at))
+        Ok(PrepareResponse::Prepared(at))
     }
 
     /// See [`rpc::worker_api::WorkerApi::decide`].
@@ -256,28 +256,35 @@ impl Core {
         }
     }
 
-    /// See [`rpc::worker_api::WorkerApi::vote_of`].
-    pub(crate) async fn vote_of(self: &Arc<Self>, id: TransactionId) -> Result<Vote> {
+    /// See [`rpc::worker_api::WorkerApi::prepare_outcome_of`].
+    pub(crate) async fn prepare_outcome_of(
+        self: &Arc<Self>,
+        id: TransactionId,
+    ) -> Result<PrepareOutcome> {
         let may_be_forgotten = self.pipeline.is_replicated()
             && self.engine.transaction_state(id) == TransactionState::Unknown
             && id.0 < self.engine.oldest_snapshot().0
             && self.participants.get(id).is_none();
         let vote = self.vote_or_forbid(id).await?;
-        Ok(if may_be_forgotten && vote == Vote::Forbidden { Vote::Forgotten } else { vote })
+        Ok(if may_be_forgotten && vote == PrepareOutcome::Forbidden {
+            PrepareOutcome::Forgotten
+        } else {
+            vote
+        })
     }
 
-    async fn vote_or_forbid(self: &Arc<Self>, id: TransactionId) -> Result<Vote> {
+    async fn vote_or_forbid(self: &Arc<Self>, id: TransactionId) -> Result<PrepareOutcome> {
         let Ok(participant) =
             self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id))
         else {
             return Ok(match self.engine.transaction_state(id) {
-                TransactionState::Committed(at) => Vote::Decided(Outcome::Committed(at)),
-                TransactionState::Prepared { at, .. } => Vote::Prepared(at),
-                TransactionState::Aborted => Vote::Decided(Outcome::Aborted),
+                TransactionState::Committed(at) => PrepareOutcome::Decided(Outcome::Committed(at)),
+                TransactionState::Prepared { at, .. } => PrepareOutcome::Prepared(at),
+                TransactionState::Aborted => PrepareOutcome::Decided(Outcome::Aborted),
                 // It ended without a trace in the log: make the trace.
                 TransactionState::Open | TransactionState::Unknown => {
                     self.pipeline.submit(Job::plain(abort_frame(id))).await?;
-                    Vote::Forbidden
+                    PrepareOutcome::Forbidden
                 }
             });
         };
@@ -296,7 +303,7 @@ impl Core {
             return Ok(vote);
         }
         self.put_end(&participant, Outcome::Aborted, true).await?;
-        Ok(Vote::Forbidden)
+        Ok(PrepareOutcome::Forbidden)
     }
 
     /// Waits until the outcome of a transaction that has voted here is applied, so that a read that
@@ -331,15 +338,17 @@ impl Core {
         let others = participant.others(self.id);
         let votes = futures::future::join_all(others.into_iter().map(|group| {
             let found = self.directory.leader(group);
-            async move { found?.vote_of(participant.id).await }
+            async move { found?.prepare_outcome_of(participant.id).await }
         }))
         .await;
         let (mut at, mut missing, mut outcome) = (own, None, None);
         for vote in votes {
             match vote {
-                Ok(Vote::Prepared(other)) => at = at.max(other),
-                Ok(Vote::Decided(decided)) => outcome = Some(decided),
-                Ok(Vote::Forbidden | Vote::Forgotten) => outcome = Some(Outcome::Aborted),
+                Ok(PrepareOutcome::Prepared(other)) => at = at.max(other),
+                Ok(PrepareOutcome::Decided(decided)) => outcome = Some(decided),
+                Ok(PrepareOutcome::Forbidden | PrepareOutcome::Forgotten) => {
+                    outcome = Some(Outcome::Aborted)
+                }
                 Err(error) => missing = Some(error),
             }
         }
@@ -582,10 +591,10 @@ fn commit_timestamp(outcome: Outcome) -> Option<Timestamp> {
     }
 }
 
-fn vote_in(phase: Phase) -> Result<Option<Vote>> {
+fn vote_in(phase: Phase) -> Result<Option<PrepareOutcome>> {
     match phase {
-        Phase::Prepared(at) => Ok(Some(Vote::Prepared(at))),
-        Phase::Ended(outcome) => Ok(Some(Vote::Decided(outcome))),
+        Phase::Prepared(at) => Ok(Some(PrepareOutcome::Prepared(at))),
+        Phase::Ended(outcome) => Ok(Some(PrepareOutcome::Decided(outcome))),
         Phase::InDoubt => Err(WorkerError::InDoubt),
         Phase::Open | Phase::Writing | Phase::Busy => Ok(None),
     }

@@ -92,7 +92,7 @@ impl Core {
             // A partition that has gone, or a table: what was read there cannot be asked any more.
             self.check(&state, part.relation, part.partition)
                 .map_err(|_| WorkerError::Serialization)?;
-            for (lo, hi) in places(part) {
+            for (lo, hi) in positions(part) {
                 if let Some(table) = part.rows_of {
                     self.rows_behind(
                         part,
@@ -148,7 +148,7 @@ impl Core {
     ) -> Result<bool> {
         for part in &validation.reads {
             let view = self.engine.view(part.partition.shard);
-            for (lo, hi) in places(part) {
+            for (lo, hi) in positions(part) {
                 let range = ScanRange {
                     relation: part.relation,
                     lo: &lo,
@@ -176,7 +176,7 @@ impl Core {
 }
 
 /// The ranges of a part as they lie on disk: a local index has its partition in front of its keys.
-fn places(part: &PartitionReads) -> Vec<(Bytes, Option<Bytes>)> {
+fn positions(part: &PartitionReads) -> Vec<(Bytes, Option<Bytes>)> {
     if part.rows_of.is_none() {
         return part.ranges.clone();
     }

@@ -20,9 +20,9 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{Entry, EntryMaker, local_makers, table_key};
 use crate::locks::{Held, LockKey};
+use crate::maintenance::activity::{Touched, Use};
 use crate::sizes::SizeChange;
 use crate::txn::plan::Plan;
-use crate::upkeep::activity::{Touched, Use};
 
 /// More rows than this are planned away from the runtime's threads.
 const INLINE_ROWS: usize = 128;
@@ -382,20 +382,20 @@ impl Planner {
         };
         let same_key = matches!((&old, &new), (Some(old), Some(new)) if old.key == new.key);
         if let Some(Entry { key, unique, .. }) = old.filter(|_| !same_key) {
-            let place = (maker.storage, key);
-            self.removed.insert(place.clone());
+            let position = (maker.storage, key);
+            self.removed.insert(position.clone());
             // An entry that another row of this request has brought stays.
             if self
                 .edits
-                .get(&place)
+                .get(&position)
                 .is_none_or(|edit| edit.value.is_none() || edit.row == *row_key)
             {
-                self.edits.insert(place, edit(None, unique));
+                self.edits.insert(position, edit(None, unique));
             }
         }
         if let Some(Entry { key, value, unique }) = new {
-            let place = (maker.storage, key);
-            if let Some(other) = self.edits.get(&place)
+            let position = (maker.storage, key);
+            if let Some(other) = self.edits.get(&position)
                 && unique
                 && !is_mirror
                 && other.value.is_some()
@@ -409,9 +409,9 @@ impl Planner {
             }
             // Where the row's own entry stays, nobody else's can be.
             if same_key || is_mirror {
-                self.removed.insert(place.clone());
+                self.removed.insert(position.clone());
             }
-            self.edits.insert(place, edit(Some(value), unique));
+            self.edits.insert(position, edit(Some(value), unique));
         }
         Ok(None)
     }

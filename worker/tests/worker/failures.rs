@@ -68,7 +68,7 @@ async fn prepared(
     writes: Vec<PartitionWrites>,
 ) -> Timestamp {
     match cluster.worker(1).prepare(prepare(cluster, transaction, writes)).await.unwrap() {
-        PrepareResponse::Voted(at) => at,
+        PrepareResponse::Prepared(at) => at,
         PrepareResponse::Refused(outcome) => panic!("{outcome:?}"),
     }
 }
@@ -88,7 +88,10 @@ async fn await_catalog_noted(cluster: &Cluster) {
 async fn fail_next_sync(cluster: &Cluster) {
     // Asking about an unknown transaction appends a durable abort. It waits for any append in
     // progress, and leaves nothing for a periodic sync to do.
-    assert_eq!(cluster.worker(1).vote_of(cluster.begin().await).await.unwrap(), Vote::Forbidden);
+    assert_eq!(
+        cluster.worker(1).prepare_outcome_of(cluster.begin().await).await.unwrap(),
+        PrepareOutcome::Forbidden
+    );
     let disk = cluster.disk(1);
     disk.fail_at(FaultPoint { after: disk.operations() + 1, torn_permille: 0 });
 }
@@ -140,7 +143,7 @@ async fn nobody_aborts_a_prepare_whose_sync_has_failed() {
     let failed =
         cluster.worker(1).prepare(prepare(&cluster, transaction, Vec::new())).await.unwrap_err();
     assert_eq!(failed.sqlstate, SqlState::STATEMENT_COMPLETION_UNKNOWN);
-    assert!(cluster.worker(1).vote_of(transaction).await.is_err());
+    assert!(cluster.worker(1).prepare_outcome_of(transaction).await.is_err());
     assert!(cluster.worker(1).decide(transaction, Outcome::Aborted).await.is_err());
     assert_eq!(
         read(&cluster, &table, here, ReadAt::Snapshot(cluster.now().await)).await,
@@ -164,7 +167,7 @@ async fn transactions_end_and_reads_go_on_while_the_disk_is_full() {
     prepared(&cluster, aborted, update(&cluster, &table, 3, 1)).await;
     cluster.disk(1).set_full(true);
     // Until not even a decision fits.
-    while cluster.worker(1).vote_of(cluster.begin().await).await.is_ok() {}
+    while cluster.worker(1).prepare_outcome_of(cluster.begin().await).await.is_ok() {}
     assert_eq!(statement(&cluster, update(&cluster, &table, 9, 1)).await, Err(SqlState::DISK_FULL));
     for (transaction, outcome) in
         [(open, Outcome::Aborted), (committed, Outcome::Committed(at)), (aborted, Outcome::Aborted)]
@@ -251,15 +254,15 @@ async fn a_decision_is_durable_before_the_others_may_forget_it() {
     let at = prepared(&cluster, transaction, update(&cluster, &table, 1, 1)).await;
     cluster.worker(1).decide(transaction, Outcome::Committed(at)).await.unwrap();
     until(async || {
-        let reported = cluster.service.votes_decided(GroupId(2), Timestamp::MIN).await.unwrap();
+        let reported = cluster.service.prepares_decided(GroupId(2), Timestamp::MIN).await.unwrap();
         reported.iter().any(|(worker, up_to)| *worker == GroupId(1) && *up_to > at)
     })
     .await;
     cluster.disk(1).lose_unsynced(&mut || true).unwrap();
     restart(&cluster).await;
     assert_eq!(
-        cluster.worker(1).vote_of(transaction).await.unwrap(),
-        Vote::Decided(Outcome::Committed(at))
+        cluster.worker(1).prepare_outcome_of(transaction).await.unwrap(),
+        PrepareOutcome::Decided(Outcome::Committed(at))
     );
 }
 

@@ -132,7 +132,7 @@ async fn transactions_are_fed_when_they_are_decided() {
             validation: None,
             is_admitted: false,
         };
-        let PrepareResponse::Voted(vote) = worker.prepare(request).await.unwrap() else {
+        let PrepareResponse::Prepared(vote) = worker.prepare(request).await.unwrap() else {
             panic!("refused")
         };
         at = at.max(vote);

@@ -76,7 +76,7 @@ async fn batches_of_wide_rows_are_limited_in_bytes() {
     let table = wide_table(&cluster, 8, 6).await;
     let plain = spec(&cluster, &table);
     let merged = ScanSpec {
-        merge: vec![MergeColumn { place: 0, descending: false, nulls_first: false }],
+        merge: vec![MergeColumn { position: 0, descending: false, nulls_first: false }],
         ..plain.clone()
     };
     // As after ADD COLUMN with a wide default: the rows do not have it.

@@ -386,13 +386,13 @@ async fn votes_of_two_workers_make_a_commit() {
             vec![cluster.write(&table, id, Some(row(id, Some(7), "")), Precondition::None)];
         match cluster.worker(number).prepare(prepare(&cluster, transaction, writes)).await.unwrap()
         {
-            PrepareResponse::Voted(vote) => at = at.max(vote),
+            PrepareResponse::Prepared(vote) => at = at.max(vote),
             PrepareResponse::Refused(outcome) => panic!("{outcome:?}"),
         }
     }
     let before = Timestamp(at.0 - 1);
-    let vote = cluster.worker(1).vote_of(transaction).await.unwrap();
-    assert!(matches!(vote, Vote::Prepared(vote) if vote < at), "{vote:?}");
+    let vote = cluster.worker(1).prepare_outcome_of(transaction).await.unwrap();
+    assert!(matches!(vote, PrepareOutcome::Prepared(vote) if vote < at), "{vote:?}");
     for number in [1, 2] {
         cluster.worker(number).decide(transaction, Outcome::Committed(at)).await.unwrap();
     }
@@ -406,8 +406,8 @@ async fn votes_of_two_workers_make_a_commit() {
         );
     }
     assert_eq!(
-        cluster.worker(2).vote_of(transaction).await.unwrap(),
-        Vote::Decided(Outcome::Committed(at))
+        cluster.worker(2).prepare_outcome_of(transaction).await.unwrap(),
+        PrepareOutcome::Decided(Outcome::Committed(at))
     );
 }
 
@@ -426,8 +426,8 @@ async fn a_vote_that_is_missing_is_forbidden_and_stays_so() {
     assert_eq!(late.sqlstate, SqlState::TRANSACTION_ROLLBACK);
     cluster.crash(2);
     cluster.open(2).await;
-    let vote = cluster.worker(2).vote_of(transaction).await.unwrap();
-    assert_eq!(vote, Vote::Decided(Outcome::Aborted));
+    let vote = cluster.worker(2).prepare_outcome_of(transaction).await.unwrap();
+    assert_eq!(vote, PrepareOutcome::Decided(Outcome::Aborted));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -512,12 +512,17 @@ async fn a_vote_waits_for_the_call_that_makes_it() {
     tokio::time::sleep(Duration::from_millis(50)).await;
     let asked = {
         let cluster = Arc::clone(&cluster);
-        common::tasks::spawn("asked", async move { cluster.worker(1).vote_of(second).await })
+        common::tasks::spawn(
+            "asked",
+            async move { cluster.worker(1).prepare_outcome_of(second).await },
+        )
     };
     tokio::time::sleep(Duration::from_millis(50)).await;
     cluster.worker(1).decide(first, Outcome::Aborted).await.unwrap();
-    let PrepareResponse::Voted(at) = preparing.await.unwrap().unwrap() else { panic!("refused") };
-    assert_eq!(asked.await.unwrap().unwrap(), Vote::Prepared(at));
+    let PrepareResponse::Prepared(at) = preparing.await.unwrap().unwrap() else {
+        panic!("refused")
+    };
+    assert_eq!(asked.await.unwrap().unwrap(), PrepareOutcome::Prepared(at));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -23,8 +23,8 @@ pub(crate) async fn end_alone(
 
 /// 25001 for what cannot be undone.
 pub(crate) fn refuse_in_block(session: &SessionState, command: &str) -> Result<(), Report> {
-    let refused = |place: &str| {
-        Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} cannot {place}")))
+    let refused = |position: &str| {
+        Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} cannot {position}")))
     };
     if session.calls.is_running() {
         return refused("be executed from a function");

@@ -119,7 +119,7 @@ fn makes_databases(session: &SessionState) -> bool {
 /// 42501 unless the current role has the rights of a database's owner.
 fn must_own(session: &SessionState, database: &Database) -> Result<(), Report> {
     let state = session.state();
-    if state.has_rights_of(session.role(), state.owner(database.oid)) {
+    if state.has_privileges_of(session.role(), state.owner(database.oid)) {
         return Ok(());
     }
     Err(refused(format!("must be owner of database {}", database.name)))
@@ -154,7 +154,7 @@ async fn create(
         None => state.database(TEMPLATE1).ok_or_else(|| missing("template1"))?,
     };
     let is_open = template.is_template
-        || session.state().has_rights_of(session.role(), state.owner(template.oid));
+        || session.state().has_privileges_of(session.role(), state.owner(template.oid));
     if !is_open {
         return Err(refused(format!("permission denied to copy database \"{}\"", template.name)));
     }
@@ -490,10 +490,10 @@ fn with_value(
         None => checked.reset(name)?,
     }
     let name = schema::settings::Settings::canonical_name(name);
-    let place = database.settings.iter().position(|(known, _)| *known == name);
-    match (place, value) {
-        (Some(place), Some(value)) => database.settings[place].1 = value,
-        (Some(place), None) => _ = database.settings.remove(place),
+    let position = database.settings.iter().position(|(known, _)| *known == name);
+    match (position, value) {
+        (Some(position), Some(value)) => database.settings[position].1 = value,
+        (Some(position), None) => _ = database.settings.remove(position),
         (None, Some(value)) => database.settings.push((name, value)),
         (None, None) => {}
     }

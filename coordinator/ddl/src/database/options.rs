@@ -49,14 +49,14 @@ impl Wanted {
     pub(crate) fn read(options: &[DatabaseOption], is_new: bool) -> Result<Self, Report> {
         let mut wanted = Self::default();
         let known_to_alter = ["is_template", "allow_connections", "connection_limit", "tablespace"];
-        for (place, option) in options.iter().enumerate() {
+        for (position, option) in options.iter().enumerate() {
             if !is_new && !known_to_alter.contains(&option.name.as_str()) {
                 return Err(at(
                     malformed(format!("option \"{}\" not recognized", option.name)),
                     option,
                 ));
             }
-            if options[..place].iter().any(|before| before.name == option.name) {
+            if options[..position].iter().any(|before| before.name == option.name) {
                 return Err(at(malformed("conflicting or redundant options".to_owned()), option));
             }
             wanted.take(option)?;

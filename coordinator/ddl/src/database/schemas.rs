@@ -57,8 +57,8 @@ pub(crate) async fn create_schema(
             owner: None,
             database: around.state.own_database(),
         });
-        let owned =
-            owner.map(|owner| RoleChange::PutRights(ObjectPrivileges::of_owner(oid, owner)).into());
+        let owned = owner
+            .map(|owner| RoleChange::PutPrivileges(ObjectPrivileges::of_owner(oid, owner)).into());
         let changes: Vec<Change> = std::iter::once(change).chain(owned).collect();
         if propose(session, around.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("CREATE SCHEMA".into()));

@@ -82,11 +82,11 @@ pub(super) async fn changes(
 }
 
 fn put(around: &DdlContext, subject: Subject, object: SearchObject) -> Result<Vec<Change>, Report> {
-    let place = |of: &SearchObject| (of.schema, of.name.clone(), of.is_dictionary());
+    let position = |of: &SearchObject| (of.schema, of.name.clone(), of.is_dictionary());
     if around
         .state
         .search_objects()
-        .any(|other| other.oid != object.oid && place(other) == place(&object))
+        .any(|other| other.oid != object.oid && position(other) == position(&object))
     {
         return Err(Report::new(
             SqlState::DUPLICATE_OBJECT,

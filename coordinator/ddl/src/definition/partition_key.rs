@@ -65,7 +65,7 @@ pub(crate) fn partition_key(
         strategy,
         columns: columns.collect::<Result<_, _>>()?,
         expressions,
-        is_divided: clause.is_declarative(),
+        is_declaratively_partitioned: clause.is_declarative(),
     };
     refuse_keys(table, &key)?;
     Ok(Some(key))
@@ -103,7 +103,8 @@ pub(crate) fn refuse_keys(table: &Table, key: &PartitionKey) -> Result<(), Repor
             .map(|column| column.name.clone())
             .collect()
     };
-    if table.uniques.iter().any(UniqueConstraint::is_exclusion) && key.is_divided {
+    if table.uniques.iter().any(UniqueConstraint::is_exclusion) && key.is_declaratively_partitioned
+    {
         return Err(no_exclusion());
     }
     table.keys().try_for_each(|unique| refuse_key(table, key, unique.is_primary, &names(unique)))
@@ -149,7 +150,7 @@ pub(crate) fn refuse_unique_index(table: &Table, columns: &[IndexColumn]) -> Res
 /// 0A000 for a new key of a partitioned table that its partitions cannot keep each by itself.
 pub(crate) fn refuse_new_key(table: &Table, new: &UniqueDraft) -> Result<(), Report> {
     if new.exclusion.is_some() {
-        return if table.is_divided() { Err(no_exclusion()) } else { Ok(()) };
+        return if table.is_declaratively_partitioned() { Err(no_exclusion()) } else { Ok(()) };
     }
     table
         .partition_key

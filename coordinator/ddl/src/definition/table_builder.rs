@@ -117,7 +117,7 @@ impl<'a> TableBuilder<'a> {
             None if partitioning.is_unasked() => {
                 placement::place_at_home(self.state, storage, &lowers, self.ids.run(lowers.len())?)?
             }
-            None => placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
+            None => placement::position(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
         };
         let mut table = Table {
             oid,
@@ -224,7 +224,7 @@ impl<'a> TableBuilder<'a> {
             (PartitionMethod::Range, Some(clause)) => {
                 let names: Vec<String> = key_columns
                     .iter()
-                    .map(|a| draft.columns[schema::target_table::place(*a)].name.clone())
+                    .map(|a| draft.columns[schema::target_table::position(*a)].name.clone())
                     .collect();
                 range_lowers(&key, &names, &clause.splits, self.settings)?
             }
@@ -470,12 +470,12 @@ impl<'a> TableBuilder<'a> {
             (IndexScope::Local, None)
         } else {
             let (partitioning, lowers) = self.index_partitioning(table, &draft, &key_columns)?;
-            let place = if lowers.len() == 1 && table.partitioning.is_unasked() {
+            let position = if lowers.len() == 1 && table.partitioning.is_unasked() {
                 placement::place_at_home
             } else {
-                placement::place
+                placement::position
             };
-            let map = place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
+            let map = position(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
             (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))
         };
         let index = Index {
@@ -699,14 +699,14 @@ pub(crate) fn copied_index<'a>(
     to: &Table,
     builder: &mut TableBuilder<'_>,
 ) -> Result<IndexDraft<'a>, Report> {
-    let place = |attnum: i16| {
+    let position = |attnum: i16| {
         let name = from.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
         let copy = to.column_named(name).map(|column| column.attnum);
         copy.ok_or_else(|| Report::internal(format!("column \"{name}\" was not copied")))
     };
     let mut copy = bound_again(index, &to.columns, builder.settings)?;
     let mut plain = copy.columns.iter_mut().filter(|column| column.expression.is_none());
-    plain.try_for_each(|column| place(column.attnum).map(|attnum| column.attnum = attnum))?;
+    plain.try_for_each(|column| position(column.attnum).map(|attnum| column.attnum = attnum))?;
     let shown: Vec<String> =
         copy.columns.iter().filter_map(|column| index_column_name(to, column)).collect();
     let name =
@@ -719,7 +719,7 @@ pub(crate) fn copied_index<'a>(
     };
     Ok(IndexDraft {
         name,
-        include: index.include.iter().map(|attnum| place(*attnum)).collect::<Result<_, _>>()?,
+        include: index.include.iter().map(|attnum| position(*attnum)).collect::<Result<_, _>>()?,
         unique: index.unique,
         local: matches!(index.scope, IndexScope::Local) && (!index.unique || has_partition_columns),
         maintenance,

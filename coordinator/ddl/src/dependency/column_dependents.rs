@@ -94,9 +94,9 @@ pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, around: &DdlConte
     else {
         return Vec::new();
     };
-    let place =
+    let position =
         |name: &str| name.parse().ok().and_then(|at: usize| visible.get(at).map(|c| c.attnum));
-    bound.expr.column_refs().into_iter().filter_map(|c| place(&c.name)).collect()
+    bound.expr.column_refs().into_iter().filter_map(|c| position(&c.name)).collect()
 }
 
 /// The triggers of a table that name a column, in WHEN or in UPDATE OF.

@@ -176,8 +176,9 @@ pub(crate) fn heirs(around: &DdlContext, gone: &[Oid]) -> Vec<Oid> {
 
 /// Adds the partitions of tables that are dropped: they are a part of their table.
 pub(crate) fn add_partitions(around: &DdlContext, gone: &mut Vec<Oid>) {
-    let divided =
-        gone.iter().filter(|oid| around.state.table(**oid).is_some_and(|table| table.is_divided()));
+    let divided = gone.iter().filter(|oid| {
+        around.state.table(**oid).is_some_and(|table| table.is_declaratively_partitioned())
+    });
     let partitions: Vec<Oid> = divided.flat_map(|table| heirs(around, &[*table])).collect();
     for partition in partitions {
         if !gone.contains(&partition) {

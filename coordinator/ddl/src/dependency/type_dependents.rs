@@ -41,7 +41,7 @@ enum Object {
 
 impl Object {
     /// By what it is sorted, and told from others.
-    fn place(&self) -> (Oid, std::cmp::Reverse<usize>) {
+    fn position(&self) -> (Oid, std::cmp::Reverse<usize>) {
         let (oid, part) = match self {
             Self::Type(ty) => (ty.oid, 0),
             Self::Attribute(ty, at) => (ty.oid, at + 1),
@@ -135,9 +135,9 @@ impl DdlContext {
 
     fn add_those_of(&self, named: Oid, described: &str, gone: &[Oid], out: &mut Dependents) {
         let mut direct = self.direct_dependents(named, gone);
-        direct.sort_by_key(Object::place);
+        direct.sort_by_key(Object::position);
         for object in direct {
-            if out.found.iter().any(|(known, _)| known.place() == object.place()) {
+            if out.found.iter().any(|(known, _)| known.position() == object.position()) {
                 continue;
             }
             out.found.push((object.clone(), described.to_owned()));
@@ -183,7 +183,7 @@ impl DdlContext {
             {
                 let object = Object::View(Arc::clone(&view), describe_relation(self, view.oid));
                 if !gone.contains(&view.oid)
-                    && !out.found.iter().any(|(known, _)| known.place() == object.place())
+                    && !out.found.iter().any(|(known, _)| known.position() == object.position())
                 {
                     out.found.push((object, on));
                 }
@@ -196,7 +196,7 @@ impl DdlContext {
     pub(crate) fn first_column_of(&self, ty: &UserType) -> Option<(String, String)> {
         let columns = [ty.array_oid, ty.oid].into_iter().find_map(|named| {
             let mut direct = self.direct_dependents(named, &[]);
-            direct.sort_by_key(|object| (object.place().0, object.place().1.0));
+            direct.sort_by_key(|object| (object.position().0, object.position().1.0));
             direct.into_iter().find_map(|object| match object {
                 Object::Column(table, attnum) => {
                     Some((table.name.clone(), table.column(attnum)?.name.clone()))
@@ -346,14 +346,14 @@ impl Dependents {
                         });
                     first.extend(drop_plain_column(&mut tables[at], *attnum, around)?);
                 }
-                Object::Attribute(of, place) => {
+                Object::Attribute(of, position) => {
                     let at = types.iter().position(|ty| ty.oid == of.oid).unwrap_or_else(|| {
                         types.push(UserType::clone(of));
                         types.len() - 1
                     });
                     if let Some(rows) = types[at].rows() {
                         let mut definition = rows.definition().clone();
-                        definition.attributes[*place].dropped = true;
+                        definition.attributes[*position].dropped = true;
                         types[at].kind = UserTypeKind::Composite(RowType::intern(definition));
                     }
                 }

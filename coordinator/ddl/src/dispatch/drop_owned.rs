@@ -35,7 +35,9 @@ pub(super) async fn drop_objects(
     let objects = owned_objects(&state);
     let owned: Vec<(Oid, &str)> = objects
         .into_iter()
-        .filter(|(oid, _)| state.rights(*oid).is_some_and(|rights| owners.contains(&rights.owner)))
+        .filter(|(oid, _)| {
+            state.privileges(*oid).is_some_and(|privileges| owners.contains(&privileges.owner))
+        })
         .collect();
     let goes_with_range = |oid: Oid| {
         state

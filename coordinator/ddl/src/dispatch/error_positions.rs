@@ -30,12 +30,12 @@ pub(super) fn located(report: Report, statement: &ParsedStatement) -> Report {
         },
         _ => is_type_or_conversion(&outline, &report),
     };
-    let at = if is_known { place(&outline, &report) } else { None };
+    let at = if is_known { position(&outline, &report) } else { None };
     Report { position: at.and_then(|at| outline.position(at)), ..report }
 }
 
 /// The token that an error is about.
-fn place(outline: &Outline<'_>, report: &Report) -> Option<usize> {
+fn position(outline: &Outline<'_>, report: &Report) -> Option<usize> {
     let message = report.message.as_str();
     let named = message.split('"').nth(1).unwrap_or_default();
     let says = |words: &str| message.contains(words);

@@ -60,11 +60,11 @@ pub(crate) fn column_default(
         .then_some(text))
 }
 
-fn refuse_subquery(expr: &datafusion::logical_expr::Expr, place: &str) -> Result<(), Report> {
+fn refuse_subquery(expr: &datafusion::logical_expr::Expr, position: &str) -> Result<(), Report> {
     match functions::effects::has_subquery(expr) {
         true => Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
-            format!("cannot use subquery in {place}"),
+            format!("cannot use subquery in {position}"),
         )),
         false => Ok(()),
     }

@@ -260,10 +260,10 @@ fn keep_kind(old: &RowComputation, calls_routines: bool) -> Result<(), Report> {
 
 /// Whether an index computes something of a column.
 pub(crate) fn reads(index: &Index, column: &Column) -> Result<bool, Report> {
-    let place = schema::target_table::place(column.attnum);
+    let position = schema::target_table::position(column.attnum);
     for computation in index.computations() {
-        if stored_expression::places(&stored_expression::decode(&computation.code)?)
-            .contains(&place)
+        if stored_expression::positions(&stored_expression::decode(&computation.code)?)
+            .contains(&position)
         {
             return Ok(true);
         }

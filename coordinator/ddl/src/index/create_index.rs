@@ -56,7 +56,7 @@ use crate::lookup::collation_names::refuse_loose_key;
 use crate::lookup::columns::folded_names;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
-use txn::upkeep::owners;
+use txn::maintenance::owners;
 
 /// How long the owners of an asynchronous index are asked to wait at a time.
 const FRESH_WAIT_MS: u32 = 10_000;
@@ -77,7 +77,7 @@ pub(crate) async fn execute(
     let found = DdlContext::of(session).table(&create.table_name)?.filter(|_| !is_alone);
     let done = execute_alone(session, create, clause).await?;
     let partitions = found
-        .filter(|table| table.is_divided())
+        .filter(|table| table.is_declaratively_partitioned())
         .map(|table| session.state().descendants(table.oid))
         .unwrap_or_default();
     for partition in partitions {
@@ -650,11 +650,11 @@ async fn existing_entries(
         wait: LockWait::FOREVER,
         may_follow: false,
     };
-    for ((group, _), (partition, places)) in by_partition {
-        let keys = places.iter().map(|at| entries[*at].0.clone()).collect();
+    for ((group, _), (partition, positions)) in by_partition {
+        let keys = positions.iter().map(|at| entries[*at].0.clone()).collect();
         let request = GetRequest { context, relation: entry.index.storage, partition, keys };
         let rows = session.coordinator.leader(group)?.get(request).await?;
-        for (at, row) in places.into_iter().zip(rows) {
+        for (at, row) in positions.into_iter().zip(rows) {
             found[at] = row;
         }
     }

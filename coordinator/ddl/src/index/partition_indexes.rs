@@ -34,9 +34,9 @@ fn counterpart(
     whole: &Table,
     index: &Index,
 ) -> Option<Arc<Index>> {
-    let place =
+    let position =
         alike(around, whole, whole, index).iter().position(|other| other.oid == index.oid)?;
-    alike(around, partition, whole, index).into_iter().nth(place)
+    alike(around, partition, whole, index).into_iter().nth(position)
 }
 
 /// Whether a partition has an index for each of its table that is alike.
@@ -51,7 +51,7 @@ pub(super) fn has_all(
 
 /// The indexes of partitions that go with one of their table.
 pub(crate) fn parts(around: &DdlContext, table: &Table, index: &Index) -> Vec<Oid> {
-    if !table.is_divided() {
+    if !table.is_declaratively_partitioned() {
         return Vec::new();
     }
     let partitions = around.state.descendants(table.oid);

@@ -41,7 +41,7 @@ pub(crate) async fn change(
     let old = around.state.index(index.oid).ok_or_else(|| {
         Report::new(SqlState::UNDEFINED_OBJECT, "the index was dropped meanwhile")
     })?;
-    if table.is_divided() {
+    if table.is_declaratively_partitioned() {
         return Err(Report::unsupported(
             "changing an index of a table that has tables as its partitions",
         )

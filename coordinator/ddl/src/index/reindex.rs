@@ -77,7 +77,7 @@ pub(crate) async fn execute(
 /// The GIN indexes that an earlier release has left without entries, and that can have some.
 pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
     let is_shared = |table: &&Arc<Table>| {
-        !table.is_divided()
+        !table.is_declaratively_partitioned()
             && !table.is_mirror()
             && state.schema(table.schema).is_some_and(|schema| schema.owner.is_none())
     };
@@ -151,13 +151,18 @@ fn of_table(
         Relation::Other => return Err(no_table(&bare)),
     };
     must_own(state, session.role(), table.oid, "table", &bare)?;
-    if table.indexes.is_empty() && table.uniques.is_empty() && !table.is_divided() {
+    if table.indexes.is_empty() && table.uniques.is_empty() && !table.is_declaratively_partitioned()
+    {
         session.notices.push(Report::new(
             SqlState::SUCCESSFUL_COMPLETION,
             format!("table \"{bare}\" has no indexes to reindex"),
         ));
     }
-    let partitions = if table.is_divided() { state.descendants(table.oid) } else { Vec::new() };
+    let partitions = if table.is_declaratively_partitioned() {
+        state.descendants(table.oid)
+    } else {
+        Vec::new()
+    };
     Ok(std::iter::once(table).chain(partitions).map(|table| (table.oid, None)).collect())
 }
 
@@ -226,8 +231,9 @@ async fn rebuild_table(
     let Some(table) = locked_in(session, table, mode).await? else { return Ok(()) };
     let state = session.state();
     // The rows of a partitioned table are in its partitions, which have indexes of their own.
-    let is_wanted =
-        |index: &Index| !table.is_divided() && only.is_none_or(|only| index.oid == only);
+    let is_wanted = |index: &Index| {
+        !table.is_declaratively_partitioned() && only.is_none_or(|only| index.oid == only)
+    };
     let as_built = |index: &Arc<Index>| {
         if index.has_entries() {
             Some(Index::clone(index))
@@ -275,12 +281,12 @@ pub(super) async fn rebuild(
         // The same split points, on the workers that are up.
         let lowers: Vec<_> =
             map.partitions.iter().map(|partition| partition.lower.clone()).collect();
-        let place = if lowers.len() == 1 && table.partitioning.is_unasked() {
+        let position = if lowers.len() == 1 && table.partitioning.is_unasked() {
             placement::place_at_home
         } else {
-            placement::place
+            placement::position
         };
-        changes.push(Change::PutPartitionMap(place(
+        changes.push(Change::PutPartitionMap(position(
             &state,
             storage,
             &lowers,

@@ -21,8 +21,8 @@ fn missing_column(table: &Table, name: &str) -> Report {
     )
 }
 
-pub(crate) fn attnum(place: usize) -> Result<i16, Report> {
-    i16::try_from(place + 1)
+pub(crate) fn attnum(position: usize) -> Result<i16, Report> {
+    i16::try_from(position + 1)
         .map_err(|_| Report::new(SqlState::TOO_MANY_COLUMNS, "too many columns"))
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn with_owners(
     let role = session.role();
     let has_defaults = state.default_privileges().any(|said| said.role == role);
     let mut all = changes.to_vec();
-    if role == BOOTSTRAP && !has_defaults && state.all_rights().next().is_none() {
+    if role == BOOTSTRAP && !has_defaults && state.all_privileges().next().is_none() {
         return all;
     }
     // A sequence that is a column's has its table's owner.
@@ -29,7 +29,7 @@ pub(crate) fn with_owners(
     };
     let is_said = |oid: Oid| {
         changes.iter().any(
-            |change| matches!(change, Change::OfRoles(said) if matches!(&**said, RoleChange::PutRights(rights) if rights.object == oid)),
+            |change| matches!(change, Change::OfRoles(said) if matches!(&**said, RoleChange::PutPrivileges(privileges) if privileges.object == oid)),
         )
     };
     // The constructors of a range type belong to nobody in particular.
@@ -47,7 +47,7 @@ pub(crate) fn with_owners(
         let acl = class.and_then(|class| state.acl_of_new(class, owner, schema));
         if owner != BOOTSTRAP || acl.is_some() {
             all.push(
-                RoleChange::PutRights(ObjectPrivileges {
+                RoleChange::PutPrivileges(ObjectPrivileges {
                     acl,
                     ..ObjectPrivileges::of_owner(oid, owner)
                 })

@@ -20,7 +20,7 @@ pub(crate) fn must_own(
     kind: &str,
     name: &str,
 ) -> Result<(), Report> {
-    if state.has_rights_of(role, state.owner(object)) {
+    if state.has_privileges_of(role, state.owner(object)) {
         return Ok(());
     }
     Err(not_owned(kind, name))

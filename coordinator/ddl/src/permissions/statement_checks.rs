@@ -93,7 +93,9 @@ impl Checks<'_> {
             None => None,
         };
         match schema {
-            Some(schema) if self.state().has_rights_of(self.role, self.state().owner(schema)) => {
+            Some(schema)
+                if self.state().has_privileges_of(self.role, self.state().owner(schema)) =>
+            {
                 Ok(())
             }
             _ => self.changes(name),
@@ -107,7 +109,7 @@ impl Checks<'_> {
 
     /// Whether something goes with its schema's owner's word: dropping alone does.
     fn owns_schema(&self, schema: Oid) -> bool {
-        self.state().has_rights_of(self.role, self.state().owner(schema))
+        self.state().has_privileges_of(self.role, self.state().owner(schema))
     }
 
     fn ty(&self, name: &ObjectName, is_dropped: bool) -> Result<(), Report> {
@@ -400,8 +402,8 @@ impl Checks<'_> {
     fn operators(&self, statement: &OperatorStatement) -> Result<(), Report> {
         match statement {
             OperatorStatement::Create(create) => {
-                let place = operator_schema(&self.around, &create.name);
-                place.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema))
+                let position = operator_schema(&self.around, &create.name);
+                position.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema))
             }
             OperatorStatement::Drop { operators, .. } => {
                 operators.iter().try_for_each(|operator| self.operator(operator, true))

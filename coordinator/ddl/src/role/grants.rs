@@ -427,8 +427,8 @@ fn columns_of(
     if !wanted.is_grant && !of_columns.is_empty() && target.class == ObjectClass::Table {
         let said = work
             .state
-            .rights(target.oid)
-            .map(|rights| rights.columns.keys().copied().collect::<Vec<_>>())
+            .privileges(target.oid)
+            .map(|privileges| privileges.columns.keys().copied().collect::<Vec<_>>())
             .unwrap_or_default();
         for attnum in said {
             let all = found.entry(attnum).or_default();
@@ -438,8 +438,8 @@ fn columns_of(
     Ok(found)
 }
 
-fn rights_of(work: &Work<'_>, target: &Target) -> ObjectPrivileges {
-    let known = work.state.rights(target.oid).map(|known| ObjectPrivileges::clone(known));
+fn privileges_of(work: &Work<'_>, target: &Target) -> ObjectPrivileges {
+    let known = work.state.privileges(target.oid).map(|known| ObjectPrivileges::clone(known));
     known.unwrap_or_else(|| ObjectPrivileges {
         acl: work.state.said_acl(target.oid),
         ..ObjectPrivileges::of_owner(target.oid, work.state.owner(target.oid))
@@ -453,10 +453,10 @@ fn change(
     wanted: &Wanted,
     privileges: Privileges,
 ) -> Result<bool, Report> {
-    let rights = rights_of(work, target);
+    let grants = privileges_of(work, target);
     let acl = privileges::acl(&work.state, target.class, target.oid);
     let heirs = work.state.memberships(work.user, true);
-    let (grantor, passes) = acl.best_grantor(&heirs, work.is_superuser, rights.owner, privileges);
+    let (grantor, passes) = acl.best_grantor(&heirs, work.is_superuser, grants.owner, privileges);
     let has_any =
         !privileges::allowed(&work.state, grantor, target.class, target.oid, target.class.all())
             .is_empty();
@@ -470,8 +470,8 @@ fn change(
         wanted.privileges.is_none(),
         &format!("\"{}\"", target.name),
     );
-    let acl = changed(&acl, wanted, passes, (grantor, rights.owner), &*work.state)?;
-    work.make(RoleChange::PutRights(ObjectPrivileges { acl: Some(acl), ..rights }))?;
+    let acl = changed(&acl, wanted, passes, (grantor, grants.owner), &*work.state)?;
+    work.make(RoleChange::PutPrivileges(ObjectPrivileges { acl: Some(acl), ..grants }))?;
     Ok(!passes.is_empty())
 }
 
@@ -504,12 +504,12 @@ fn change_column(
     attnum: i16,
     privileges: Privileges,
 ) -> Result<(), Report> {
-    let mut rights = rights_of(work, target);
-    let own = rights.columns.get(&attnum).cloned().unwrap_or_default();
+    let mut grants = privileges_of(work, target);
+    let own = grants.columns.get(&attnum).cloned().unwrap_or_default();
     let of_table = privileges::acl(&work.state, target.class, target.oid);
     let both = Acl(of_table.0.iter().chain(&own.0).copied().collect());
     let heirs = work.state.memberships(work.user, true);
-    let (grantor, passes) = both.best_grantor(&heirs, work.is_superuser, rights.owner, privileges);
+    let (grantor, passes) = both.best_grantor(&heirs, work.is_superuser, grants.owner, privileges);
     let name = column_name(&work.state, target.oid, attnum);
     if passes.is_empty()
         && both.allowed(grantor, ObjectClass::Column.all(), &*work.state).is_empty()
@@ -527,13 +527,13 @@ fn change_column(
         is_all,
         &format!("column \"{name}\" of relation \"{}\"", target.name),
     );
-    let acl = changed(&own, wanted, passes, (grantor, rights.owner), &*work.state)?;
+    let acl = changed(&own, wanted, passes, (grantor, grants.owner), &*work.state)?;
     if acl.0.is_empty() {
-        rights.columns.remove(&attnum);
+        grants.columns.remove(&attnum);
     } else {
-        rights.columns.insert(attnum, acl);
+        grants.columns.insert(attnum, acl);
     }
-    work.make(RoleChange::PutRights(rights))
+    work.make(RoleChange::PutPrivileges(grants))
 }
 
 /// Warns that not all happens that was asked for.

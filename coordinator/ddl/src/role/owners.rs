@@ -225,14 +225,14 @@ pub(crate) fn give(
 
 fn put_owner(work: &mut Work<'_>, object: Oid, to: Oid) -> Result<(), Report> {
     let from = work.state.owner(object);
-    let known = work.state.rights(object).map_or_else(
+    let known = work.state.privileges(object).map_or_else(
         || ObjectPrivileges::of_owner(object, from),
         |known| ObjectPrivileges::clone(known),
     );
     let acl = work.state.said_acl(object).map(|acl| acl.owned_by(from, to));
     let columns =
         known.columns.iter().map(|(attnum, acl)| (*attnum, acl.owned_by(from, to))).collect();
-    work.make(RoleChange::PutRights(ObjectPrivileges { owner: to, acl, columns, ..known }))
+    work.make(RoleChange::PutPrivileges(ObjectPrivileges { owner: to, acl, columns, ..known }))
 }
 
 /// The objects of the catalog that have owners: oid, and what they are called.
@@ -347,9 +347,11 @@ fn is_here(state: &CatalogState, object: Oid) -> bool {
 /// How many objects of other databases depend on a role, a line for each.
 fn dependents_elsewhere(state: &CatalogState, all: &CatalogState, role: Oid) -> Vec<String> {
     let mut counts: BTreeMap<Oid, usize> = BTreeMap::new();
-    for rights in all.all_rights().filter(|rights| rights.owner == role || rights.names(role)) {
+    for privileges in
+        all.all_privileges().filter(|privileges| privileges.owner == role || privileges.names(role))
+    {
         if let Some(database) =
-            database_of(all, rights.object).filter(|database| *database != state.own_database())
+            database_of(all, privileges.object).filter(|database| *database != state.own_database())
         {
             *counts.entry(database).or_default() += 1;
         }
@@ -372,19 +374,19 @@ pub(super) fn dependents(state: &CatalogState, all: &CatalogState, role: Oid) ->
     let is_here = |object: Oid| {
         database_of(all, object).is_none_or(|database| database == state.own_database())
     };
-    for rights in state.all_rights().filter(|rights| is_here(rights.object)) {
-        let what = || described(state, rights.object);
-        if rights.owner == role {
-            lines.push(((rights.object, 0), format!("owner of {}", what())));
-        } else if rights.acl.as_ref().is_some_and(|acl| acl.names(role)) {
-            lines.push(((rights.object, 0), format!("privileges for {}", what())));
+    for privileges in state.all_privileges().filter(|privileges| is_here(privileges.object)) {
+        let what = || described(state, privileges.object);
+        if privileges.owner == role {
+            lines.push(((privileges.object, 0), format!("owner of {}", what())));
+        } else if privileges.acl.as_ref().is_some_and(|acl| acl.names(role)) {
+            lines.push(((privileges.object, 0), format!("privileges for {}", what())));
         }
         for (attnum, _) in
-            rights.columns.iter().filter(|(_, acl)| acl.names(role) && rights.owner != role)
+            privileges.columns.iter().filter(|(_, acl)| acl.names(role) && privileges.owner != role)
         {
-            let column = column_name(state, rights.object, *attnum);
+            let column = column_name(state, privileges.object, *attnum);
             lines.push((
-                (rights.object, *attnum),
+                (privileges.object, *attnum),
                 format!("privileges for column {} of {}", quote_ident(&column), what()),
             ));
         }
@@ -460,7 +462,7 @@ pub(super) fn reassign(
 ) -> Result<(), Report> {
     let from = roles_of(work, roles, "permission denied to reassign objects")?;
     let to = work.role(to)?;
-    if !work.state.has_rights_of(work.user, to.oid) {
+    if !work.state.has_privileges_of(work.user, to.oid) {
         return Err(denied("permission denied to reassign objects"));
     }
     for role in &from {
@@ -475,9 +477,9 @@ pub(super) fn reassign(
     let here = work.session.state();
     let moved = work
         .state
-        .all_rights()
-        .filter(|rights| is_moved(rights.owner) && is_here(&here, rights.object));
-    let objects: Vec<Oid> = moved.map(|rights| rights.object).collect();
+        .all_privileges()
+        .filter(|privileges| is_moved(privileges.owner) && is_here(&here, privileges.object));
+    let objects: Vec<Oid> = moved.map(|privileges| privileges.object).collect();
     objects.into_iter().try_for_each(|object| put_owner(work, object, to.oid))
 }
 
@@ -493,7 +495,7 @@ pub(crate) fn roles_of(
     refusal: &str,
 ) -> Result<Vec<Arc<Role>>, Report> {
     let roles = roles.iter().map(|role| work.role(role)).collect::<Result<Vec<_>, _>>()?;
-    match roles.iter().all(|role| work.state.has_rights_of(work.user, role.oid)) {
+    match roles.iter().all(|role| work.state.has_privileges_of(work.user, role.oid)) {
         true => Ok(roles),
         false => Err(denied(refusal)),
     }
@@ -544,22 +546,22 @@ pub(super) fn drop_owned(
             })?;
         }
         let named: Vec<Arc<ObjectPrivileges>> = {
-            let is_it = |rights: &&Arc<ObjectPrivileges>| {
-                rights.names(role.oid) && is_here(&here, rights.object)
+            let is_it = |privileges: &&Arc<ObjectPrivileges>| {
+                privileges.names(role.oid) && is_here(&here, privileges.object)
             };
-            work.state.all_rights().filter(is_it).cloned().collect()
+            work.state.all_privileges().filter(is_it).cloned().collect()
         };
-        for rights in named {
-            let less = |acl: &Acl| without(acl, role.oid, rights.owner, &*work.state);
+        for privileges in named {
+            let less = |acl: &Acl| without(acl, role.oid, privileges.owner, &*work.state);
             let mut columns: BTreeMap<i16, _> =
-                rights.columns.iter().map(|(attnum, acl)| (*attnum, less(acl))).collect();
+                privileges.columns.iter().map(|(attnum, acl)| (*attnum, less(acl))).collect();
             columns.retain(|_, acl| !acl.0.is_empty());
-            let rights = ObjectPrivileges {
-                acl: rights.acl.as_ref().map(less),
+            let privileges = ObjectPrivileges {
+                acl: privileges.acl.as_ref().map(less),
                 columns,
-                ..ObjectPrivileges::clone(&rights)
+                ..ObjectPrivileges::clone(&privileges)
             };
-            work.make(RoleChange::PutRights(rights))?;
+            work.make(RoleChange::PutPrivileges(privileges))?;
         }
     }
     Ok(())

@@ -67,12 +67,12 @@ pub(crate) fn switch(
     enables: Option<bool>,
     forces: Option<bool>,
 ) -> Result<(), Report> {
-    let known = work.state.rights(table).map(|known| ObjectPrivileges::clone(known));
-    let mut rights =
+    let known = work.state.privileges(table).map(|known| ObjectPrivileges::clone(known));
+    let mut privileges =
         known.unwrap_or_else(|| ObjectPrivileges::of_owner(table, work.state.owner(table)));
-    rights.row_security.is_enabled = enables.unwrap_or(rights.row_security.is_enabled);
-    rights.row_security.is_forced = forces.unwrap_or(rights.row_security.is_forced);
-    work.make(RoleChange::PutRights(rights))
+    privileges.row_security.is_enabled = enables.unwrap_or(privileges.row_security.is_enabled);
+    privileges.row_security.is_forced = forces.unwrap_or(privileges.row_security.is_forced);
+    work.make(RoleChange::PutPrivileges(privileges))
 }
 
 /// The table, which must be the user's.

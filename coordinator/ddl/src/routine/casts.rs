@@ -143,8 +143,8 @@ fn must_own_one(
             state.owner(relation_of_row_type(ty.oid).unwrap_or(ty.oid))
         })
     };
-    if state.has_rights_of(role, owner(&types.from, from))
-        || state.has_rights_of(role, owner(&types.to, to))
+    if state.has_privileges_of(role, owner(&types.from, from))
+        || state.has_privileges_of(role, owner(&types.to, to))
     {
         return Ok(());
     }

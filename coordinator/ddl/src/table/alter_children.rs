@@ -35,10 +35,13 @@ pub(crate) async fn action(
 ) -> Result<(), Report> {
     let state = session.state();
     let table = state.table(oid).ok_or_else(gone)?;
-    if table.parents.is_empty() && state.children(oid).next().is_none() && !table.is_divided() {
+    if table.parents.is_empty()
+        && state.children(oid).next().is_none()
+        && !table.is_declaratively_partitioned()
+    {
         return alter_table::action(session, oid, action).await;
     }
-    if table.is_divided() || table.partition_bound.is_some() {
+    if table.is_declaratively_partitioned() || table.partition_bound.is_some() {
         refuse_of_partitions(&table, action)?;
     }
     match action {
@@ -66,7 +69,7 @@ pub(crate) async fn action(
             }
             of_all(session, &table, action).await
         }
-        TableAction::Triggers { which, .. } if table.is_divided() && !only => {
+        TableAction::Triggers { which, .. } if table.is_declaratively_partitioned() && !only => {
             let is_cloned = |name| {
                 table.triggers.iter().any(|trigger| trigger.is_row && trigger.name == folded(name))
             };
@@ -108,7 +111,9 @@ async fn plain(
     }
     match operation {
         AlterTableOperation::AddConstraint { constraint, .. }
-            if table.is_divided() && !only && !matches!(constraint, TableConstraint::Check(_)) =>
+            if table.is_declaratively_partitioned()
+                && !only
+                && !matches!(constraint, TableConstraint::Check(_)) =>
         {
             add_key(session, table, constraint, operation).await
         }
@@ -123,7 +128,10 @@ async fn plain(
         }
         AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
             let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
-            if only && table.is_divided() && session.state().children(oid).next().is_some() {
+            if only
+                && table.is_declaratively_partitioned()
+                && session.state().children(oid).next().is_some()
+            {
                 return Err(invalid(
                     "cannot drop column from only the partitioned table when partitions exist"
                         .to_owned(),
@@ -173,7 +181,7 @@ async fn plain(
 fn refuse_of_partitions(table: &Table, action: &TableAction) -> Result<(), Report> {
     let in_key = |name: &str| {
         let attnum = table.column_named(name).map(|column| column.attnum);
-        let key = table.partition_key.as_ref().filter(|key| key.is_divided);
+        let key = table.partition_key.as_ref().filter(|key| key.is_declaratively_partitioned);
         attnum.is_some_and(|attnum| {
             key.is_some_and(|key| schema::partition_routing::read_columns(key).contains(&attnum))
         })
@@ -561,7 +569,9 @@ async fn drop_key(
         )));
     }
     alter_table::plain(session, table.oid, operation).await?;
-    for partition in state.descendants(table.oid).iter().filter(|_| table.is_divided()) {
+    for partition in
+        state.descendants(table.oid).iter().filter(|_| table.is_declaratively_partitioned())
+    {
         let Some(own) = same_key(table, name, partition) else { continue };
         let name = sqlparser::ast::Ident::with_quote('"', own);
         locked(session, partition.oid).await?;

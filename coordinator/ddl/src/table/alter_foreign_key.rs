@@ -89,8 +89,11 @@ pub(super) async fn add_copy(
 
 /// A referenced table and its partitions.
 fn members(around: &DdlContext, parent: &Arc<Table>) -> Vec<Arc<Table>> {
-    let partitions =
-        if parent.is_divided() { around.state.descendants(parent.oid) } else { Vec::new() };
+    let partitions = if parent.is_declaratively_partitioned() {
+        around.state.descendants(parent.oid)
+    } else {
+        Vec::new()
+    };
     std::iter::once(Arc::clone(parent)).chain(partitions).collect()
 }
 
@@ -230,7 +233,7 @@ pub(super) fn source_of(
     let schema = session.state().schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
     let qualified = format!(
         "{}{}.{}",
-        if table.is_divided() { "" } else { "ONLY " },
+        if table.is_declaratively_partitioned() { "" } else { "ONLY " },
         quote_ident(&schema),
         quote_ident(&table.name)
     );

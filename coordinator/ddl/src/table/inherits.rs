@@ -59,8 +59,9 @@ fn parent(
             missing_relation(name)
         });
     };
-    if parent.is_divided() || parent.partition_bound.is_some() {
-        let what = if parent.is_divided() { "partitioned table" } else { "partition" };
+    if parent.is_declaratively_partitioned() || parent.partition_bound.is_some() {
+        let what =
+            if parent.is_declaratively_partitioned() { "partitioned table" } else { "partition" };
         return Err(Report::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot inherit from {what} \"{}\"", parent.name),
@@ -113,14 +114,14 @@ pub(super) fn merge(
             None => columns.push(taken_over(inherited, attnum(columns.len())?)),
         }
     }
-    for (place, mut column) in own.columns.into_iter().enumerate() {
+    for (position, mut column) in own.columns.into_iter().enumerate() {
         let Some(at) = columns.iter().position(|inherited| inherited.name == column.name) else {
             column.attnum = attnum(columns.len())?;
             columns.push(column);
             continue;
         };
         let inherited = &mut columns[at];
-        notices.push(match at == place {
+        notices.push(match at == position {
             true => notice(format!("merging column \"{}\" with inherited definition", column.name)),
             false => notice(format!(
                 "moving and merging column \"{}\" with inherited definition",
@@ -269,7 +270,7 @@ pub(super) async fn alter(
     if table.partition_bound.is_some() {
         return wrong("a partition");
     }
-    if inherits && (table.is_divided() || table.partition_key.is_some()) {
+    if inherits && (table.is_declaratively_partitioned() || table.partition_key.is_some()) {
         return wrong("partitioned table");
     }
     let around = DdlContext::of(session);

@@ -25,10 +25,10 @@ use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use futures::future::join_all;
 use rpc::coordinator_api::SessionInfo;
-use rpc::upkeep_api::UpkeepRequest;
+use rpc::maintenance_api::MaintenanceRequest;
 use rpc::worker_api::LockMode;
-use txn::upkeep::owners;
-use txn::upkeep::transient::SchemaLease;
+use txn::maintenance::owners;
+use txn::maintenance::transient::SchemaLease;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, too_many_attempts};
@@ -204,7 +204,7 @@ impl Exchange {
             owners(&state, self.old.indexes.iter().map(|index| index.storage).chain([old.storage]));
         let version = state.version();
         let learn = |group| async move {
-            coordinator.leader(group)?.upkeep(UpkeepRequest::Learn { version }).await
+            coordinator.leader(group)?.maintenance(MaintenanceRequest::Learn { version }).await
         };
         for error in
             join_all(former.into_iter().map(learn)).await.into_iter().filter_map(Result::err)

@@ -106,8 +106,8 @@ async fn piece(
     lo: &Bytes,
     limit: u32,
 ) -> Result<(Option<Bytes>, usize), Report> {
-    let place = target.bounds.route(lo);
-    let (partition, hi) = (&target.map.partitions[place], target.bounds.range(place).hi);
+    let position = target.bounds.route(lo);
+    let (partition, hi) = (&target.map.partitions[position], target.bounds.range(position).hi);
     let mut reading = session.reading(target.version, ReadAt::Newest);
     // It reads for the batches, and not for the transaction that holds the table's lock.
     reading.own = None;

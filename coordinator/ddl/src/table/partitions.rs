@@ -52,10 +52,10 @@ pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Ar
             format!("\"{}\" is not partitioned", table.name),
         ));
     };
-    if key.is_divided {
+    if key.is_declaratively_partitioned {
         return Ok(table);
     }
-    refuse_keys(&table, &PartitionKey { is_divided: true, ..key.clone() })?;
+    refuse_keys(&table, &PartitionKey { is_declaratively_partitioned: true, ..key.clone() })?;
     let around = DdlContext::of(session);
     for index in around.state.indexes_of(&table).filter(|index| index.unique) {
         refuse_unique_index(&table, &index.columns)?;
@@ -103,7 +103,8 @@ pub(super) fn refuse_persistence(
 
 /// The changes of a partitioned table that gets another partition.
 pub(super) fn divided(around: &DdlContext, table: &Table) -> Result<Vec<Change>, Report> {
-    let Some(key) = table.partition_key.clone().filter(|key| !key.is_divided) else {
+    let Some(key) = table.partition_key.clone().filter(|key| !key.is_declaratively_partitioned)
+    else {
         // Who has planned to write to the default partition plans again.
         let state = &around.state;
         let default = state
@@ -116,8 +117,10 @@ pub(super) fn divided(around: &DdlContext, table: &Table) -> Result<Vec<Change>,
             .map(|member| with_next_epochs(state, &member).map(Change::PutPartitionMap))
             .collect();
     };
-    let divided =
-        Table { partition_key: Some(PartitionKey { is_divided: true, ..key }), ..table.clone() };
+    let divided = Table {
+        partition_key: Some(PartitionKey { is_declaratively_partitioned: true, ..key }),
+        ..table.clone()
+    };
     // As who has planned to write to the table itself.
     Ok(vec![
         Change::AlterTable(divided),
@@ -531,7 +534,7 @@ fn refuse_unfit(around: &DdlContext, parent: &Table, table: &Table) -> Result<()
     if !table.parents.is_empty() {
         return wrong("cannot attach inheritance child as partition".to_owned());
     }
-    if !table.is_divided() && around.state.children(table.oid).next().is_some() {
+    if !table.is_declaratively_partitioned() && around.state.children(table.oid).next().is_some() {
         return wrong("cannot attach inheritance parent as partition".to_owned());
     }
     if table.oid == parent.oid
@@ -568,7 +571,7 @@ pub(super) async fn detach(
 ) -> Result<(), Report> {
     let parent = locked(session, parent).await?;
     let around = DdlContext::of(session);
-    if !parent.is_divided() {
+    if !parent.is_declaratively_partitioned() {
         return Err(Report::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("table \"{}\" is not partitioned", parent.name),

@@ -151,7 +151,11 @@ fn refuse_declarative(table: &Table) -> Result<(), Report> {
             "changing the partitioning of a table that has tables as its partitions",
         )
     };
-    if table.is_divided() { Err(refused().with_hint("Change its partitions.")) } else { Ok(()) }
+    if table.is_declaratively_partitioned() {
+        Err(refused().with_hint("Change its partitions."))
+    } else {
+        Ok(())
+    }
 }
 
 /// Without a clause the table keeps its partition columns, or takes those that a partner needs.
@@ -327,7 +331,7 @@ async fn layout(
         hash_lowers(count)
     };
     let first = Ids::take(session, lowers.len()).await?.run(lowers.len())?;
-    Ok((partitioning, placement::place(&around.state, old.storage, &lowers, first)?))
+    Ok((partitioning, placement::position(&around.state, old.storage, &lowers, first)?))
 }
 
 fn colocated(

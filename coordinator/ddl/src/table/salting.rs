@@ -72,7 +72,7 @@ fn salt(
         Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot salt a key of \"{}\"", table.name))
             .with_detail(why)
     };
-    if cut.method != PartitionMethod::Hash || table.is_divided() {
+    if cut.method != PartitionMethod::Hash || table.is_declaratively_partitioned() {
         return Err(refused("Only the keys of a table that is partitioned by hash can be salted.")
             .with_hint("Use ALTER TABLE ... PARTITION BY HASH."));
     }

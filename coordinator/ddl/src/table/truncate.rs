@@ -91,7 +91,7 @@ fn truncated_tables(
             return Err(no_table(&target.name)?);
         }
         let table = around.table(&target.name)?.ok_or_else(|| missing_relation(&target.name))?;
-        if target.only && table.is_divided() {
+        if target.only && table.is_declaratively_partitioned() {
             return Err(Report::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "cannot truncate only a partitioned table",

@@ -175,7 +175,7 @@ fn apply(
         AttributeChange::Add { name, ty: data_type } => {
             return add(around, &mut definition.attributes, name, data_type, Some(ty));
         }
-        AttributeChange::Drop { name, if_exists } => match place(definition, name) {
+        AttributeChange::Drop { name, if_exists } => match position(definition, name) {
             Some(at) => definition.attributes[at].dropped = true,
             None if *if_exists => {
                 let report = missing(&folded(name));
@@ -187,7 +187,7 @@ fn apply(
             None => return Err(missing(&folded(name))),
         },
         AttributeChange::SetType { name, ty: data_type } => {
-            let at = place(definition, name).ok_or_else(|| missing(&folded(name)))?;
+            let at = position(definition, name).ok_or_else(|| missing(&folded(name)))?;
             if let Some((table, column)) = around.first_column_of(ty) {
                 let message = format!(
                     "cannot alter type \"{type_name}\" because column \"{table}.{column}\" uses it"
@@ -199,7 +199,7 @@ fn apply(
             attribute.collation = attribute.ty.domain_collation();
         }
         AttributeChange::Rename { name, to } => {
-            let at = place(definition, name).ok_or_else(|| {
+            let at = position(definition, name).ok_or_else(|| {
                 Report::new(
                     SqlState::UNDEFINED_COLUMN,
                     format!("column \"{}\" does not exist", folded(name)),
@@ -215,7 +215,7 @@ fn apply(
     Ok(())
 }
 
-fn place(definition: &RowDefinition, name: &Ident) -> Option<usize> {
+fn position(definition: &RowDefinition, name: &Ident) -> Option<usize> {
     definition.named(&folded(name)).map(|(at, _)| at)
 }
 

@@ -88,7 +88,7 @@ pub(super) fn add_label(
         });
         return Ok(false);
     }
-    let place = |neighbor: &Ident| {
+    let position = |neighbor: &Ident| {
         definition
             .labels
             .iter()
@@ -97,8 +97,8 @@ pub(super) fn add_label(
     };
     let at = match &add.position {
         None => definition.labels.len(),
-        Some(AlterTypeAddValuePosition::Before(neighbor)) => place(neighbor)?,
-        Some(AlterTypeAddValuePosition::After(neighbor)) => place(neighbor)? + 1,
+        Some(AlterTypeAddValuePosition::Before(neighbor)) => position(neighbor)?,
+        Some(AlterTypeAddValuePosition::After(neighbor)) => position(neighbor)? + 1,
     };
     let before = at.checked_sub(1).and_then(|at| definition.labels.get(at)).map(|l| l.value);
     let behind = definition.labels.get(at).map(|l| l.value);

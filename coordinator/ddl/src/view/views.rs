@@ -107,7 +107,7 @@ pub(crate) async fn alter(
         let around = DdlContext::of(session);
         let found = around.view(name)?.ok_or_else(|| missing_relation(name))?;
         let mut view = View::clone(&found);
-        let place = |view: &View, column: &Ident| {
+        let position = |view: &View, column: &Ident| {
             let column = folded(column);
             let missing = || {
                 Report::new(
@@ -118,7 +118,7 @@ pub(crate) async fn alter(
             view.columns.iter().position(|(name, _)| *name == column).ok_or_else(missing)
         };
         let set_default = |view: &mut View, column: &Ident, default: Option<&Expr>| {
-            let at = place(view, column)?;
+            let at = position(view, column)?;
             view.defaults.resize(view.columns.len(), None);
             let (name, ty) = &view.columns[at];
             view.defaults[at] =
@@ -150,9 +150,9 @@ pub(crate) async fn alter(
                 set_default(&mut view, column_name, None)?;
             }
             (Some(AlterTableOperation::RenameColumn { old_column_name, new_column_name }), _) => {
-                let at = place(&view, old_column_name)?;
+                let at = position(&view, old_column_name)?;
                 let to = folded(new_column_name);
-                if place(&view, &Ident::with_quote('"', &to)).is_ok() {
+                if position(&view, &Ident::with_quote('"', &to)).is_ok() {
                     let message =
                         format!("column \"{to}\" of relation \"{}\" already exists", view.name);
                     return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));

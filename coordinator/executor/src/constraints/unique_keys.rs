@@ -17,7 +17,7 @@ use query::stored_expression::IndexedValues;
 use rpc::worker_api::{LockMode, LockWait};
 use schema::names;
 use schema::sync_index::{SyncIndex, table_key};
-use schema::target_table::{TargetTable, place};
+use schema::target_table::{TargetTable, position};
 use schema::write_set::RowEvent;
 use txn::transaction::Transaction;
 use types::format_settings::FormatSettings;
@@ -84,12 +84,12 @@ impl<'a> UniqueKey<'a> {
         (key, stored): (&Bytes, &[Datum]),
         wait: LockWait,
     ) -> Result<Option<Bytes>, Report> {
-        let Some(place) = self.place(key, stored)? else { return Ok(None) };
-        self.lock_place(transaction, place, wait).await
+        let Some(position) = self.position(key, stored)? else { return Ok(None) };
+        self.lock_place(transaction, position, wait).await
     }
 
     /// The place of a stored row; `None` for one that may be there many times.
-    pub fn place(&self, key: &Bytes, stored: &[Datum]) -> Result<Option<Place>, Report> {
+    pub fn position(&self, key: &Bytes, stored: &[Datum]) -> Result<Option<Place>, Report> {
         let entry = match &self.by {
             By::TableKey => Some(key.clone()),
             By::Global(index) => {
@@ -110,17 +110,17 @@ impl<'a> UniqueKey<'a> {
     pub async fn lock_place(
         &self,
         transaction: &mut Transaction,
-        place: Place,
+        position: Place,
         wait: LockWait,
     ) -> Result<Option<Bytes>, Report> {
-        let (target, mode, keys) = (self.target, LockMode::ForUpdate, vec![place.entry]);
+        let (target, mode, keys) = (self.target, LockMode::ForUpdate, vec![position.entry]);
         let found = match &self.by {
             By::TableKey => {
                 return Ok(lock_rows(transaction, target, keys, mode, wait)
                     .await?
                     .pop()
                     .flatten()
-                    .map(|_| place.row));
+                    .map(|_| position.row));
             }
             By::Global(index) => {
                 lock_keys(transaction, target.version, index.destination(), keys, mode, wait)
@@ -129,7 +129,7 @@ impl<'a> UniqueKey<'a> {
                     .flatten()
             }
             By::Local(index, _) => {
-                let at = target.destination().route(&place.row);
+                let at = target.destination().route(&position.row);
                 lock_at(transaction, target.version, index.storage, at, keys, (mode, wait))
                     .await?
                     .pop()
@@ -176,7 +176,7 @@ pub async fn check(
         return Box::pin(exclusion::check(session, &target, unique, rows)).await;
     }
     let key_of = |row: &Vec<Datum>| -> Vec<Datum> {
-        unique.columns.iter().map(|attnum| row[place(*attnum)].clone()).collect()
+        unique.columns.iter().map(|attnum| row[position(*attnum)].clone()).collect()
     };
     let mut written = Vec::new();
     for row in rows {
@@ -258,10 +258,18 @@ async fn lock_places(
     }
     for (row, values) in written {
         let at = target.destination().route(row);
-        let place = [&at.1.id.0.to_be_bytes()[..], &index.key.key(values).map_err(|e| e.report())?]
-            .concat();
-        lock_at(transaction, target.version, index.storage, at, vec![place.into()], (mode, wait))
-            .await?;
+        let position =
+            [&at.1.id.0.to_be_bytes()[..], &index.key.key(values).map_err(|e| e.report())?]
+                .concat();
+        lock_at(
+            transaction,
+            target.version,
+            index.storage,
+            at,
+            vec![position.into()],
+            (mode, wait),
+        )
+        .await?;
     }
     Ok(())
 }

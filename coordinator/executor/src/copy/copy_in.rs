@@ -179,7 +179,8 @@ pub fn begin(
             let target = Arc::clone(targets.root());
             let written = of_table(&target, Event::Insert);
             let has_consequences = has_more(&targets.members()[0])
-                || (targets.is_divided() && targets.members().iter().any(has_more));
+                || (targets.is_declaratively_partitioned()
+                    && targets.members().iter().any(has_more));
             (
                 Some(target),
                 Writer::Table(Box::new(RowWriter::new(targets))),

@@ -61,7 +61,7 @@ pub async fn begin(
                 None,
                 session.settings.has_row_security(),
             )?;
-            if table.relation.is_divided && is_secured.is_none() {
+            if table.relation.is_declaratively_partitioned && is_secured.is_none() {
                 let message =
                     format!("cannot copy from partitioned table \"{}\"", table.relation.name);
                 return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)

@@ -30,7 +30,7 @@ pub fn named(
     };
     let (role, direction) =
         if is_from { (READ_SERVER_FILES, "from") } else { (WRITE_SERVER_FILES, "to") };
-    if !session.has_rights_of(role) {
+    if !session.has_privileges_of(role) {
         let name = if is_from { "pg_read_server_files" } else { "pg_write_server_files" };
         let message = format!(
             "must be superuser or have privileges of the {name} role to COPY {direction} a file"

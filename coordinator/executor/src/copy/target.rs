@@ -46,7 +46,7 @@ impl CopyTable {
                 .collect();
             return Self { relation, columns: all }.allowed(session, is_from);
         }
-        let mut places = Vec::with_capacity(columns.len());
+        let mut positions = Vec::with_capacity(columns.len());
         for ident in columns {
             let column = syntax::ident::ident_name(ident);
             let at = relation.columns.iter().position(|c| c.name == column).ok_or_else(|| {
@@ -59,15 +59,15 @@ impl CopyTable {
                 let report = Report::new(SqlState::INVALID_COLUMN_REFERENCE, message);
                 return Err(report.with_detail("Generated columns cannot be used in COPY."));
             }
-            if places.contains(&at) {
+            if positions.contains(&at) {
                 return Err(Report::new(
                     SqlState::DUPLICATE_COLUMN,
                     format!("column \"{column}\" specified more than once"),
                 ));
             }
-            places.push(at);
+            positions.push(at);
         }
-        Self { relation, columns: places }.allowed(session, is_from)
+        Self { relation, columns: positions }.allowed(session, is_from)
     }
 
     /// The same, if the current role may copy it.

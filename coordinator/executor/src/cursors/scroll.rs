@@ -82,8 +82,8 @@ impl ScrollRows {
         let Some((batch, offset)) = self.find(self.at - 1).await? else { return Ok(None) };
         let count = (offset as u64 + 1).min(limit);
         self.at -= count;
-        let places = UInt64Array::from_iter_values((0..count).map(|back| offset as u64 - back));
-        take_record_batch(&batch, &places).map(Some).map_err(|e| Report::internal(e.to_string()))
+        let positions = UInt64Array::from_iter_values((0..count).map(|back| offset as u64 - back));
+        take_record_batch(&batch, &positions).map(Some).map_err(|e| Report::internal(e.to_string()))
     }
 
     /// Lets the cursor stand on a row, or behind the last if there is no such row.

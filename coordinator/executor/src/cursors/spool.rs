@@ -25,7 +25,7 @@ struct Kept {
     first: u64,
     rows: u64,
     bytes: usize,
-    place: Place,
+    position: Place,
 }
 
 /// The batches, without gaps, up to the newest that has arrived.
@@ -88,7 +88,7 @@ impl KeptBatches {
             first: self.arrived + 1,
             rows,
             bytes,
-            place: Place::Memory(batch),
+            position: Place::Memory(batch),
         });
         self.arrived += rows;
         self.bytes += bytes;
@@ -105,7 +105,7 @@ impl KeptBatches {
             }
             if let Some(kept) = self.batches.pop_front() {
                 self.bytes -= kept.bytes;
-                match kept.place {
+                match kept.position {
                     Place::Memory(_) => self.memory_bytes -= kept.bytes,
                     Place::File(_) => self.spilled -= 1,
                 }
@@ -125,7 +125,7 @@ impl KeptBatches {
             return Err(Report::internal("a row of a cursor is not kept"));
         };
         let (first, offset) = (kept.first, usize::try_from(row - kept.first).unwrap_or(usize::MAX));
-        let batch = match &kept.place {
+        let batch = match &kept.position {
             Place::Memory(batch) => batch.clone(),
             Place::File(extent) => match &self.loaded {
                 Some((loaded, batch)) if *loaded == first => batch.clone(),
@@ -155,8 +155,8 @@ impl KeptBatches {
                 .with_detail(format!("The limit is {FILE_BYTES_MAX} bytes."))
                 .with_hint("Declare it with NO SCROLL and without HOLD."));
             }
-            if let Place::Memory(batch) = &kept.place {
-                kept.place = Place::File(self.file.append_batch(batch)?);
+            if let Place::Memory(batch) = &kept.position {
+                kept.position = Place::File(self.file.append_batch(batch)?);
                 self.memory_bytes -= kept.bytes;
             }
             self.spilled += 1;

@@ -17,7 +17,7 @@ use rpc::reads::ReadResponse;
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest, ReadAt, WorkerApi};
 use tokio::time::Instant;
 use txn::coordinator::Coordinator;
-use txn::upkeep::owners;
+use txn::maintenance::owners;
 
 #[derive(Debug, Default)]
 struct Totals {

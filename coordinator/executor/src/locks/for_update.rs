@@ -406,9 +406,9 @@ impl<'a> Locking<'a> {
             let tables = tables
                 .as_primitive_opt::<UInt32Type>()
                 .ok_or_else(|| Report::internal("a locking query does not tell the tables"))?;
-            let places: Vec<usize> =
+            let positions: Vec<usize> =
                 (0..chunk.num_rows()).filter(|row| keep[*row] && !keys.is_null(*row)).collect();
-            let wanted: Vec<(Oid, Bytes)> = places
+            let wanted: Vec<(Oid, Bytes)> = positions
                 .iter()
                 .map(|row| (Oid(tables.value(*row)), Bytes::copy_from_slice(keys.value(*row))))
                 .collect();
@@ -421,7 +421,7 @@ impl<'a> Locking<'a> {
                 LockPolicy::NoWait => wait.with_limit(WaitLimit::No),
             };
             let take = |at: usize, locked: LockedRow| {
-                let row = places[at];
+                let row = positions[at];
                 let version = Timestamp(versions.value(row));
                 keep[row] = matches!(&locked, LockedRow::Found(found) if found.version == version);
                 if keeps_snapshot && !keep[row] && locked != LockedRow::Skipped {

@@ -56,7 +56,7 @@ impl Planner<'_> {
         let Some(target) = self.view.target_table(insert.target, self.settings)? else {
             return Ok(None);
         };
-        if target.table.is_divided() {
+        if target.table.is_declaratively_partitioned() {
             return Ok(None);
         }
         let types = target.visible_types();

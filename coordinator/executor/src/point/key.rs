@@ -61,9 +61,9 @@ impl Planner<'_> {
     ) -> Result<Option<PointKey>, Report> {
         let Some(filter) = filter else { return Ok(None) };
         let conjuncts = split_conjunction(filter);
-        let mut key = Vec::with_capacity(target.key_places.len());
+        let mut key = Vec::with_capacity(target.key_positions.len());
         let mut used = 0;
-        for &stored in &target.key_places {
+        for &stored in &target.key_positions {
             let Some(visible) = target.visible.iter().position(|&at| at == stored) else {
                 return Ok(None);
             };

@@ -70,26 +70,28 @@ impl PointInPartition {
         else {
             return Ok(None);
         };
-        let places = division.places();
+        let positions = division.positions();
         // A row that gets another key may go to another partition.
-        let moves = matches!(&bound.statement, BoundStatement::Update(update) if update.assigned.iter().any(|at| places.contains(at)));
+        let moves = matches!(&bound.statement, BoundStatement::Update(update) if update.assigned.iter().any(|at| positions.contains(at)));
         if moves || returning(&bound.statement).is_some_and(tells_table) {
             return Ok(None);
         }
         let types: Vec<_> = table.visible_columns().map(|column| column.ty).collect();
         let conjuncts = split_conjunction(filter);
-        let mut known = Vec::with_capacity(places.len());
-        for place in places {
-            let value = conjuncts.iter().find_map(|conjunct| equals_column(conjunct, place));
+        let mut known = Vec::with_capacity(positions.len());
+        for position in positions {
+            let value = conjuncts.iter().find_map(|conjunct| equals_column(conjunct, position));
             let Some((value, ty)) =
-                value.zip(types.get(place).copied()).filter(|(_, ty)| is_lossless(*ty))
+                value.zip(types.get(position).copied()).filter(|(_, ty)| is_lossless(*ty))
             else {
                 continue;
             };
-            known.extend(planner.compile(value, &[], ty)?.map(|value| (place, value)));
+            known.extend(planner.compile(value, &[], ty)?.map(|value| (position, value)));
         }
-        let is_routed =
-            division.own_places().iter().all(|place| known.iter().any(|(at, _)| at == place));
+        let is_routed = division
+            .own_positions()
+            .iter()
+            .all(|position| known.iter().any(|(at, _)| at == position));
         Ok(is_routed.then(|| Self {
             bound: bound.clone(),
             division,
@@ -106,10 +108,10 @@ impl PointInPartition {
         parameters: &[Datum],
     ) -> Result<Option<StatementResult>, Report> {
         let mut row = HashMap::with_capacity(self.known.len());
-        for (place, value) in &self.known {
+        for (position, value) in &self.known {
             match value.evaluate(&[], parameters)? {
                 Datum::Null => return Ok(None),
-                value => row.insert(*place, value),
+                value => row.insert(*position, value),
             };
         }
         let Some(partition) = self.division.find(&row)? else { return Ok(None) };

@@ -58,7 +58,7 @@ impl SessionState {
     }
 
     /// Whether the current role has the rights of another one.
-    pub fn has_rights_of(&self, role: Oid) -> bool {
-        self.state().has_rights_of(self.role(), role)
+    pub fn has_privileges_of(&self, role: Oid) -> bool {
+        self.state().has_privileges_of(self.role(), role)
     }
 }

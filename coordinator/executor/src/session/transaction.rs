@@ -115,8 +115,8 @@ impl SessionState {
     }
 
     /// Undoes the schema changes that came after a savepoint, which stays.
-    pub(crate) async fn roll_back_schema_to(&mut self, place: usize) -> Result<(), Report> {
-        self.schema_marks.truncate(place + 1);
+    pub(crate) async fn roll_back_schema_to(&mut self, position: usize) -> Result<(), Report> {
+        self.schema_marks.truncate(position + 1);
         match (&self.schema_changes, self.schema_marks.last()) {
             (Some(changes), Some(length)) => Box::pin(changes.back_to(*length)).await,
             _ => Ok(()),
@@ -135,25 +135,25 @@ impl SessionState {
     }
 
     /// Goes back to a savepoint, which stays.
-    pub async fn roll_back_to_savepoint(&mut self, place: usize) -> Result<(), Report> {
+    pub async fn roll_back_to_savepoint(&mut self, position: usize) -> Result<(), Report> {
         self.take_over_settings();
-        self.transaction.roll_back_to(place).await?;
-        self.locks.roll_back_to(place).await?;
-        self.notifications.roll_back_to(place);
-        self.roll_back_schema_to(place).await?;
-        self.settings_scope.roll_back_to(place, &mut self.settings);
-        self.cursors.roll_back_to(place);
+        self.transaction.roll_back_to(position).await?;
+        self.locks.roll_back_to(position).await?;
+        self.notifications.roll_back_to(position);
+        self.roll_back_schema_to(position).await?;
+        self.settings_scope.roll_back_to(position, &mut self.settings);
+        self.cursors.roll_back_to(position);
         Ok(())
     }
 
     /// Forgets a savepoint; what was done since stays.
-    pub fn release_savepoint(&mut self, place: usize) {
-        self.transaction.release(place);
-        self.locks.release(place);
-        self.notifications.release(place);
-        self.schema_marks.truncate(place);
-        self.settings_scope.release(place);
-        self.cursors.release(place);
+    pub fn release_savepoint(&mut self, position: usize) {
+        self.transaction.release(position);
+        self.locks.release(position);
+        self.notifications.release(position);
+        self.schema_marks.truncate(position);
+        self.settings_scope.release(position);
+        self.cursors.release(position);
     }
 
     /// Ends the open transaction without its work.

@@ -80,7 +80,7 @@ impl Added {
     /// What RETURNING is given beside the row ([`binder::bound::BoundReturning`]).
     pub(crate) fn given(&self, targets: &TargetTree) -> Vec<Datum> {
         targets
-            .is_divided()
+            .is_declaratively_partitioned()
             .then_some(Datum::Oid(self.table.0))
             .into_iter()
             .chain([self.xmax()])

@@ -393,12 +393,12 @@ impl Proposed<'_> {
         let (table, version, wait) =
             (self.target.table.oid, self.target.version, session.lock_wait());
         for _ in 0..ATTEMPTS_MAX {
-            let places = answering(session, &self.target, |_| {
-                deciding.iter().map(|unique| unique.place(&key, &stored)).collect()
+            let positions = answering(session, &self.target, |_| {
+                deciding.iter().map(|unique| unique.position(&key, &stored)).collect()
             })
             .await?;
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
-            let Some(existing) = existing_row(transaction, deciding, places, wait).await? else {
+            let Some(existing) = existing_row(transaction, deciding, positions, wait).await? else {
                 if update.is_none()
                     && Box::pin(exclusion::keeps_out(
                         session,
@@ -493,12 +493,12 @@ impl Proposed<'_> {
 async fn existing_row(
     transaction: &mut Transaction,
     deciding: &[UniqueKey<'_>],
-    places: Vec<Option<Place>>,
+    positions: Vec<Option<Place>>,
     wait: LockWait,
 ) -> Result<Option<Bytes>, Report> {
-    for (unique, place) in deciding.iter().zip(places) {
-        if let Some(place) = place
-            && let Some(existing) = unique.lock_place(transaction, place, wait).await?
+    for (unique, position) in deciding.iter().zip(positions) {
+        if let Some(position) = position
+            && let Some(existing) = unique.lock_place(transaction, position, wait).await?
         {
             return Ok(Some(existing));
         }

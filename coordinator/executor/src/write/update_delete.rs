@@ -118,7 +118,7 @@ impl<'a> Change<'a> {
             })
             .transpose()?;
         let is_key = |member: &Member, at: &usize| {
-            member.target.assigned_keys(member.places_of(&[*at]).into_iter()).next().is_some()
+            member.target.assigned_keys(member.positions_of(&[*at]).into_iter()).next().is_some()
         };
         let keys_of = |member| {
             assigned.unwrap_or_default().iter().copied().filter(|at| is_key(member, at)).collect()
@@ -228,7 +228,7 @@ impl<'a> Change<'a> {
 
     /// Whether a row of an UPDATE's plan gets other values in a unique key.
     fn changes_key(&self, batch: &RecordBatch, row: usize, table: Oid) -> Result<bool, Report> {
-        for &at in &self.assigned_keys[self.targets.place(table)?] {
+        for &at in &self.assigned_keys[self.targets.position(table)?] {
             let cell = |column: usize| {
                 columns::cell(batch.column(ROW_IDENTITY + column), row, self.visible[at])
                     .map_err(|e| e.report())
@@ -316,7 +316,7 @@ pub(crate) async fn write_changed(
     let target = &member.target;
     let new = member.changed(target.visible_of(old), named);
     let Some(mut new) = update_row(session, target, old, new).await? else { return Ok(None) };
-    if !targets.is_divided() || target.is_home_of(&new)? {
+    if !targets.is_declaratively_partitioned() || target.is_home_of(&new)? {
         add_new_row(target, session, key, old, &mut new, writes).await?;
         return Ok(Some(Added {
             table: target.table.oid,

@@ -206,8 +206,8 @@ fn holds_for_column(
             .is_empty();
     }
     let acl = state
-        .rights(relation)
-        .and_then(|rights| rights.columns.get(&attnum).cloned())
+        .privileges(relation)
+        .and_then(|privileges| privileges.columns.get(&attnum).cloned())
         .unwrap_or_default();
     !acl.grantable(user, state.owner(relation), asked.privilege, &**state).is_empty()
 }
@@ -221,7 +221,7 @@ fn is_in(system: &SystemContext, user: Oid, role_: &Datum, words: &str) -> Resul
         if word.ends_with("OPTION") {
             state.is_admin_of(user, group)
         } else if word == "USAGE" {
-            state.has_rights_of(user, group)
+            state.has_privileges_of(user, group)
         } else {
             state.is_member_of(user, group)
         }

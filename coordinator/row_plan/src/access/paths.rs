@@ -72,7 +72,7 @@ impl<T> Bounds<T> {
 
 /// Some ranges of one structure.
 #[derive(Clone)]
-pub(crate) struct Way<'t> {
+pub(crate) struct AccessPath<'t> {
     pub(crate) structure: &'t Arc<Structure>,
     pub(crate) alternatives: Vec<Bounds<&'t Term>>,
     /// For a local index: the table's keys that are wanted, which leave out partitions.
@@ -89,7 +89,7 @@ pub(crate) struct Way<'t> {
 /// How a table is read: the rows of all ways, each once.
 #[derive(Clone)]
 pub(crate) struct Access<'t> {
-    pub(crate) ways: Vec<Way<'t>>,
+    pub(crate) paths: Vec<AccessPath<'t>>,
     pub(crate) exact: Vec<usize>,
     pub(crate) order: Order,
     /// It can stop when a limit has its rows.
@@ -101,9 +101,9 @@ pub(crate) struct Access<'t> {
 
 impl<'t> Access<'t> {
     pub(crate) fn terms(&self) -> impl Iterator<Item = &'t Term> {
-        self.ways
+        self.paths
             .iter()
-            .flat_map(|way| way.alternatives.iter().chain(&way.partitions))
+            .flat_map(|path| path.alternatives.iter().chain(&path.partitions))
             .flat_map(Bounds::all)
             .copied()
     }
@@ -120,11 +120,11 @@ impl<'t> Access<'t> {
 
     /// Whether it reads the whole table.
     pub(crate) fn is_scan(&self) -> bool {
-        self.ways.iter().any(Way::is_whole)
+        self.paths.iter().any(AccessPath::is_whole)
     }
 }
 
-impl Way<'_> {
+impl AccessPath<'_> {
     fn is_whole(&self) -> bool {
         self.structure.predicate.is_empty() && self.alternatives.iter().any(Bounds::is_empty)
     }
@@ -171,15 +171,15 @@ impl<'a> TablePaths<'a> {
             .map(|(_, expr, ty)| (expr, ty));
         let subjects = Subjects { item, computed: computed.chain(searched).collect(), symbols };
         let (mut terms, mut choices, mut local) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, condition) in conditions
+        for (position, condition) in conditions
             .iter()
             .enumerate()
-            .filter(|(place, _)| needs[*place].range(item.slots()).next().is_some())
+            .filter(|(position, _)| needs[*position].range(item.slots()).next().is_some())
         {
             local.extend(
-                needs[place].iter().all(|slot| item.slots().contains(slot)).then_some(place),
+                needs[position].iter().all(|slot| item.slots().contains(slot)).then_some(position),
             );
-            let mut alternatives = subjects.alternatives(condition, place);
+            let mut alternatives = subjects.alternatives(condition, position);
             if alternatives.len() == 1 {
                 terms.extend(alternatives.pop().into_iter().flatten());
             } else if alternatives.iter().all(|terms| !terms.is_empty()) {
@@ -208,11 +208,11 @@ impl<'a> TablePaths<'a> {
                     .collect()
             })
             .collect();
-        let ways =
-            self.structures.iter().filter_map(|structure| self.way(structure, &terms, &choices));
-        let mut accesses: Vec<Access<'_>> = ways
-            .filter(|way| may_fail || way.guards.is_empty())
-            .map(|way| self.access(way, &terms, wanted))
+        let paths =
+            self.structures.iter().filter_map(|structure| self.path(structure, &terms, &choices));
+        let mut accesses: Vec<Access<'_>> = paths
+            .filter(|path| may_fail || path.guards.is_empty())
+            .map(|path| self.access(path, &terms, wanted))
             .collect();
         accesses.extend(
             choices
@@ -221,9 +221,9 @@ impl<'a> TablePaths<'a> {
                 .filter_map(|choice| self.union(choice)),
         );
         let has_bounds =
-            accesses.iter().any(|access| !access.is_scan() && access.ways[0].guards.is_empty());
+            accesses.iter().any(|access| !access.is_scan() && access.paths[0].guards.is_empty());
         let is_ordered = |access: &Access<'_>| access.stops_early && access.order.columns > 0;
-        let is_table = |access: &Access<'_>| access.ways[0].structure.index.is_none();
+        let is_table = |access: &Access<'_>| access.paths[0].structure.index.is_none();
         accesses.retain(|access| {
             !access.is_scan() || is_ordered(access) || (is_table(access) && !has_bounds)
         });
@@ -232,16 +232,16 @@ impl<'a> TablePaths<'a> {
     }
 
     /// The best ranges of a structure: those of the terms, or of the alternatives of an OR.
-    fn way<'t>(
+    fn path<'t>(
         &'t self,
         structure: &'t Arc<Structure>,
         terms: &[&'t Term],
         choices: &[Vec<Vec<&'t Term>>],
-    ) -> Option<Way<'t>> {
+    ) -> Option<AccessPath<'t>> {
         let (mut guards, mut exact) = (Vec::new(), Vec::new());
         for predicate in &structure.predicate {
             match self.conditions.iter().position(|condition| *condition == predicate) {
-                Some(place) => exact.push(place),
+                Some(position) => exact.push(position),
                 None => guards.extend(implication(predicate, terms, self.props)?),
             }
         }
@@ -290,46 +290,47 @@ impl<'a> TablePaths<'a> {
         };
         let setup =
             0.3 * f64::from(seeks.min(BUCKETS_MAX)) + if structure.is_global() { 1.0 } else { 0.0 };
-        Some(Way { structure, alternatives, partitions, guards, exact, rows, setup })
+        Some(AccessPath { structure, alternatives, partitions, guards, exact, rows, setup })
     }
 
-    fn access<'t>(&self, way: Way<'t>, terms: &[&Term], wanted: Wanted<'_>) -> Access<'t> {
-        let is_unique = matches!(way.alternatives.as_slice(), [bounds] if is_unique(way.structure, bounds) && bounds.equal.iter().all(|term| term.test.is_single()));
-        let order = self.order(&way, terms, wanted.order);
+    fn access<'t>(&self, path: AccessPath<'t>, terms: &[&Term], wanted: Wanted<'_>) -> Access<'t> {
+        let is_unique = matches!(path.alternatives.as_slice(), [bounds] if is_unique(path.structure, bounds) && bounds.equal.iter().all(|term| term.test.is_single()));
+        let order = self.order(&path, terms, wanted.order);
         let stops_early = wanted.is_limited && order.sorted != Sorted::No;
-        let left_over = self.local.iter().filter(|place| !way.exact.contains(place)).count();
+        let left_over = self.local.iter().filter(|position| !path.exact.contains(position)).count();
         let early = LIMIT_ROWS
             * 4_f64.powi(i32::try_from(left_over).unwrap_or(0))
             * if order.sorted == Sorted::Partly { 1.2 } else { 1.0 };
         // Of two that stop early, the narrower one stops sooner.
-        let rows = if stops_early { way.rows.min(early + way.rows.ln()) } else { way.rows };
+        let rows = if stops_early { path.rows.min(early + path.rows.ln()) } else { path.rows };
         Access {
-            exact: way.exact.clone(),
+            exact: path.exact.clone(),
             order,
             stops_early,
             is_unique,
             rows,
-            cost: way.cost(rows),
-            ways: vec![way],
+            cost: path.cost(rows),
+            paths: vec![path],
         }
     }
 
     /// Each alternative of an OR through its own best structure, unless that is one and the same.
     fn union<'t>(&'t self, choice: &[Vec<&'t Term>]) -> Option<Access<'t>> {
         let best = |terms: &Vec<&'t Term>| {
-            let ways =
-                self.structures.iter().filter_map(|structure| self.way(structure, terms, &[]));
-            ways.filter(|way| way.guards.is_empty() && !way.is_whole())
+            let paths =
+                self.structures.iter().filter_map(|structure| self.path(structure, terms, &[]));
+            paths
+                .filter(|path| path.guards.is_empty() && !path.is_whole())
                 .min_by(|left, right| left.cost(left.rows).total_cmp(&right.cost(right.rows)))
         };
-        let ways: Vec<Way<'t>> = choice.iter().map(best).collect::<Option<_>>()?;
+        let paths: Vec<AccessPath<'t>> = choice.iter().map(best).collect::<Option<_>>()?;
         let (rows, cost) = (
-            ways.iter().map(|way| way.rows).sum(),
-            ways.iter().map(|way| way.cost(way.rows)).sum(),
+            paths.iter().map(|path| path.rows).sum(),
+            paths.iter().map(|path| path.cost(path.rows)).sum(),
         );
-        let differ = ways.iter().any(|way| !Arc::ptr_eq(way.structure, ways[0].structure));
+        let differ = paths.iter().any(|path| !Arc::ptr_eq(path.structure, paths[0].structure));
         differ.then(|| Access {
-            ways,
+            paths,
             exact: Vec::new(),
             order: Order::default(),
             stops_early: false,
@@ -340,12 +341,12 @@ impl<'a> TablePaths<'a> {
     }
 
     /// How much of an order a way gives. Columns that have one value have no part in it.
-    fn order(&self, way: &Way<'_>, terms: &[&Term], keys: &[SortExpr]) -> Order {
-        let structure = way.structure;
+    fn order(&self, path: &AccessPath<'_>, terms: &[&Term], keys: &[SortExpr]) -> Order {
+        let structure = path.structure;
         let is_fixed = |at: usize| {
-            let first = way.alternatives[0].equal.get(at).filter(|term| term.test.is_single());
+            let first = path.alternatives[0].equal.get(at).filter(|term| term.test.is_single());
             first.is_some_and(|first| {
-                way.alternatives
+                path.alternatives
                     .iter()
                     .all(|bounds| bounds.equal.get(at).is_some_and(|term| term.test == first.test))
             })
@@ -366,7 +367,7 @@ impl<'a> TablePaths<'a> {
                 .find(|at| is_subject(at) || !is_fixed(*at))
                 .filter(is_subject);
             let Some(at) = next.filter(|_| {
-                !structure.is_asynchronous() && in_buckets_ok(structure, &way.alternatives)
+                !structure.is_asynchronous() && in_buckets_ok(structure, &path.alternatives)
             }) else {
                 return order;
             };

@@ -49,12 +49,12 @@ impl Ranges<'_> {
         let mut prefixes = vec![first];
         for (at, (test, column)) in equal.iter().zip(&self.key.columns).enumerate() {
             prefixes = match test {
-                Test::OneOf(places) => self.extended(
+                Test::OneOf(positions) => self.extended(
                     prefixes,
                     *column,
-                    places.iter().map(|place| &*self.values[*place]),
+                    positions.iter().map(|position| &*self.values[*position]),
                 )?,
-                Test::AnyOf(place) => match &*self.values[*place] {
+                Test::AnyOf(position) => match &*self.values[*position] {
                     Datum::Array(elements) => self.extended(prefixes, *column, elements.iter())?,
                     _ => Vec::new(),
                 },
@@ -178,7 +178,7 @@ impl Ranges<'_> {
 
     /// The encoded values of one column that a test leaves.
     fn range(&self, column: KeyColumn, test: &Test<usize>) -> Result<KeyRange, NoRanges> {
-        let Some(value) = test.values().first().map(|place| &*self.values[*place]) else {
+        let Some(value) = test.values().first().map(|position| &*self.values[*position]) else {
             return Ok(not_null());
         };
         match (test, value) {

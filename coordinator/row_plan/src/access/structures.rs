@@ -128,7 +128,8 @@ fn over_slots(
     item: &TableItem,
     props: &ExecutionProps,
 ) -> Result<Expr> {
-    let translate = |part: Expr| match (slot_of(&part).map(|place| item.slot_at(place)), part) {
+    let translate = |part: Expr| match (slot_of(&part).map(|position| item.slot_at(position)), part)
+    {
         (Some(Some(slot)), _) => Ok(column(slot)),
         (Some(None), _) => not_covered("an index on a hidden column"),
         (None, Expr::Alias(alias)) => Ok(*alias.expr),

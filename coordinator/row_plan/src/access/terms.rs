@@ -236,7 +236,7 @@ impl Subjects<'_> {
                 self.item
                     .table
                     .columns
-                    .get(*self.item.places.get(slot.checked_sub(self.item.first)?)?)?
+                    .get(*self.item.positions.get(slot.checked_sub(self.item.first)?)?)?
                     .ty,
             ),
             None => self.computed.iter().find(|(computed, _)| computed == expr).map(|(_, ty)| *ty),
@@ -262,9 +262,11 @@ impl Subjects<'_> {
     }
 
     /// Lists of terms, of which one holds wherever the condition does.
-    pub(crate) fn alternatives(&self, condition: &Expr, place: usize) -> Vec<Vec<Term>> {
+    pub(crate) fn alternatives(&self, condition: &Expr, position: usize) -> Vec<Vec<Term>> {
         let all = |op| {
-            split_binary(condition, op).into_iter().map(|operand| self.alternatives(operand, place))
+            split_binary(condition, op)
+                .into_iter()
+                .map(|operand| self.alternatives(operand, position))
         };
         let mut alternatives = match condition {
             Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => {
@@ -286,13 +288,13 @@ impl Subjects<'_> {
                         .collect()
                 })
             }
-            _ => return vec![self.term(condition, place).into_iter().collect()],
+            _ => return vec![self.term(condition, position).into_iter().collect()],
         };
         alternatives.iter_mut().flatten().for_each(|term| term.is_exact = false);
         alternatives
     }
 
-    fn term(&self, condition: &Expr, place: usize) -> Option<Term> {
+    fn term(&self, condition: &Expr, position: usize) -> Option<Term> {
         let (subject, test) = self.test(condition).or_else(|| self.truth(condition, true))?;
         if !subject.compares_as_key()
             && !matches!(test, Test::IsNull | Test::IsNotNull | Test::Has(..))
@@ -307,7 +309,7 @@ impl Subjects<'_> {
         Some(Term {
             value_type: array_type.copied().unwrap_or_else(|| subject.value_type()),
             needs: test.values().iter().flat_map(|value| self.symbols.needs(value)).collect(),
-            condition: place,
+            condition: position,
             is_exact: !matches!(
                 test,
                 Test::InZone(..) | Test::Like(_) | Test::StartsWith(_) | Test::Has(..)

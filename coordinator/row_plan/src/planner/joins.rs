@@ -159,7 +159,7 @@ impl<'t> Search<'t> {
             let mut firsts = self.moves(&start);
             firsts.sort_by(|left, right| left.cost.total_cmp(&right.cost));
             let is_certain =
-                |access: &Access<'_>| access.is_unique && access.ways[0].guards.is_empty();
+                |access: &Access<'_>| access.is_unique && access.paths[0].guards.is_empty();
             if let Some(at) =
                 firsts.iter().position(|first| first.access.as_ref().is_some_and(is_certain))
             {

@@ -132,8 +132,8 @@ fn covered(read: &Read) -> Option<Vec<InEntry>> {
             })
             .position(|other| other == attnum)
     };
-    let place = |slot: &Slot| {
-        let attnum = read.table().columns[*read.item.places.get(slot - read.item.first)?].attnum;
+    let position = |slot: &Slot| {
+        let attnum = read.table().columns[*read.item.positions.get(slot - read.item.first)?].attnum;
         let included =
             index.include.iter().position(|other| *other == attnum).map(InEntry::Included);
         included
@@ -145,5 +145,5 @@ fn covered(read: &Read) -> Option<Vec<InEntry>> {
                 in_key(attnum, &mut partitioning.key_columns.iter().copied()).map(InEntry::TableKey)
             })
     };
-    read.gives.iter().map(place).collect()
+    read.gives.iter().map(position).collect()
 }

@@ -9,7 +9,7 @@ use datafusion::logical_expr::Expr;
 use functions::resolve::constant;
 
 use super::{Line, Planner};
-use crate::access::paths::{Access, Bounds, Way};
+use crate::access::paths::{Access, AccessPath, Bounds};
 use crate::access::probes::{Equality, Probes};
 use crate::access::terms::Term;
 use crate::relation::{SystemItem, TableItem};
@@ -24,12 +24,15 @@ impl Planner<'_> {
         access: &Access<'_>,
         conditions: &[&Expr],
     ) -> Result<()> {
-        let paths: Vec<Path> =
-            access.ways.iter().map(|way| self.path(line, way)).collect::<Result<_>>()?;
-        let mut used: Vec<usize> = access
-            .ways
+        let paths: Vec<Path> = access
+            .paths
             .iter()
-            .flat_map(|way| way.alternatives.iter().flat_map(Bounds::all))
+            .map(|access_path| self.path(line, access_path))
+            .collect::<Result<_>>()?;
+        let mut used: Vec<usize> = access
+            .paths
+            .iter()
+            .flat_map(|access_path| access_path.alternatives.iter().flat_map(Bounds::all))
             .map(|term| term.condition)
             .collect();
         used.sort_unstable();
@@ -81,25 +84,25 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn path(&mut self, line: &mut Line, way: &Way<'_>) -> Result<Path> {
+    fn path(&mut self, line: &mut Line, path: &AccessPath<'_>) -> Result<Path> {
         let mut operands = Vec::new();
         let mut tests = |terms: &[&Term]| {
-            let mut place = |value: &Expr, ty| {
+            let mut position = |value: &Expr, ty| {
                 operands.push(self.operand(line, value, ty)?);
                 Ok(operands.len() - 1)
             };
             terms
                 .iter()
-                .map(|term| term.test.try_map(|value| place(value, term.value_type)))
+                .map(|term| term.test.try_map(|value| position(value, term.value_type)))
                 .collect::<Result<Vec<_>>>()
         };
         let mut placed = |bounds: &Bounds<&Term>| {
             Ok(Bounds { equal: tests(&bounds.equal)?, range: tests(&bounds.range)? })
         };
         let alternatives: Vec<_> =
-            way.alternatives.iter().map(&mut placed).collect::<Result<_>>()?;
-        let partitions = way.partitions.as_ref().map(placed).transpose()?;
-        let structure = Arc::clone(way.structure);
+            path.alternatives.iter().map(&mut placed).collect::<Result<_>>()?;
+        let partitions = path.partitions.as_ref().map(placed).transpose()?;
+        let structure = Arc::clone(path.structure);
         Ok(Path {
             is_by_key: structure.index.is_none()
                 && alternatives
@@ -108,7 +111,7 @@ impl Planner<'_> {
             is_correlated: operands.iter().any(
                 |operand| matches!(operand, Operand::Computed(value, _) if !value.slots.is_empty()),
             ),
-            guards: way
+            guards: path
                 .guards
                 .iter()
                 .map(|guard| self.condition(line, guard))

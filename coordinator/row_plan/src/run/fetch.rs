@@ -20,7 +20,7 @@ use rpc::hedging::Scatter;
 use rpc::reads::{Hit, ReadOrder, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::{GetRequest, ReadAt};
 
-use super::frame::place;
+use super::frame::position;
 use super::{Run, Stop};
 use crate::access::paths::Sorted;
 use crate::steps::{Path, Read};
@@ -273,31 +273,31 @@ impl Run<'_> {
         {
             let known = parts.iter().position(|(known, ..)| *known == group).unwrap_or(parts.len());
             parts.resize_with(parts.len().max(known + 1), || (group, Vec::new(), Vec::new()));
-            let (_, places, spans) = &mut parts[known];
-            if places.last() != Some(&at) {
-                places.push(at);
+            let (_, positions, spans) = &mut parts[known];
+            if positions.last() != Some(&at) {
+                positions.push(at);
                 spans.push(Vec::new());
             }
-            spans[places.len() - 1].push(span);
+            spans[positions.len() - 1].push(span);
         }
         self.begin_calls(parts.len())?;
         let (Asked { relation, source, order, limit }, reader, groups) =
             (asked, &self.execution.reader, parts.len());
         let (rows_max, bytes_max, scatter) =
-            (place(self.rows_left), place(self.bytes_left()), &Scatter::new(groups));
-        let calls = parts.into_iter().map(|(group, places, lookups)| async move {
+            (position(self.rows_left), position(self.bytes_left()), &Scatter::new(groups));
+        let calls = parts.into_iter().map(|(group, positions, lookups)| async move {
             let request = ReadRequest {
                 context: reader.read.at_group(group),
                 relation,
                 source,
                 lookups,
                 order,
-                limit: limit.map(place),
+                limit: limit.map(position),
                 rows_max,
                 bytes_max,
             };
             match scatter.read(reader.directory.as_ref(), group, request).await {
-                Ok(ReadResponse::Found(hits)) => Ok((places, hits)),
+                Ok(ReadResponse::Found(hits)) => Ok((positions, hits)),
                 Ok(ReadResponse::TooLarge) => Err(Stop::TooLarge),
                 Err(error) if is_unknown_call(&error) => Err(Stop::Unsuited),
                 Err(error) => Err(failed(error)),
@@ -306,7 +306,7 @@ impl Run<'_> {
         for (at, hits) in try_join_all(calls)
             .await?
             .into_iter()
-            .flat_map(|(places, hits)| places.into_iter().zip(hits))
+            .flat_map(|(positions, hits)| positions.into_iter().zip(hits))
         {
             if found[at].hits.is_empty() {
                 found[at].hits = hits

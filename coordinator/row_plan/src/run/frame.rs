@@ -42,14 +42,14 @@ pub(super) struct Rows<'f> {
 }
 
 /// A place among rows. No frame has more than a budget allows, or than a statement's text holds.
-pub(super) fn place(at: usize) -> u32 {
+pub(super) fn position(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
 impl Frame {
     /// One row for each of so many seeds.
     pub(super) fn unit(seeds: usize) -> Self {
-        Self { origins: (0..place(seeds)).collect(), columns: Vec::new() }
+        Self { origins: (0..position(seeds)).collect(), columns: Vec::new() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -147,7 +147,7 @@ impl Run<'_> {
                 frames.iter().filter_map(|frame| frame.own(*slot)).map(AsRef::as_ref).collect();
             all.columns.push((*slot, concat(&parts)?));
         }
-        let mut order: Vec<u32> = (0..place(all.len())).collect();
+        let mut order: Vec<u32> = (0..position(all.len())).collect();
         order.sort_by_key(|row| all.origins[*row as usize]);
         self.select(&all, order, |_| true)
     }
@@ -269,7 +269,7 @@ impl Run<'_> {
     ) -> Result<Vec<u32>, Stop> {
         let truths = self.evaluate(condition, rows)?;
         let truths = truths.as_boolean_opt().into_iter().flatten().enumerate();
-        Ok(truths.filter(|(_, truth)| *truth == Some(true)).map(|(row, _)| place(row)).collect())
+        Ok(truths.filter(|(_, truth)| *truth == Some(true)).map(|(row, _)| position(row)).collect())
     }
 
     pub(super) fn filter(

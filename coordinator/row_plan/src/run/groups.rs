@@ -10,7 +10,7 @@ use arrow::datatypes::Int64Type;
 use common::datum::Datum;
 use datafusion::common::ScalarValue;
 
-use super::frame::{Frame, Rows, place};
+use super::frame::{Frame, Rows, position};
 use super::joins::encoded;
 use super::{Early, Run, Stop};
 use crate::access::paths::Sorted;
@@ -112,7 +112,7 @@ impl Run<'_> {
     pub(super) async fn limit(&mut self, limit: &Limit, seeds: &Frame) -> Result<Frame, Stop> {
         let (skip, end) = self.window(limit)?;
         let within = |frame: &Frame, seed: u32| {
-            frame.rows_of(seed).take(end.unwrap_or(usize::MAX)).skip(skip).map(place)
+            frame.rows_of(seed).take(end.unwrap_or(usize::MAX)).skip(skip).map(position)
         };
         let early = limit.body.iter().enumerate().find_map(|(at, stage)| match &stage.step {
             Step::Read(read) if read.stops_early => {
@@ -125,7 +125,8 @@ impl Run<'_> {
             Some(both) => both,
             None => {
                 let frame = self.pipeline(&limit.body, seeds, None).await?;
-                let rows = (0..place(seeds.len())).flat_map(|seed| within(&frame, seed)).collect();
+                let rows =
+                    (0..position(seeds.len())).flat_map(|seed| within(&frame, seed)).collect();
                 return self.select(&frame, rows, |_| true);
             }
         };
@@ -140,7 +141,7 @@ impl Run<'_> {
             let frame = self.pipeline(&limit.body, &open, Some(&mut early)).await?;
             let mut short = std::mem::take(&mut early.cut);
             short.retain(|seed| frame.rows_of(*seed).len() < wanted);
-            let done = (0..place(open.len())).filter(|seed| short.binary_search(seed).is_err());
+            let done = (0..position(open.len())).filter(|seed| short.binary_search(seed).is_err());
             let mut rows =
                 self.select(&frame, done.flat_map(|seed| within(&frame, seed)).collect(), |_| {
                     true
@@ -169,7 +170,7 @@ impl Run<'_> {
             let groups = all
                 .origins
                 .iter()
-                .map(|seed| rows.frame.rows_of(*seed).map(place).collect())
+                .map(|seed| rows.frame.rows_of(*seed).map(position).collect())
                 .collect();
             (all, groups)
         } else {
@@ -194,7 +195,7 @@ impl Run<'_> {
         for (row, origin) in rows.frame.origins.iter().enumerate() {
             let group = *known.entry((*origin, encoded.row(row))).or_insert(groups.len());
             groups.resize_with(groups.len().max(group + 1), Vec::new);
-            groups[group].push(place(row));
+            groups[group].push(position(row));
         }
         let all = Frame {
             origins: rows.frame.origins.clone(),
@@ -220,7 +221,7 @@ impl Run<'_> {
                 Some(counted) => group
                     .iter()
                     .filter_map(|row| counted.binary_search(row).ok())
-                    .map(place)
+                    .map(position)
                     .collect(),
                 None => group.clone(),
             });

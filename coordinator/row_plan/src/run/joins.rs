@@ -16,7 +16,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::{MemTable, source_as_provider};
 use datafusion::logical_expr::LogicalPlan;
 
-use super::frame::{Frame, Rows, place};
+use super::frame::{Frame, Rows, position};
 use super::{Run, Stop};
 use crate::expression::Expression;
 use crate::slots::Slot;
@@ -62,7 +62,7 @@ impl Run<'_> {
                     *slot,
                     self.take_or_null(
                         &values,
-                        &found.map(|mut found| found.next().map(place)).collect(),
+                        &found.map(|mut found| found.next().map(position)).collect(),
                     )?,
                 )
             }
@@ -76,9 +76,9 @@ impl Run<'_> {
                     self.spend(found.len().saturating_sub(1))?;
                     pairs.extend(
                         (found.is_empty() && matches!(apply.kind, ApplyKind::Left))
-                            .then_some((place(row), None)),
+                            .then_some((position(row), None)),
                     );
-                    pairs.extend(found.map(|other| (place(row), Some(place(other)))));
+                    pairs.extend(found.map(|other| (position(row), Some(position(other)))));
                 }
                 return self.paired(stage, apply, (rows, inner), pairs);
             }
@@ -103,8 +103,8 @@ impl Run<'_> {
         let (mut firsts, mut known) = (Vec::new(), HashMap::with_capacity(count));
         let seed = |row: usize| {
             *known.entry(keys.row(row)).or_insert_with(|| {
-                firsts.push(place(row));
-                place(firsts.len() - 1)
+                firsts.push(position(row));
+                position(firsts.len() - 1)
             })
         };
         let seed_of = (0..count).map(seed).collect();
@@ -143,14 +143,14 @@ impl Run<'_> {
         for row in
             (0..inner.frame.len()).filter(|row| built.iter().all(|column| column.is_valid(*row)))
         {
-            table.entry(built_keys.row(row)).or_default().push(place(row));
+            table.entry(built_keys.row(row)).or_default().push(position(row));
         }
         let mut pairs = Vec::new();
         for (row, found) in
             asked_keys.iter().enumerate().filter_map(|(row, key)| Some((row, table.get(&key)?)))
         {
             self.spend(found.len() - 1)?;
-            pairs.extend(found.iter().map(|other| (place(row), Some(*other))));
+            pairs.extend(found.iter().map(|other| (position(row), Some(*other))));
         }
         Ok(pairs)
     }
@@ -178,7 +178,7 @@ impl Run<'_> {
         self.kept(
             stage,
             frame,
-            (0..place(frame.len())).flat_map(|row| std::iter::repeat_n(row, times)).collect(),
+            (0..position(frame.len())).flat_map(|row| std::iter::repeat_n(row, times)).collect(),
         )
     }
 
@@ -260,7 +260,7 @@ impl Run<'_> {
         let count = batches.iter().map(RecordBatch::num_rows).sum();
         self.spend(count)?;
         let mut frame = self.repeat(stage, rows.frame, count)?;
-        let order: UInt32Array = (0..rows.frame.len()).flat_map(|_| 0..place(count)).collect();
+        let order: UInt32Array = (0..rows.frame.len()).flat_map(|_| 0..position(count)).collect();
         for (at, slot) in
             slots.iter().enumerate().filter(|(_, slot)| count > 0 && stage.live.contains(slot))
         {
@@ -304,7 +304,7 @@ impl Run<'_> {
                 .unwrap_or(0)
                 .max(usize::from(keeps_empty));
             self.spend(longest)?;
-            outer.extend(std::iter::repeat_n(place(row), longest));
+            outer.extend(std::iter::repeat_n(position(row), longest));
             for (list, elements) in columns.iter().zip(&mut elements) {
                 elements.extend(span(list).map(Some).chain(std::iter::repeat(None)).take(longest));
             }
@@ -365,7 +365,7 @@ impl Run<'_> {
                 let unseen = (0..new.len()).filter(|row| {
                     seen.insert((new.origins[*row], keys.row(*row).as_ref().to_vec()))
                 });
-                new = self.select(&new, unseen.map(place).collect(), |_| true)?;
+                new = self.select(&new, unseen.map(position).collect(), |_| true)?;
             }
             if new.len() == 0 {
                 return self.merged(frames);

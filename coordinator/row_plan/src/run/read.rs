@@ -18,7 +18,7 @@ use query::access::paths::partition_ref;
 use rpc::reads::{Hit, Span, SpanEnd};
 
 use super::fetch::{Found, Lookup};
-use super::frame::{Frame, Rows, place};
+use super::frame::{Frame, Rows, position};
 use super::{Early, Run, Stop};
 use crate::access::ranges::{NoRanges, Ranges};
 use crate::slots::Slot;
@@ -84,7 +84,7 @@ impl<'a> Run<'a> {
             answers.iter().flat_map(|answers| &answers.found).map(|found| found.hits.len()).sum();
         for row in 0..rows.frame.len() {
             hits.extend(hits_of(read, &answers, row));
-            outer.resize(hits.len(), place(row));
+            outer.resize(hits.len(), position(row));
             if hits.len() > paid + rows.frame.len() + self.rows_left {
                 return Err(Stop::TooLarge);
             }
@@ -104,7 +104,7 @@ impl<'a> Run<'a> {
         if !hits.is_empty() && !read.gives.is_empty() {
             self.hold(hits.iter().map(|hit| hit.value.len()).sum())?;
             match &read.covered {
-                Some(places) => entry_columns(read, places, &hits, &mut frame.columns)?,
+                Some(positions) => entry_columns(read, positions, &hits, &mut frame.columns)?,
                 None => self.row_columns(read, &hits, &mut frame.columns)?,
             }
         }
@@ -306,13 +306,13 @@ impl<'a> Run<'a> {
             &read.gives[..read.gives.partition_point(|slot| *slot < read.item.key_slot())],
         );
         if !stored.is_empty() {
-            let places: Vec<usize> =
-                stored.iter().map(|slot| item.places[slot - item.first]).collect();
+            let positions: Vec<usize> =
+                stored.iter().map(|slot| item.positions[slot - item.first]).collect();
             let fields: Vec<Arc<Field>> =
                 stored.iter().map(|slot| Arc::clone(self.plan.slots.field(*slot))).collect();
             let mut builder = BatchBuilder::new(
                 (&read.row_types, &read.missing),
-                &places,
+                &positions,
                 Arc::new(Schema::new(fields)),
                 hits.len(),
             );
@@ -348,16 +348,17 @@ fn wanted_partitions(
     let Some(keys) = &path.partitions else { return Ok((0..bounds.len()).collect()) };
     let mut all = Vec::new();
     ranges.add(keys, false, &mut all)?;
-    let mut places: Vec<usize> = all.iter().flat_map(|range| bounds.overlapping(range)).collect();
-    places.sort_unstable();
-    places.dedup();
-    Ok(places)
+    let mut positions: Vec<usize> =
+        all.iter().flat_map(|range| bounds.overlapping(range)).collect();
+    positions.sort_unstable();
+    positions.dedup();
+    Ok(positions)
 }
 
 /// The columns that index entries have.
 fn entry_columns(
     read: &Read,
-    places: &[InEntry],
+    positions: &[InEntry],
     hits: &[&Hit],
     columns: &mut Vec<(Slot, ArrayRef)>,
 ) -> Result<(), Stop> {
@@ -369,14 +370,14 @@ fn entry_columns(
         .filter_map(|attnum| table.column(*attnum))
         .map(|column| column.ty);
     let entry_types: Vec<SqlType> = std::iter::once(Scalar::Bytea.into()).chain(included).collect();
-    let mut values: Vec<Vec<Datum>> = vec![Vec::with_capacity(hits.len()); places.len()];
+    let mut values: Vec<Vec<Datum>> = vec![Vec::with_capacity(hits.len()); positions.len()];
     for hit in hits {
         let (mut key, mut entry, mut table_key) = (None, None, None);
-        for (place, values) in places.iter().zip(&mut values) {
-            if entry.is_none() && !matches!(place, InEntry::Key(_)) {
+        for (position, values) in positions.iter().zip(&mut values) {
+            if entry.is_none() && !matches!(position, InEntry::Key(_)) {
                 entry = Some(decode_row(&entry_types, &[], &hit.value)?);
             }
-            let value = match (*place, entry.as_deref_mut()) {
+            let value = match (*position, entry.as_deref_mut()) {
                 (InEntry::Key(at), _) => {
                     key.get_or_insert_with(|| structure.key.decode(&hit.key).0).get_mut(at)
                 }
@@ -392,7 +393,7 @@ fn entry_columns(
     for (slot, values) in read.gives.iter().zip(values) {
         columns.push((
             *slot,
-            array_from(read.row_types[read.item.places[slot - read.item.first]], &values)?,
+            array_from(read.row_types[read.item.positions[slot - read.item.first]], &values)?,
         ));
     }
     Ok(())

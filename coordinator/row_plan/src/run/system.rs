@@ -6,7 +6,7 @@ use common::columns::cell;
 use common::datum::Datum;
 use query::system::{Sought, SystemRows};
 
-use super::frame::{Frame, Rows, place};
+use super::frame::{Frame, Rows, position};
 use super::{Run, Stop};
 use crate::access::probes::Equality;
 use crate::expression::Expression;
@@ -72,12 +72,12 @@ impl Run<'_> {
                 .min_by_key(|probe| lists(probe, row, &all).map(|list| list.len()).sum::<usize>())
             {
                 Some(probe) => own.extend(lists(probe, row, &all).flatten()),
-                None => own.extend(0..place(all.batch.num_rows())),
+                None => own.extend(0..position(all.batch.num_rows())),
             }
             own.sort_unstable();
             own.dedup();
             found.append(&mut own);
-            outer.resize(found.len(), place(row));
+            outer.resize(found.len(), position(row));
             if found.len() / ROWS_PER_LOOKUP > self.rows_left {
                 return Err(Stop::TooLarge);
             }

@@ -198,8 +198,8 @@ pub fn whole_of(state: &CatalogState, index: &ListedIndex<'_>) -> Option<Oid> {
         alike.sort_unstable();
         alike
     };
-    let place = alike(index.table).iter().position(|oid| *oid == index.oid)?;
-    alike(&whole).get(place).copied()
+    let position = alike(index.table).iter().position(|oid| *oid == index.oid)?;
+    alike(&whole).get(position).copied()
 }
 
 /// All indexes.
@@ -277,8 +277,8 @@ pub fn schema_oid(state: &CatalogState, name: &str) -> Option<Oid> {
 /// The oid of a default's entry in pg_attrdef: none is stored, so it is made of the column's place,
 /// above all oids that the catalog gives.
 pub fn default_oid(relation: Oid, attnum: i16) -> Oid {
-    let place = relation.0.wrapping_mul(1_600).wrapping_add(u32::from(attnum.unsigned_abs()));
-    Oid(place | 1 << 31)
+    let position = relation.0.wrapping_mul(1_600).wrapping_add(u32::from(attnum.unsigned_abs()));
+    Oid(position | 1 << 31)
 }
 
 /// The oid of the rule that a view is, likewise.

@@ -104,7 +104,7 @@ fn groups(state: &CatalogState) -> Vec<Group<'_>> {
         let is_linked = table.colocated_with.is_some()
             || partners.contains(&table.oid)
             || value(&table.options, COLOCATION_GROUP).is_some();
-        is_linked && !table.is_divided() && !shown::is_temporary(state, table)
+        is_linked && !table.is_declaratively_partitioned() && !shown::is_temporary(state, table)
     };
     let mut by_root: BTreeMap<Oid, Vec<Group<'_>>> = BTreeMap::new();
     for table in state.tables().filter(is_member) {

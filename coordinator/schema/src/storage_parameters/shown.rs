@@ -29,7 +29,7 @@ type Derived = Vec<(&'static str, String)>;
 /// The parameters of a table or a materialized view.
 pub fn of_table(state: &CatalogState, groups: &ColocationGroups, table: &Table) -> Vec<Parameter> {
     let group = groups.name(table.oid);
-    let mut derived = if table.is_divided() {
+    let mut derived = if table.is_declaratively_partitioned() {
         // It has no rows, and pg_dump writes its PARTITION BY.
         let has_list = table.partition_key.as_ref().is_some_and(|key| {
             key.strategy == catalog::objects::declarative_partitions::PartitionStrategy::List
@@ -78,7 +78,7 @@ fn has_default_layout(table: &Table) -> bool {
     partitioning.method == PartitionMethod::Hash
         && partitioning.key.hash_buckets == 1
         && (by_row_id || by_key)
-        && (table.partition_key.is_none() || table.is_divided())
+        && (table.partition_key.is_none() || table.is_declaratively_partitioned())
 }
 
 fn layout(state: &CatalogState, table: &Table, is_colocated: bool) -> Derived {

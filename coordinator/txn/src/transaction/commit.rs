@@ -22,8 +22,8 @@ use futures::future::join_all;
 use rpc::error::is_lost_answer;
 use rpc::route::LEADER_WAIT;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareRequest,
-    PrepareResponse, Validation, Vote,
+    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareOutcome,
+    PrepareRequest, PrepareResponse, Validation,
 };
 use schema::write_set::{Refusal, WriteSet};
 use telemetry::metrics::METRICS;
@@ -216,7 +216,7 @@ impl Transaction {
             return Err(unknown_outcome(group, &lost));
         }
         match self.ask(group, &lost).await? {
-            Vote::Forgotten => Err(unknown_outcome(group, &lost)),
+            PrepareOutcome::Forgotten => Err(unknown_outcome(group, &lost)),
             vote => self.voted_at(group, vote, &lost).map(Committed::At),
         }
     }
@@ -287,7 +287,7 @@ impl Transaction {
         let answer = self.coordinator.leader(group)?.prepare(request).await;
         fail_point::reached("coordinator.vote");
         match answer {
-            Ok(PrepareResponse::Voted(at)) => Ok(Ok(at)),
+            Ok(PrepareResponse::Prepared(at)) => Ok(Ok(at)),
             Ok(PrepareResponse::Refused(outcome)) => {
                 let refused = Refusal::find(&sent, &outcome)?;
                 refused
@@ -302,11 +302,11 @@ impl Transaction {
     }
 
     /// What a group whose answer was `lost` knows of the transaction; 40003 if it does not tell.
-    async fn ask(&self, group: GroupId, lost: &Report) -> Result<Vote, Report> {
+    async fn ask(&self, group: GroupId, lost: &Report) -> Result<PrepareOutcome, Report> {
         let asking = async {
             loop {
                 if let Ok(leader) = self.coordinator.leader(group)
-                    && let Ok(vote) = leader.vote_of(self.id).await
+                    && let Ok(vote) = leader.prepare_outcome_of(self.id).await
                 {
                     return vote;
                 }
@@ -319,10 +319,19 @@ impl Transaction {
 
     /// The commit timestamp (of several votes, the group's own), or the error because of which the
     /// transaction has not committed and never will.
-    fn voted_at(&self, group: GroupId, vote: Vote, lost: &Report) -> Result<Timestamp, Report> {
+    fn voted_at(
+        &self,
+        group: GroupId,
+        vote: PrepareOutcome,
+        lost: &Report,
+    ) -> Result<Timestamp, Report> {
         match vote {
-            Vote::Prepared(at) | Vote::Decided(Outcome::Committed(at)) => Ok(at),
-            Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted) => {
+            PrepareOutcome::Prepared(at) | PrepareOutcome::Decided(Outcome::Committed(at)) => {
+                Ok(at)
+            }
+            PrepareOutcome::Forbidden
+            | PrepareOutcome::Forgotten
+            | PrepareOutcome::Decided(Outcome::Aborted) => {
                 Err(Report { retryable: self.coordinator.runs_raft(group), ..not_committed(lost) })
             }
         }

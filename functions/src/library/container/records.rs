@@ -16,9 +16,9 @@ use crate::collation::Derivation;
 use crate::definition::{Args, Definition, fail, row};
 use crate::error::{FunctionError, Result};
 use crate::family::Family;
-use crate::lifted::LiftedFunction;
 use crate::literals::{constant, literal, null};
 use crate::typed_expr::{TypedExpr, type_word};
+use crate::vectorised::VectorisedFunction;
 
 /// Makes a row of values.
 const ROW_OF: &str = "row_of(variadic any) record";
@@ -122,7 +122,8 @@ fn told(ty: SqlType) -> SqlType {
 pub fn row_entries(value: &TypedExpr) -> Option<Vec<TypedExpr>> {
     let definition = value.ty.row_definition()?;
     let Expr::ScalarFunction(call) = &value.expr else { return None };
-    let function = call.func.inner().downcast_ref::<LiftedFunction>().filter(|f| f.is("row_of"))?;
+    let function =
+        call.func.inner().downcast_ref::<VectorisedFunction>().filter(|f| f.is("row_of"))?;
     let whole = |(at, (arg, ty)): (usize, (&Expr, &SqlType))| {
         // The modifier is known by the definition.
         let named = definition.attributes.get(at).map_or(*ty, |attribute| attribute.ty);

@@ -231,7 +231,7 @@ const PRIVILEGES: &[(&str, &[&str])] = &[
 ];
 
 /// The rights that a member of a role has.
-const ROLE_RIGHTS: &[&str] = &["USAGE", "MEMBER"];
+const ROLE_PRIVILEGES: &[&str] = &["USAGE", "MEMBER"];
 
 static FAMILY: Family = Family::new(definitions);
 
@@ -356,7 +356,7 @@ fn has_privilege(args: &Args<'_>) -> Result<Datum, ValueError> {
     let known = PRIVILEGES
         .iter()
         .find(|(of, _)| kind == Some(*of))
-        .map_or(ROLE_RIGHTS, |(_, privileges)| *privileges);
+        .map_or(ROLE_PRIVILEGES, |(_, privileges)| *privileges);
     for word in args.text(args.len() - 1)?.split(',') {
         let word = word.trim();
         let upper = word.to_ascii_uppercase();

@@ -27,9 +27,9 @@ fn long(value: u64) -> Datum {
     Datum::Bytea(value.to_be_bytes().to_vec().into())
 }
 
-const ROW_PLACE: &str = "row_place(bytea,oid) tid";
+const ROW_POSITION: &str = "row_place(bytea,oid) tid";
 const ROW_STAMP: &str = "row_stamp() xid";
-const CATALOG_PLACE: &str = "catalog_place(variadic any) tid";
+const CATALOG_POSITION: &str = "catalog_place(variadic any) tid";
 
 /// A `ctid`: the six bytes that are shown, and then all that identifies the row, so that no two
 /// rows have the same.
@@ -39,9 +39,9 @@ fn place(identity: Vec<u8>) -> Datum {
 }
 
 /// The `ctid` of a table's row, from its key and its table's oid.
-pub fn row_place(key: Expr, table: Expr) -> Expr {
+pub fn row_position(key: Expr, table: Expr) -> Expr {
     call_hidden(
-        ROW_PLACE,
+        ROW_POSITION,
         vec![Scalar::Bytea.into(), Scalar::Oid.into()],
         Scalar::Tid.into(),
         vec![key, table],
@@ -49,8 +49,8 @@ pub fn row_place(key: Expr, table: Expr) -> Expr {
 }
 
 /// The `ctid` of a system catalog's row, from its columns.
-pub fn catalog_place(columns: Vec<Expr>, types: Vec<SqlType>) -> Expr {
-    call_hidden(CATALOG_PLACE, types, Scalar::Tid.into(), columns)
+pub fn catalog_position(columns: Vec<Expr>, types: Vec<SqlType>) -> Expr {
+    call_hidden(CATALOG_POSITION, types, Scalar::Tid.into(), columns)
 }
 
 /// The `xmin` of the rows that the statement writes.
@@ -76,12 +76,12 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("txid_status(int8) text", ask_catalog).volatile(),
         row("pg_xact_status(xid8) text", ask_catalog).volatile(),
         ask("pg_export_snapshot() text"),
-        row(ROW_PLACE, |a| Ok(place([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat())))
+        row(ROW_POSITION, |a| Ok(place([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat())))
             .hidden(),
         row(ROW_STAMP, |a| Ok(a.settings().stamp.map_or(Datum::Null, Datum::Oid)))
             .volatile()
             .hidden(),
-        row(CATALOG_PLACE, |a| Ok(place(format!("{:?}", a.values).into_bytes())))
+        row(CATALOG_POSITION, |a| Ok(place(format!("{:?}", a.values).into_bytes())))
             .hidden()
             .nullable(),
         row("=(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? == a.int4(1)?.cast_unsigned()))),

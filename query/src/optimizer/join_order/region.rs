@@ -348,7 +348,7 @@ impl Region {
         of_right: &[usize],
     ) -> Result<JoinFilter> {
         let named: BTreeSet<usize> = collect_columns(condition).iter().map(Column::index).collect();
-        let places = |side, numbers: &[usize]| -> Vec<(usize, ColumnIndex)> {
+        let positions = |side, numbers: &[usize]| -> Vec<(usize, ColumnIndex)> {
             numbers
                 .iter()
                 .enumerate()
@@ -356,12 +356,16 @@ impl Region {
                 .map(|(index, number)| (*number, ColumnIndex { index, side }))
                 .collect()
         };
-        let (numbers, places): (Vec<_>, Vec<_>) = places(JoinSide::Left, of_left)
+        let (numbers, positions): (Vec<_>, Vec<_>) = positions(JoinSide::Left, of_left)
             .into_iter()
-            .chain(places(JoinSide::Right, of_right))
+            .chain(positions(JoinSide::Right, of_right))
             .unzip();
         let fields: Vec<FieldRef> =
             numbers.iter().map(|number| Arc::clone(&self.columns[*number].1)).collect();
-        Ok(JoinFilter::new(self.over(condition, &numbers)?, places, Arc::new(Schema::new(fields))))
+        Ok(JoinFilter::new(
+            self.over(condition, &numbers)?,
+            positions,
+            Arc::new(Schema::new(fields)),
+        ))
     }
 }

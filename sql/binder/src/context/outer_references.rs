@@ -57,17 +57,17 @@ impl Binder<'_> {
 
 /// A column of an enclosing query as a subquery refers to it.
 pub(crate) fn outer_reference(column: &ScopeColumn, scope: &Scope) -> Expr {
-    if let Expr::Column(place) = &column.value.expr {
-        return reference_to(place, column.arrow.clone());
+    if let Expr::Column(position) = &column.value.expr {
+        return reference_to(position, column.arrow.clone());
     }
     let outer = column.value.expr.clone().transform_up(|part| {
         let found = scope
             .tables
             .iter()
             .flat_map(|item| &item.beneath)
-            .find(|(place, _)| part.try_as_col() == Some(place));
-        Ok(found.map_or(Transformed::no(part), |(place, arrow)| {
-            Transformed::yes(reference_to(place, arrow.clone()))
+            .find(|(position, _)| part.try_as_col() == Some(position));
+        Ok(found.map_or(Transformed::no(part), |(position, arrow)| {
+            Transformed::yes(reference_to(position, arrow.clone()))
         }))
     });
     outer.map_or_else(|_| column.value.expr.clone(), |outer| outer.data)

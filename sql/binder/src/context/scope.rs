@@ -241,10 +241,12 @@ pub(crate) fn row_scope(qualifier: &str, name: &str, info: &RelationInfo) -> Sco
     for table in &mut scope.tables {
         name.clone_into(&mut table.name);
         table.schema = Some(info.schema.clone());
-        for ((column, of), place) in table.columns.iter_mut().zip(&info.columns).zip(1..) {
+        for ((column, of), position) in table.columns.iter_mut().zip(&info.columns).zip(1..) {
             // The shape of a view that is changed through has the numbers of the table's columns.
-            column.origin =
-                Some((info.oid, if info.kind == RelationKind::View { place } else { of.attnum }));
+            column.origin = Some((
+                info.oid,
+                if info.kind == RelationKind::View { position } else { of.attnum },
+            ));
         }
         if info.kind == RelationKind::Table {
             table.system.extend([

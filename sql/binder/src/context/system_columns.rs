@@ -45,14 +45,15 @@ pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec
         |value: u32| if_there(resolve::literal(&Datum::Oid(value), Scalar::Oid.into()).expr);
     let table =
         if is_catalog || info.tree.is_some() { column(TABLE_OID) } else { number(info.oid.0)? };
-    let (place, version) = if is_catalog {
+    let (position, version) = if is_catalog {
         let (values, types) = info.columns.iter().map(|own| (column(&own.name), own.ty)).unzip();
-        (if_there(functions::catalog_place(values, types))?, number(FROZEN)?)
+        (if_there(functions::catalog_position(values, types))?, number(FROZEN)?)
     } else {
-        (functions::row_place(column(ROW_KEY), table.clone()), column(ROW_XMIN))
+        (functions::row_position(column(ROW_KEY), table.clone()), column(ROW_XMIN))
     };
     let zero = number(0)?;
-    let values = COLUMNS.into_iter().zip([table, place, version, zero.clone(), zero.clone(), zero]);
+    let values =
+        COLUMNS.into_iter().zip([table, position, version, zero.clone(), zero.clone(), zero]);
     Ok(values
         .map(|((name, ty, attnum), value)| ScopeColumn {
             origin: Some((info.oid, attnum)),

@@ -339,7 +339,7 @@ impl Writer<'_, '_> {
         let mut given = self.given(list, level, indent)?;
         let (parameters, variadic) = (&call.routine.parameters, given.variadic);
         for (at, (value, name)) in given.values.iter_mut().zip(&given.names).enumerate() {
-            let place = if name.is_some() {
+            let position = if name.is_some() {
                 parameters.iter().position(|parameter| parameter.name == *name)
             } else {
                 Some(at)
@@ -348,7 +348,7 @@ impl Writer<'_, '_> {
             let parameter = if is_spread {
                 parameters.last()
             } else {
-                place.and_then(|place| parameters.get(place))
+                position.and_then(|position| parameters.get(position))
             };
             let ty = match parameter.map(|parameter| &parameter.ty) {
                 Some(RoutineType::Value(ty)) => Some(if is_spread { ty.element() } else { *ty }),

@@ -66,7 +66,7 @@ impl Writer<'_, '_> {
         let mut text = self.with(clauses.with, &around, &around.taken, base)?;
         text.push_str(&self.set_expression(&query.body, &around, naming, &types, base)?);
         if let Some(order) = clauses.order {
-            let place = |tree: &Tree| match (constant(unnested(tree)), unnested(tree)) {
+            let position = |tree: &Tree| match (constant(unnested(tree)), unnested(tree)) {
                 (Some(number), _) if matches!(query.body.as_ref(), SetExpr::Values(_)) => {
                     Ok(format!("\"*VALUES*\".column{number}"))
                 }
@@ -96,7 +96,7 @@ impl Writer<'_, '_> {
                 _ => Err(unknown("ORDER BY")),
             };
             let item = |item: &sqlparser::ast::OrderByExpr| {
-                Ok(format!("{}{}", place(&item.expr)?, direction_words(item)?))
+                Ok(format!("{}{}", position(&item.expr)?, direction_words(item)?))
             };
             let items = order_expressions(order)?.iter().map(item).collect::<Result<Vec<_>>>()?;
             text.push_str(&format!("{}  ORDER BY {}", Self::line(base), items.join(", ")));
@@ -364,8 +364,9 @@ impl Writer<'_, '_> {
                         );
                         let own =
                             table.columns.iter().enumerate().filter(|(_, column)| !column.merged);
-                        outputs
-                            .extend(own.map(|(place, found)| column(level.at(at, place), found)));
+                        outputs.extend(
+                            own.map(|(position, found)| column(level.at(at, position), found)),
+                        );
                     }
                 }
                 SelectItem::QualifiedWildcard(

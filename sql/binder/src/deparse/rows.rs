@@ -58,7 +58,9 @@ impl Writer<'_, '_> {
             return self.fields_of(&column_of(name)?, level, indent);
         };
         let columns = inside.env.scope.tables[at].columns.iter().enumerate();
-        Ok(columns.map(|(place, column)| Output::column(inside.at(at, place), column)).collect())
+        Ok(columns
+            .map(|(position, column)| Output::column(inside.at(at, position), column))
+            .collect())
     }
 
     /// The columns of `(row).*`.

@@ -562,11 +562,11 @@ impl Level<'_> {
         };
         let mut tables = scope.tables.iter().enumerate().filter(|(_, t)| is_named(t));
         let own = tables.clone().find_map(|(at, t)| {
-            let place = t
+            let position = t
                 .columns
                 .iter()
                 .position(|column| column.name == name && (table.is_some() || !column.merged))?;
-            Some(self.at(at, place))
+            Some(self.at(at, position))
         });
         own.or_else(|| {
             let (at, _) =
@@ -578,18 +578,19 @@ impl Level<'_> {
     /// A column of a join with USING: that of the side that it comes from, or one of the join's
     /// own.
     pub(super) fn merged(&self, merged: &crate::context::scope::ScopeColumn) -> String {
-        let place = self.env.scope.tables.iter().enumerate().find_map(|(item, table)| {
+        let position = self.env.scope.tables.iter().enumerate().find_map(|(item, table)| {
             Some((
                 item,
                 table.columns.iter().position(|column| column.value.expr == merged.value.expr)?,
             ))
         });
-        place.map_or_else(|| quote_ident(&merged.name), |(item, place)| self.at(item, place))
+        position
+            .map_or_else(|| quote_ident(&merged.name), |(item, position)| self.at(item, position))
     }
 
-    pub(super) fn at(&self, item: usize, place: usize) -> String {
+    pub(super) fn at(&self, item: usize, position: usize) -> String {
         let item = &self.items[item];
-        let column = item.columns.get(place).map_or("", String::as_str);
+        let column = item.columns.get(position).map_or("", String::as_str);
         if item.name.is_empty() {
             column.to_owned()
         } else {

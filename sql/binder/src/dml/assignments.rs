@@ -162,7 +162,7 @@ impl Binder<'_> {
                 .into());
         }
         let whole = match before {
-            Some(place) => TypedExpr::new(assigned.values[place].1.clone(), column.ty),
+            Some(position) => TypedExpr::new(assigned.values[position].1.clone(), column.ty),
             None => {
                 let missing = || {
                     BindError::new(
@@ -183,7 +183,7 @@ impl Binder<'_> {
         let changed = resolve::assignment_cast(&self.cx(), changed, column.ty, &column.name)?.expr;
         assigned.parts.push(at);
         match before {
-            Some(place) => assigned.values[place].1 = changed,
+            Some(position) => assigned.values[position].1 = changed,
             None => assigned.values.push((at, changed)),
         }
         Ok(())

@@ -37,8 +37,8 @@ impl Binder<'_> {
         let shape = view.as_ref().map_or(&info, |view| &view.shape);
         let columns = insert::columns(insert);
         let named = self.insert_columns(shape, columns)?;
-        let places = |width| {
-            view.as_ref().map_or_else(|| Ok(named.clone()), |view| view.places(&named, width))
+        let positions = |width| {
+            view.as_ref().map_or_else(|| Ok(named.clone()), |view| view.positions(&named, width))
         };
         let overriding = Overriding::of(insert)?;
         self.note_inserted(insert, shape, view.as_ref(), &named);
@@ -58,7 +58,7 @@ impl Binder<'_> {
                         && query.fetch.is_none() =>
                 {
                     let rows =
-                        self.insert_values(&info, places, values, columns, overriding, ctes)?;
+                        self.insert_values(&info, positions, values, columns, overriding, ctes)?;
                     let plain = !rows.iter().flatten().any(crate::context::needs_plan);
                     (self.rows_plan(rows.clone(), &types)?, plain.then_some(rows))
                 }
@@ -66,10 +66,16 @@ impl Binder<'_> {
                     self.keeps_open.set(true);
                     let relation = self.query(query, None, ctes)?;
                     self.keeps_open.set(false);
-                    let places = places(relation.columns.len())?;
+                    let positions = positions(relation.columns.len())?;
                     (
-                        self.insert_query(&info, &places, relation, (query, columns), overriding)?
-                            .plan,
+                        self.insert_query(
+                            &info,
+                            &positions,
+                            relation,
+                            (query, columns),
+                            overriding,
+                        )?
+                        .plan,
                         None,
                     )
                 }
@@ -83,7 +89,7 @@ impl Binder<'_> {
         let mut on_conflict = self.on_conflict(insert.on.as_ref(), shape, &scope, ctes)?;
         let is_upsert = on_conflict.is_some()
             && system_columns::is_returned(system_columns::XMAX, insert.returning.as_deref());
-        let given = given_columns(&mut scope, info.is_divided, is_upsert);
+        let given = given_columns(&mut scope, info.is_declaratively_partitioned, is_upsert);
         self.stamp_rows(&mut scope, insert.returning.as_deref());
         let mut returning = self.returning(insert.returning.as_deref(), &scope, &given, ctes)?;
         let reads = returning.is_some() || on_conflict.is_some();
@@ -127,8 +133,8 @@ impl Binder<'_> {
             }
             Some(_) => named.len(),
         };
-        let places: Vec<usize> = named.iter().take(width).map(|place| place.at).collect();
-        self.note_written(shape, view, AccessKind::Insert, &places);
+        let positions: Vec<usize> = named.iter().take(width).map(|position| position.at).collect();
+        self.note_written(shape, view, AccessKind::Insert, &positions);
     }
 
     /// Places of the named columns, or of all.
@@ -142,7 +148,7 @@ impl Binder<'_> {
                 .map(|at| Place { at, steps: Vec::new(), position: None })
                 .collect());
         }
-        let mut places: Vec<Place> = Vec::with_capacity(names.len());
+        let mut positions: Vec<Place> = Vec::with_capacity(names.len());
         for name in names {
             let (column, steps) = embedded::assignment_target(name)?;
             let at = self.column_place(info, &column)?;
@@ -153,20 +159,20 @@ impl Binder<'_> {
                     && (other.steps.starts_with(&steps) || steps.starts_with(&other.steps))
             };
             let is_taken = |other: &Place| other.at == at && (is_whole(other) || is_same(other));
-            if places.iter().any(is_taken) {
+            if positions.iter().any(is_taken) {
                 let message =
                     format!("column \"{}\" specified more than once", info.columns[at].name);
                 let error = BindError::new(SqlState::DUPLICATE_COLUMN, message);
                 return Err(self.at_name(&column, error));
             }
             let ident = name.0.first().and_then(|part| part.as_ident());
-            places.push(Place {
+            positions.push(Place {
                 at,
                 steps,
                 position: ident.and_then(|ident| self.position(ident)),
             });
         }
-        Ok(places)
+        Ok(positions)
     }
 
     /// A row of all columns: the given ones cast, defaults in the others. Values beyond those given
@@ -174,14 +180,14 @@ impl Binder<'_> {
     pub(crate) fn completed(
         &self,
         info: &RelationInfo,
-        places: &[Place],
+        positions: &[Place],
         given: Vec<Option<Given<'_>>>,
         overriding: Option<Overriding>,
     ) -> Result<Vec<Expr>> {
         let mut row: Vec<Option<Expr>> = vec![None; info.columns.len()];
         let scope = Scope::default();
         let env = Environment::new(&scope, None, None, "INSERT");
-        for (value, Place { at, steps, position }) in given.into_iter().zip(places) {
+        for (value, Place { at, steps, position }) in given.into_iter().zip(positions) {
             let at = *at;
             if value.is_none() {
                 refuse_default(steps)?;
@@ -212,7 +218,7 @@ impl Binder<'_> {
     fn insert_values(
         &self,
         info: &RelationInfo,
-        places: impl Fn(usize) -> Result<Vec<Place>>,
+        positions: impl Fn(usize) -> Result<Vec<Place>>,
         values: &Values,
         named: &[ObjectName],
         overriding: Option<Overriding>,
@@ -226,20 +232,20 @@ impl Binder<'_> {
             .map(|row| self.given_row(&row.content, &env))
             .collect::<Result<Vec<_>>>()?;
         let width = given.first().map_or(0, Vec::len);
-        let places = places(width)?;
+        let positions = positions(width)?;
         let mut rows = Vec::with_capacity(given.len());
         for (row, given) in values.rows.iter().zip(given) {
             if given.len() != width {
                 return Err(self.of_other_length(row));
             }
-            if let Err(error) = self.check_columns(width, places.len(), named) {
+            if let Err(error) = self.check_columns(width, positions.len(), named) {
                 return Err(row
                     .content
-                    .get(places.len())
+                    .get(positions.len())
                     .into_iter()
                     .fold(error, |error, tree| self.at_beginning(tree, error)));
             }
-            rows.push(self.completed(info, &places, given, overriding)?);
+            rows.push(self.completed(info, &positions, given, overriding)?);
         }
         Ok(rows)
     }
@@ -280,13 +286,13 @@ impl Binder<'_> {
     fn insert_query(
         &self,
         info: &RelationInfo,
-        places: &[Place],
+        positions: &[Place],
         relation: Relation,
         (query, named): (&sqlparser::ast::Query, &[ObjectName]),
         overriding: Option<Overriding>,
     ) -> Result<Relation> {
-        self.check_columns(relation.columns.len(), places.len(), named)
-            .map_err(|error| self.at_column(&query.body, places.len(), error))?;
+        self.check_columns(relation.columns.len(), positions.len(), named)
+            .map_err(|error| self.at_column(&query.body, positions.len(), error))?;
         let relation = self.with_open_literals(relation);
         let tree = |at| crate::expr::positions::column_tree(&query.body, at);
         let given = relation
@@ -295,7 +301,7 @@ impl Binder<'_> {
             .enumerate()
             .map(|(at, c)| Some(Given { value: c.value.clone(), tree: tree(at) }))
             .collect();
-        let row = self.completed(info, places, given, overriding)?;
+        let row = self.completed(info, positions, given, overriding)?;
         let outputs = row.into_iter().zip(&info.columns);
         let outputs = outputs.map(|(expr, column)| Output {
             name: column.name.clone(),

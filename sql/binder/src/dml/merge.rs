@@ -200,16 +200,16 @@ impl Binder<'_> {
                 };
                 let overriding = Overriding::of_action(&insert.columns);
                 let columns = &insert.columns[usize::from(overriding.is_some())..];
-                let places = self.insert_columns(info, columns)?;
+                let positions = self.insert_columns(info, columns)?;
                 self.note_use(
                     info.oid,
                     AccessKind::Insert,
-                    places.iter().map(|place| info.columns[place.at].attnum),
+                    positions.iter().map(|position| info.columns[position.at].attnum),
                 );
                 let row = rows.rows.first().map(|row| row.content.as_slice()).unwrap_or_default();
                 let given = self.given_row(row, &env)?;
-                check_width(given.len(), places.len(), !columns.is_empty())?;
-                (MergeAction::Insert, Some(self.completed(info, &places, given, overriding)?))
+                check_width(given.len(), positions.len(), !columns.is_empty())?;
+                (MergeAction::Insert, Some(self.completed(info, &positions, given, overriding)?))
             }
         };
         let old: Vec<TypedExpr> = own().collect();

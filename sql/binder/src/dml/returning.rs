@@ -25,8 +25,9 @@ pub(crate) fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
     for (at, column) in
         tables.iter_mut().flat_map(|t| t.columns.iter_mut().chain(&mut t.system)).enumerate()
     {
-        let place = Expr::Column(Column::new(Some(TableReference::bare("from")), at.to_string()));
-        column.value = TypedExpr::new(place, column.value.ty).collated(column.value.collation);
+        let position =
+            Expr::Column(Column::new(Some(TableReference::bare("from")), at.to_string()));
+        column.value = TypedExpr::new(position, column.value.ty).collated(column.value.collation);
     }
     tables
 }
@@ -35,10 +36,10 @@ pub(crate) fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
 /// partition, and the `xmax` of an upsert. They become what RETURNING is given beside the row.
 pub(crate) fn given_columns(
     scope: &mut Scope,
-    is_divided: bool,
+    is_declaratively_partitioned: bool,
     is_upsert: bool,
 ) -> Vec<ScopeTable> {
-    let wanted = [(TABLE_OID, is_divided), (XMAX, is_upsert)]
+    let wanted = [(TABLE_OID, is_declaratively_partitioned), (XMAX, is_upsert)]
         .into_iter()
         .filter(|(_, is_wanted)| *is_wanted);
     let columns: Vec<ScopeColumn> =

@@ -34,8 +34,10 @@ impl Binder<'_> {
                 for (at, column) in
                     info.columns.iter().enumerate().filter(|(_, column)| column.default.is_some())
                 {
-                    if let Ok(place) = target.place(at, change) {
-                        Arc::make_mut(&mut base).columns[place].default.clone_from(&column.default);
+                    if let Ok(position) = target.position(at, change) {
+                        Arc::make_mut(&mut base).columns[position]
+                            .default
+                            .clone_from(&column.default);
                     }
                 }
                 Ok((base, Some(target)))

@@ -51,7 +51,7 @@ impl Target {
     fn is_plain(&self) -> bool {
         self.view.is_none()
             && self.info.kind == RelationKind::Table
-            && (self.info.tree.is_none() || self.info.is_divided)
+            && (self.info.tree.is_none() || self.info.is_declaratively_partitioned)
     }
 
     fn own_outputs(&self) -> impl Iterator<Item = Output> {
@@ -84,17 +84,17 @@ impl Binder<'_> {
         let plan = self.restricted(&target, update.selection.as_ref(), ctes)?;
         let env = Environment::new(&target.scope, None, ctes, "UPDATE");
         let mut assigned = self.assignments(target.shape(), &update.assignments, &env)?;
-        let places: Vec<usize> = assigned.iter().map(|(at, _)| *at).collect();
-        self.note_written(target.shape(), target.view.as_ref(), AccessKind::Update, &places);
+        let positions: Vec<usize> = assigned.iter().map(|(at, _)| *at).collect();
+        self.note_written(target.shape(), target.view.as_ref(), AccessKind::Update, &positions);
         if let Some(view) = &target.view {
             for (at, _) in &mut assigned {
-                *at = view.place(*at, ViewChange::Update)?;
+                *at = view.position(*at, ViewChange::Update)?;
             }
             view.refuse_twice(assigned.iter().map(|(at, _)| *at))?;
         }
 
         let new = target.info.columns.iter().enumerate().map(|(at, column)| {
-            match assigned.iter().find(|(place, _)| *place == at) {
+            match assigned.iter().find(|(position, _)| *position == at) {
                 Some((_, value)) => TypedExpr::new(value.clone(), column.ty),
                 None => target.own[at].clone(),
             }

@@ -177,10 +177,10 @@ fn levenshtein(left: &str, right: &str) -> usize {
     for (at, a) in left.bytes().enumerate() {
         let mut diagonal = at;
         row[0] = at + 1;
-        for (place, b) in right.bytes().enumerate() {
+        for (position, b) in right.bytes().enumerate() {
             let replaced = diagonal + usize::from(a != b);
-            diagonal = row[place + 1];
-            row[place + 1] = replaced.min(row[place] + 1).min(diagonal + 1);
+            diagonal = row[position + 1];
+            row[position + 1] = replaced.min(row[position] + 1).min(diagonal + 1);
         }
     }
     row[right.len()]

@@ -33,13 +33,13 @@ impl Binder<'_> {
             return error;
         }
         let is_about_data = report.sqlstate.as_str().starts_with("22");
-        let place = match is_about_data {
+        let position = match is_about_data {
             // An error that no constant makes is one of computing, which PostgreSQL does later.
             true => constant_in(tree, &report.message)
                 .and_then(|constant| offset_of(constant, self.source)),
             false => self.operator_place(tree).or_else(|| self.beginning(tree)),
         };
-        error.at(place.map(|offset| char_position(self.source, offset)))
+        error.at(position.map(|offset| char_position(self.source, offset)))
     }
 
     /// An error where an expression begins.
@@ -52,9 +52,9 @@ impl Binder<'_> {
 
     /// An error of a query in brackets, at the first of these.
     pub(crate) fn at_bracket(&self, query: &Query, error: BindError) -> BindError {
-        let place = offset_of(query.span().start, self.source)
+        let position = offset_of(query.span().start, self.source)
             .and_then(|start| self.source.get(..start)?.rfind('('));
-        error.at(place
+        error.at(position
             .filter(|_| self.views.borrow().is_empty())
             .map(|offset| char_position(self.source, offset)))
     }
@@ -73,7 +73,7 @@ impl Binder<'_> {
     /// An error of the type that an expression is cast to: at its name, or else behind what stands
     /// between the two.
     pub(crate) fn at_cast(&self, expr: &Tree, ty: &DataType, error: BindError) -> BindError {
-        let place = || {
+        let position = || {
             let end = offset_of(expr.span().end, self.source)?;
             let behind = self.source.get(end..)?.to_ascii_lowercase();
             let sign = behind
@@ -86,7 +86,7 @@ impl Binder<'_> {
             Some(char_position(self.source, end + sign + blanks))
         };
         let error = self.at_type(ty, error);
-        if self.views.borrow().is_empty() { error.at(place()) } else { error }
+        if self.views.borrow().is_empty() { error.at(position()) } else { error }
     }
 
     /// An error of reading a constant, if the expression is one: at the constant.
@@ -125,23 +125,23 @@ impl Binder<'_> {
     }
 
     /// Remembers where a column stands, for [`Self::at_place_of`].
-    pub(crate) fn note_place(&self, column: &Expr, place: Location, env: &Environment<'_>) {
+    pub(crate) fn note_place(&self, column: &Expr, position: Location, env: &Environment<'_>) {
         let (Expr::Column(column) | Expr::OuterReferenceColumn(_, column)) = column else { return };
         // Inside of an aggregate a column is no matter of the groups.
         if env.collected.is_some()
             && (env.aggregates_allowed || env.clause == super::aggregates::DIRECT_ARGUMENTS)
         {
-            self.column_places.borrow_mut().entry(column.clone()).or_insert(place);
+            self.column_places.borrow_mut().entry(column.clone()).or_insert(position);
         }
     }
 
     /// An error of a column of the rows, which was found only when these were grouped.
     pub(crate) fn at_place_of(&self, column: &Expr, error: BindError) -> BindError {
-        let places = self.column_places.borrow();
-        let place = if let Expr::Column(column) = column { places.get(column) } else { None };
-        error.at(place
+        let positions = self.column_places.borrow();
+        let position = if let Expr::Column(column) = column { positions.get(column) } else { None };
+        error.at(position
             .filter(|_| self.views.borrow().is_empty())
-            .and_then(|place| position_of(*place, self.source)))
+            .and_then(|position| position_of(*position, self.source)))
     }
 
     /// An error of an output column of a query, at its expression there.
@@ -181,8 +181,9 @@ impl Binder<'_> {
 
     /// The byte where an expression begins.
     fn beginning(&self, tree: &Tree) -> Option<usize> {
-        let before =
-            |place: usize, word: &str| self.source.get(..place)?.to_ascii_lowercase().rfind(word);
+        let before = |position: usize, word: &str| {
+            self.source.get(..position)?.to_ascii_lowercase().rfind(word)
+        };
         match tree {
             Tree::Nested(inner) => self.beginning(inner),
             Tree::BinaryOp { left, .. } => self.beginning(left),

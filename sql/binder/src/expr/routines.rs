@@ -142,7 +142,7 @@ impl Binder<'_> {
         let own =
             own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes));
         let shown = || format!("function {}", given.shown(&parts));
-        let (routine, places, spreads) = match resolve::routines::choose(
+        let (routine, positions, spreads) = match resolve::routines::choose(
             &self.cx(),
             routines,
             own,
@@ -150,7 +150,7 @@ impl Binder<'_> {
             &names,
             given.variadic,
         ) {
-            Chosen::Routine { routine, places, spreads } => (routine, places, spreads),
+            Chosen::Routine { routine, positions, spreads } => (routine, positions, spreads),
             Chosen::BuiltIn => return Ok(None),
             Chosen::Nothing
                 if own
@@ -181,10 +181,10 @@ impl Binder<'_> {
         };
         self.accesses.borrow_mut().call(routine.oid);
         let mut taken: Vec<Vec<TypedExpr>> = vec![Vec::new(); routine.parameters.len()];
-        for (value, place) in
-            given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).zip(places)
+        for (value, position) in
+            given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).zip(positions)
         {
-            taken[place].push(value.clone());
+            taken[position].push(value.clone());
         }
         let mut args = Vec::with_capacity(taken.len());
         for (at, (parameter, mut values)) in routine.parameters.iter().zip(taken).enumerate() {

@@ -323,7 +323,7 @@ impl Binder<'_> {
         let found = found.map(|info| match is_only(name) && info.tree.is_some() {
             true => Arc::new(RelationInfo {
                 tree: None,
-                is_divided: false,
+                is_declaratively_partitioned: false,
                 ..RelationInfo::clone(&info)
             }),
             false => info,
@@ -423,7 +423,7 @@ impl Binder<'_> {
             .find(|k| k.is_primary)
             .map(|k| k.attnums.as_slice())
             .unwrap_or_default();
-        let place = |attnum: &i16| info.columns.iter().position(|c| c.attnum == *attnum);
+        let position = |attnum: &i16| info.columns.iter().position(|c| c.attnum == *attnum);
         let table = ScopeTable {
             schema: Some(info.schema.clone()),
             name: info.name.clone(),
@@ -433,7 +433,7 @@ impl Binder<'_> {
                 .map(|(name, ty)| (Column::new(Some(alias.clone()), name), ty))
                 .into(),
             system: system_columns::of_scan(info, &alias)?,
-            primary_key: primary.iter().filter_map(place).collect(),
+            primary_key: primary.iter().filter_map(position).collect(),
             row: (info.kind == RelationKind::Table).then_some(ScopeRow {
                 reference: alias,
                 relation: info.oid,

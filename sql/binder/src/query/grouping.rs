@@ -225,9 +225,9 @@ impl Binder<'_> {
             if is_distinct {
                 let mut seen = std::collections::HashSet::new();
                 sets.retain(|set| {
-                    let mut places = set.clone();
-                    places.sort_unstable();
-                    seen.insert(places)
+                    let mut positions = set.clone();
+                    positions.sort_unstable();
+                    seen.insert(positions)
                 });
             }
             grouping.sets = Some(sets);
@@ -299,7 +299,7 @@ impl Binder<'_> {
         env: &Environment<'_>,
         grouping: &mut Grouping,
     ) -> Result<Vec<Vec<usize>>> {
-        let mut places = Vec::with_capacity(lists.len());
+        let mut positions = Vec::with_capacity(lists.len());
         for list in lists {
             let mut set = Vec::new();
             for tree in list {
@@ -307,9 +307,9 @@ impl Binder<'_> {
                     set.extend(self.group_key(tree, outputs, env, grouping)?);
                 }
             }
-            places.push(set);
+            positions.push(set);
         }
-        Ok(places)
+        Ok(positions)
     }
 
     /// The places of a key, added where it is new; a parenthesised list is several keys.
@@ -322,11 +322,11 @@ impl Binder<'_> {
     ) -> Result<Vec<usize>> {
         let value = match tree {
             Tree::Tuple(parts) => {
-                let mut places = Vec::new();
+                let mut positions = Vec::new();
                 for part in parts {
-                    places.extend(self.group_key(part, outputs, env, grouping)?);
+                    positions.extend(self.group_key(part, outputs, env, grouping)?);
                 }
-                return Ok(places);
+                return Ok(positions);
             }
             Tree::Nested(inner) => return self.group_key(inner, outputs, env, grouping),
             // A column of FROM comes before an output of its name.
@@ -472,10 +472,10 @@ impl Binder<'_> {
                 continue;
             };
             let is_key = |at: &usize| {
-                let place =
+                let position =
                     grouping.keys.iter().position(|k| k.value == table.columns[*at].value.expr);
-                place.is_some_and(|place| {
-                    grouping.sets.iter().flatten().all(|set| set.contains(&place))
+                position.is_some_and(|position| {
+                    grouping.sets.iter().flatten().all(|set| set.contains(&position))
                 })
             };
             if !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {

@@ -109,7 +109,9 @@ impl Binder<'_> {
         };
         if let Some(written) = constant(unnested(tree)) {
             return match written.parse::<i32>().map(|number| (number, usize::try_from(number))) {
-                Ok((_, Ok(place))) if (1..=outputs.len()).contains(&place) => Ok(Some(place - 1)),
+                Ok((_, Ok(position))) if (1..=outputs.len()).contains(&position) => {
+                    Ok(Some(position - 1))
+                }
                 Ok((number, _)) => refused(
                     SqlState::INVALID_COLUMN_REFERENCE,
                     format!("{clause} position {number} is not in select list"),
@@ -223,15 +225,17 @@ impl Binder<'_> {
         parts: &mut Expressions,
     ) -> Result<LogicalPlan> {
         let mut keys = Vec::new();
-        let mut place = |value: &TypedExpr| {
+        let mut position = |value: &TypedExpr| {
             Ok(place_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys))
         };
         let order = parts.order.iter().map(|(item, descending, nulls)| {
-            Ok((place(item.value(&parts.outputs))?, *descending, *nulls))
+            Ok((position(item.value(&parts.outputs))?, *descending, *nulls))
         });
         let order = order.collect::<Result<Vec<_>>>()?;
-        let on =
-            std::mem::take(&mut parts.distinct_on).iter().map(place).collect::<Result<Vec<_>>>()?;
+        let on = std::mem::take(&mut parts.distinct_on)
+            .iter()
+            .map(position)
+            .collect::<Result<Vec<_>>>()?;
         self.distinct_on(plan, &keys, &on, &order)
     }
 }
@@ -245,8 +249,8 @@ fn place_among(value: TypedExpr, outputs: &mut Vec<Output>) -> usize {
 }
 
 /// What rows are sorted or told apart by has one collation.
-fn refuse_conflicts(outputs: &[Output], places: impl Iterator<Item = usize>) -> Result<()> {
-    for at in places {
+fn refuse_conflicts(outputs: &[Output], positions: impl Iterator<Item = usize>) -> Result<()> {
+    for at in positions {
         outputs[at].value.collation.in_one_column(Derivation::Default, false)?;
     }
     Ok(())

@@ -116,68 +116,69 @@ impl Binder<'_> {
 
 impl Search<'_, '_> {
     /// A reference in a place.
-    fn reference(&mut self, ident: &Ident, place: Place) -> Result<()> {
+    fn reference(&mut self, ident: &Ident, position: Place) -> Result<()> {
         self.found += 1;
-        if place == Place::Fine && self.found == 1 {
+        if position == Place::Fine && self.found == 1 {
             return Ok(());
         }
         let message = format!(
             "recursive reference to query \"{}\" must not appear {}",
             self.name,
-            place.words()
+            position.words()
         );
         Err(self.binder.error_at(ident, BindError::new(SqlState::INVALID_RECURSION, message)))
     }
 
     /// A part in which relations stand in subqueries alone.
-    fn expressions(&mut self, part: &impl Visit, place: Place) -> Result<()> {
+    fn expressions(&mut self, part: &impl Visit, position: Place) -> Result<()> {
         match reference(part, self.name) {
-            Some(ident) => self.reference(&ident, place.or(Place::Subquery)),
+            Some(ident) => self.reference(&ident, position.or(Place::Subquery)),
             None => Ok(()),
         }
     }
 
-    fn query(&mut self, query: &Query, place: Place) -> Result<()> {
+    fn query(&mut self, query: &Query, position: Place) -> Result<()> {
         if definition(query, self.name).is_some() {
             return Ok(());
         }
         for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
-            self.query(&cte.query, place)?;
+            self.query(&cte.query, position)?;
         }
-        self.body(&query.body, place)?;
-        self.expressions(&query.order_by, place)
+        self.body(&query.body, position)?;
+        self.expressions(&query.order_by, position)
     }
 
-    fn body(&mut self, body: &SetExpr, place: Place) -> Result<()> {
+    fn body(&mut self, body: &SetExpr, position: Place) -> Result<()> {
         match body {
-            SetExpr::Select(select) => self.select(select, place),
-            SetExpr::Query(query) => self.query(query, place),
+            SetExpr::Select(select) => self.select(select, position),
+            SetExpr::Query(query) => self.query(query, position),
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
                 let all = *set_quantifier == SetQuantifier::All;
                 let (on_left, on_right) = match op {
-                    SetOperator::Union => (place, place),
+                    SetOperator::Union => (position, position),
                     SetOperator::Intersect if all => {
-                        (place.or(Place::Intersect), place.or(Place::Intersect))
+                        (position.or(Place::Intersect), position.or(Place::Intersect))
                     }
-                    SetOperator::Intersect => (place, place),
-                    SetOperator::Except | SetOperator::Minus => {
-                        (if all { place.or(Place::Except) } else { place }, place.or(Place::Except))
-                    }
+                    SetOperator::Intersect => (position, position),
+                    SetOperator::Except | SetOperator::Minus => (
+                        if all { position.or(Place::Except) } else { position },
+                        position.or(Place::Except),
+                    ),
                 };
                 self.body(left, on_left)?;
                 self.body(right, on_right)
             }
-            other => self.expressions(other, place),
+            other => self.expressions(other, position),
         }
     }
 
-    fn select(&mut self, select: &Select, place: Place) -> Result<()> {
+    fn select(&mut self, select: &Select, position: Place) -> Result<()> {
         let before = self.found;
-        self.expressions(&select.projection, place)?;
-        select.from.iter().try_for_each(|item| self.item(item, place))?;
-        self.expressions(&select.selection, place)?;
-        self.expressions(&select.group_by, place)?;
-        self.expressions(&select.having, place)?;
+        self.expressions(&select.projection, position)?;
+        select.from.iter().try_for_each(|item| self.item(item, position))?;
+        self.expressions(&select.selection, position)?;
+        self.expressions(&select.group_by, position)?;
+        self.expressions(&select.having, position)?;
         let is_direct = select.from.iter().any(|item| {
             let factors = std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation));
             factors.into_iter().any(|factor| matches!(factor, TableFactor::Table { name, .. } if named(name, self.name).is_some()))
@@ -194,7 +195,7 @@ impl Search<'_, '_> {
         }
     }
 
-    fn item(&mut self, item: &TableWithJoins, place: Place) -> Result<()> {
+    fn item(&mut self, item: &TableWithJoins, position: Place) -> Result<()> {
         let misses_left = |operator: &JoinOperator| {
             matches!(
                 operator,
@@ -210,7 +211,7 @@ impl Search<'_, '_> {
         let of_left = |behind: usize| {
             let is_missed =
                 item.joins[behind..].iter().any(|join| misses_left(&join.join_operator));
-            if is_missed { place.or(Place::OuterJoin) } else { place }
+            if is_missed { position.or(Place::OuterJoin) } else { position }
         };
         self.factor(&item.relation, of_left(0))?;
         for (at, join) in item.joins.iter().enumerate() {
@@ -219,19 +220,21 @@ impl Search<'_, '_> {
                 &join.relation,
                 if misses_right(&join.join_operator) { there.or(Place::OuterJoin) } else { there },
             )?;
-            self.expressions(&join.join_operator, place)?;
+            self.expressions(&join.join_operator, position)?;
         }
         Ok(())
     }
 
-    fn factor(&mut self, factor: &TableFactor, place: Place) -> Result<()> {
+    fn factor(&mut self, factor: &TableFactor, position: Place) -> Result<()> {
         match factor {
             TableFactor::Table { name, .. } => {
-                named(name, self.name).map_or(Ok(()), |ident| self.reference(ident, place))
+                named(name, self.name).map_or(Ok(()), |ident| self.reference(ident, position))
             }
-            TableFactor::Derived { subquery, .. } => self.query(subquery, place),
-            TableFactor::NestedJoin { table_with_joins, .. } => self.item(table_with_joins, place),
-            other => self.expressions(other, place),
+            TableFactor::Derived { subquery, .. } => self.query(subquery, position),
+            TableFactor::NestedJoin { table_with_joins, .. } => {
+                self.item(table_with_joins, position)
+            }
+            other => self.expressions(other, position),
         }
     }
 }

@@ -160,13 +160,13 @@ impl Binder<'_> {
         }
         if !parts.windows.is_empty() {
             let mut calls = Vec::new();
-            let places: Vec<usize> = parts
+            let positions: Vec<usize> = parts
                 .windows
                 .drain(..)
                 .map(|call| crate::expr::aggregates::place_among(call, &mut calls))
                 .collect();
             let results: Vec<Expr> =
-                places.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
+                positions.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
             plan = window_plan(plan, calls)?;
             parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
         }
@@ -350,16 +350,16 @@ impl Binder<'_> {
         for item in items {
             match item {
                 SelectItem::Wildcard(options) => {
-                    let place = options.wildcard_token.0.span.start;
+                    let position = options.wildcard_token.0.span.start;
                     if env.scope.tables.is_empty() {
                         let error = BindError::new(
                             SqlState::SYNTAX_ERROR,
                             "SELECT * with no tables specified is not valid",
                         );
-                        return Err(error.at(syntax::position::position_of(place, self.source)));
+                        return Err(error.at(syntax::position::position_of(position, self.source)));
                     }
                     env.scope.star().for_each(|column| {
-                        self.note_place(&column.value.expr, place, env);
+                        self.note_place(&column.value.expr, position, env);
                         self.note_read(column);
                     });
                     outputs.extend(env.scope.star().map(star));

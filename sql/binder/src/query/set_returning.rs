@@ -510,12 +510,12 @@ fn as_defined(mut set: SetReturning, record: Option<SqlType>) -> Result<SetRetur
                     .zip(&wanted.attributes)
                     .map(|(found, wanted)| (found.ty, wanted.ty)),
             );
-            if let Some((place, (found, wanted))) =
+            if let Some((position, (found, wanted))) =
                 types.find(|(_, (found, wanted))| found.oid() != wanted.oid())
             {
                 let (found, wanted) = (found.plain_name(), wanted.plain_name());
                 return mismatch(format!(
-                    "Returned type {found} at ordinal position {place}, but query expects \
+                    "Returned type {found} at ordinal position {position}, but query expects \
                      {wanted}."
                 ));
             }

@@ -110,14 +110,17 @@ impl Binder<'_> {
         written: &RelationInfo,
         view: Option<&ViewTarget>,
         kind: AccessKind,
-        places: &[usize],
+        positions: &[usize],
     ) {
         let attnums = |info: &RelationInfo| {
-            places.iter().filter_map(|at| Some(info.columns.get(*at)?.attnum)).collect::<Vec<_>>()
+            positions
+                .iter()
+                .filter_map(|at| Some(info.columns.get(*at)?.attnum))
+                .collect::<Vec<_>>()
         };
         let Some(target) = view else { return self.note_use(written.oid, kind, attnums(written)) };
         // Columns of a view are numbered in order; its shape has the numbers of the table's.
-        let own = places.iter().filter_map(|at| i16::try_from(at + 1).ok());
+        let own = positions.iter().filter_map(|at| i16::try_from(at + 1).ok());
         self.note_use(target.shape.oid, kind, own);
         if let Some((view, base)) = target.chain.first() {
             let columns = attnums(&target.shape).into_iter().filter(|attnum| *attnum > 0);

@@ -84,7 +84,7 @@ impl ViewChange {
 struct ViewColumn {
     value: TypedExpr,
     /// The place of the table's column that it is.
-    place: Option<usize>,
+    position: Option<usize>,
 }
 
 /// A simple view as a way to change a table.
@@ -108,8 +108,8 @@ pub(crate) struct ViewTarget {
 
 impl ViewTarget {
     /// The table's column that a view's column is; 0A000 for one that is computed.
-    pub(crate) fn place(&self, at: usize, change: ViewChange) -> Result<usize> {
-        self.columns[at].place.ok_or_else(|| {
+    pub(crate) fn position(&self, at: usize, change: ViewChange) -> Result<usize> {
+        self.columns[at].position.ok_or_else(|| {
             let what = if change == ViewChange::Insert { "insert into" } else { "update" };
             let message = format!(
                 "cannot {what} column \"{}\" of view \"{}\"",
@@ -122,27 +122,34 @@ impl ViewTarget {
 
     /// Whether the column is one of the table's.
     pub(crate) fn is_updatable(&self, at: usize) -> bool {
-        self.columns.get(at).is_some_and(|column| column.place.is_some())
+        self.columns.get(at).is_some_and(|column| column.position.is_some())
     }
 
     /// The first `width` of the named places of the view, as places of the table.
-    pub(crate) fn places(&self, named: &[Place], width: usize) -> Result<Vec<Place>> {
-        let place = |(number, place): (usize, &Place)| {
-            let at =
-                if number < width { self.place(place.at, ViewChange::Insert)? } else { place.at };
-            Ok(Place { at, ..place.clone() })
+    pub(crate) fn positions(&self, named: &[Place], width: usize) -> Result<Vec<Place>> {
+        let position = |(number, position): (usize, &Place)| {
+            let at = if number < width {
+                self.position(position.at, ViewChange::Insert)?
+            } else {
+                position.at
+            };
+            Ok(Place { at, ..position.clone() })
         };
-        let places: Vec<Place> = named.iter().enumerate().map(place).collect::<Result<_>>()?;
+        let positions: Vec<Place> =
+            named.iter().enumerate().map(position).collect::<Result<_>>()?;
         self.refuse_twice(
-            places.iter().filter(|place| place.steps.is_empty()).map(|place| place.at),
+            positions
+                .iter()
+                .filter(|position| position.steps.is_empty())
+                .map(|position| position.at),
         )?;
-        Ok(places)
+        Ok(positions)
     }
 
     /// A column that the view shows twice takes one value.
-    pub(crate) fn refuse_twice(&self, places: impl Iterator<Item = usize>) -> Result<()> {
+    pub(crate) fn refuse_twice(&self, positions: impl Iterator<Item = usize>) -> Result<()> {
         let mut seen = std::collections::HashSet::new();
-        for at in places {
+        for at in positions {
             if !seen.insert(at) {
                 return Err(assigned_twice(&self.base.columns[at]));
             }
@@ -182,9 +189,9 @@ impl ViewTarget {
         {
             return Err(BindError::unsupported("a subquery in ON CONFLICT DO UPDATE of a view"));
         }
-        let assigned = assignments
-            .into_iter()
-            .map(|(at, value)| Ok((self.place(at, ViewChange::Update)?, self.over_base(value)?)));
+        let assigned = assignments.into_iter().map(|(at, value)| {
+            Ok((self.position(at, ViewChange::Update)?, self.over_base(value)?))
+        });
         let assignments: Vec<(usize, Expr)> = assigned.collect::<Result<_>>()?;
         self.refuse_twice(assignments.iter().map(|(at, _)| *at))?;
         let action = binder.conflict_update(
@@ -233,11 +240,11 @@ impl ViewTarget {
         );
         let values = self.over_scan(scanned)?;
         let named = self.shape.columns.iter().zip(values).zip(1..);
-        let columns = named.map(|((shown, value), place)| ScopeColumn {
+        let columns = named.map(|((shown, value), position)| ScopeColumn {
             name: shown.name.clone(),
             arrow: value.ty.arrow(),
             value,
-            origin: Some((self.shape.oid, place)),
+            origin: Some((self.shape.oid, position)),
             merged: false,
         });
         let columns = columns.collect();
@@ -282,13 +289,13 @@ fn requalified(expr: Expr, qualifier: &str) -> datafusion::error::Result<Expr> {
 
 fn of_scan(expr: Expr, scanned: &[TypedExpr]) -> Result<Expr> {
     let done = expr.transform_down(|part| {
-        let place = match &part {
+        let position = match &part {
             Expr::Column(column) if column.relation.as_ref().is_some_and(|r| r.table() == "t") => {
                 column.name.parse().ok()
             }
             _ => None,
         };
-        match place.and_then(|at: usize| scanned.get(at)) {
+        match position.and_then(|at: usize| scanned.get(at)) {
             Some(value) => Ok(Transformed::new(
                 value.expr.clone(),
                 true,
@@ -380,7 +387,7 @@ impl Binder<'_> {
             .as_ref()
             .map_or_else(|| Arc::clone(&inner), |beneath| Arc::clone(&beneath.base));
         let columns = self.view_columns(info, select, &scope, change)?;
-        if change != ViewChange::Delete && columns.iter().all(|column| column.place.is_none()) {
+        if change != ViewChange::Delete && columns.iter().all(|column| column.position.is_none()) {
             return Err(refused("Views that have no updatable columns"));
         }
         let mut conditions = Vec::new();
@@ -448,11 +455,11 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(outputs.len());
         for output in outputs {
             let value = resolve::settle_unknown(&self.cx(), output.value)?;
-            let place = match &value.expr {
+            let position = match &value.expr {
                 Expr::Column(column) => column.name.parse().ok(),
                 _ => None,
             };
-            columns.push(ViewColumn { value, place });
+            columns.push(ViewColumn { value, position });
         }
         Ok(columns)
     }
@@ -480,7 +487,7 @@ fn shape(info: &RelationInfo, base: &RelationInfo, columns: &[ViewColumn]) -> Re
     shape.unique_keys.retain(|key| key.expressions.is_empty() && key.predicate.is_none());
     for (shown, column) in shape.columns.iter_mut().zip(columns) {
         // Keys name columns by their numbers; what is computed is in no key.
-        shown.attnum = column.place.map_or(0, |at| base.columns[at].attnum);
+        shown.attnum = column.position.map_or(0, |at| base.columns[at].attnum);
     }
     shape
 }

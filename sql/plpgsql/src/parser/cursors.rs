@@ -71,7 +71,7 @@ impl Parser<'_> {
             };
             let (value, end) = self.expression_until(&[",", ")"])?;
             match given.get_mut(at) {
-                Some(place) if place.is_none() => *place = Some(value),
+                Some(position) if position.is_none() => *position = Some(value),
                 Some(_) => {
                     let message = format!(
                         "value for parameter \"{}\" of cursor \"{cursor_name}\" specified more \

@@ -199,10 +199,10 @@ impl Parser<'_> {
         self.at += 1;
         let text = match &into {
             None => self.text_between(start..end),
-            Some((_, place)) => format!(
+            Some((_, position)) => format!(
                 "{} {}",
-                self.text_between(start..place.start),
-                self.text_between(place.end..end)
+                self.text_between(start..position.start),
+                self.text_between(position.end..end)
             ),
         };
         Ok((self.fragment(text.trim_end().to_owned()), into.map(|(into, _)| into)))

@@ -160,8 +160,8 @@ impl Parser<'_> {
 
 /// As many arguments as there are places for them.
 fn check_placeholders(format: &str, arguments: usize) -> Parsed<()> {
-    let places = format.replace("%%", "").matches('%').count();
-    let what = match places.cmp(&arguments) {
+    let positions = format.replace("%%", "").matches('%').count();
+    let what = match positions.cmp(&arguments) {
         std::cmp::Ordering::Equal => return Ok(()),
         std::cmp::Ordering::Less => "many",
         std::cmp::Ordering::Greater => "few",

@@ -105,7 +105,8 @@ fn literals(text: &str, escapes: bool) -> Vec<Literal> {
         let rest = &bytes[at..];
         let next = match byte {
             b'\'' => {
-                let before = |back: usize| at.checked_sub(back).map_or(b' ', |place| bytes[place]);
+                let before =
+                    |back: usize| at.checked_sub(back).map_or(b' ', |position| bytes[position]);
                 let earlier = out.last().filter(|literal| goes_on(&text[literal.close + 1..at]));
                 let kind = match before(1) {
                     _ if let Some(earlier) = earlier => earlier.kind,

@@ -25,11 +25,11 @@ pub(crate) fn join(tokens: Vec<TokenWithSpan>, text: &str) -> Vec<TokenWithSpan>
     if !(0..tokens.len()).any(|at| may_begin(&tokens[at..])) {
         return tokens;
     }
-    let (mut places, mut joined, mut rest) =
+    let (mut positions, mut joined, mut rest) =
         (Places::new(text), Vec::with_capacity(tokens.len()), tokens.as_slice());
     while let Some(first) = rest.first() {
         let whole =
-            may_begin(rest).then(|| &text[places.offset(first.span.start)..]).and_then(|text| {
+            may_begin(rest).then(|| &text[positions.offset(first.span.start)..]).and_then(|text| {
                 let (length, digits) = number(text)
                     .filter(|(length, _)| !text[*length..].starts_with(char::is_alphanumeric))?;
                 let end = first.span.start.column + u64::try_from(length).ok()?;

@@ -18,7 +18,7 @@ pub(crate) fn normalise(
     first: usize,
     text: &str,
 ) -> Option<Location> {
-    let mut places = Places::new(text);
+    let mut positions = Places::new(text);
     let mut at = first;
     while at < tokens.len() {
         let end = at + run_length(&tokens[at..]);
@@ -27,7 +27,7 @@ pub(crate) fn normalise(
             continue;
         }
         let (start, run_end) = (tokens[at].span.start, tokens[end - 1].span.end);
-        let run = places.text_of(start, run_end);
+        let run = positions.text_of(start, run_end);
         let comment = ["--", "/*"].iter().filter_map(|mark| run.find(mark)).min();
         let operators = operators(&run[..comment.unwrap_or(run.len())], start);
         let count = operators.len();

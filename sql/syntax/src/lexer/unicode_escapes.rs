@@ -90,10 +90,11 @@ fn escape_clause(
 
 /// The text, or what is wrong with it behind how many characters.
 fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
-    let place = |rest: &str| {
+    let position = |rest: &str| {
         u32::try_from(text[..text.len() - rest.len()].chars().count()).unwrap_or(u32::MAX)
     };
-    let refused = |what: &str, rest: &str| (Report::new(SqlState::SYNTAX_ERROR, what), place(rest));
+    let refused =
+        |what: &str, rest: &str| (Report::new(SqlState::SYNTAX_ERROR, what), position(rest));
     let pair = |rest: &str| refused("invalid Unicode surrogate pair", rest);
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     let mut high: Option<u32> = None;

@@ -148,13 +148,13 @@ fn added_columns(fields: &[&str], names: Option<&[String]>) -> Result<Vec<Added>
     let wrong = |message: String| Err(Report::new(SqlState::SYNTAX_ERROR, message));
     let (added, columns, kind) = match fields {
         ["cycle", mark, found, otherwise, path, columns @ ..] => {
-            let (on_left, on_right, places) =
+            let (on_left, on_right, positions) =
                 (row("l", "", columns), row("r", "", columns), quoted(path));
             let step = format!(
-                "CASE WHEN {on_right} = ANY (r.{places}) THEN {found} ELSE {otherwise} END"
+                "CASE WHEN {on_right} = ANY (r.{positions}) THEN {found} ELSE {otherwise} END"
             );
             let mark = Added { name: (*mark).to_owned(), start: (*otherwise).to_owned(), step };
-            let step = format!("array_append(r.{places}, {on_right})");
+            let step = format!("array_append(r.{positions}, {on_right})");
             let path = Added { name: (*path).to_owned(), start: format!("ARRAY[{on_left}]"), step };
             (vec![mark, path], columns, "cycle")
         }

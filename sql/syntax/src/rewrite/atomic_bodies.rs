@@ -11,9 +11,9 @@ use crate::tokens::is_keyword;
 /// Takes all of them together.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     let is_atomic = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("atomic"));
-    let mut places = Places::new(source);
+    let mut positions = Places::new(source);
     let mut at = 0;
-    while let Some(atomic) = tokens[at..].iter().position(is_atomic).map(|place| at + place) {
+    while let Some(atomic) = tokens[at..].iter().position(is_atomic).map(|position| at + position) {
         at = atomic + 1;
         let begin =
             tokens[..atomic].iter().rposition(|token| !matches!(token.token, Token::Whitespace(_)));
@@ -22,7 +22,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
         };
         let Some(end) = end_of(tokens, atomic + 1) else { return };
         let (start, stop) =
-            (places.offset(tokens[atomic].span.end), places.offset(tokens[end].span.start));
+            (positions.offset(tokens[atomic].span.end), positions.offset(tokens[end].span.start));
         let value = source.get(start..stop).unwrap_or_default().trim().to_owned();
         let span = tokens[begin].span;
         let body = [

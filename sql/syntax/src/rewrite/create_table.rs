@@ -73,8 +73,8 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     };
     let head = significant.iter().take(TYPE_WITHIN).take_while(|at| !ends(at)).enumerate();
     let of = head
-        .filter(|(place, at)| is_keyword(&tokens[**at], Keyword::OF) && !no_type(*place))
-        .map(|(place, _)| place)
+        .filter(|(position, at)| is_keyword(&tokens[**at], Keyword::OF) && !no_type(*position))
+        .map(|(position, _)| position)
         .next();
     if let Some(of) = of {
         return typed(tokens, significant[of]);
@@ -131,13 +131,13 @@ fn with_query(tokens: &mut Vec<TokenWithSpan>, significant: &[usize], word: usiz
 /// blanks.
 fn without_not_valid(tokens: &mut [TokenWithSpan], significant: &[usize]) {
     let mut depth = 0_usize;
-    for (place, at) in significant.iter().enumerate() {
+    for (position, at) in significant.iter().enumerate() {
         match tokens[*at].token {
             Token::LParen => depth += 1,
             Token::RParen => depth = depth.saturating_sub(1),
             _ => {}
         }
-        let next = significant.get(place + 1).copied();
+        let next = significant.get(position + 1).copied();
         let is_valid = |token: &TokenWithSpan| matches!(&token.token, Token::Word(w) if w.value.eq_ignore_ascii_case("valid"));
         if let Some(next) = next.filter(|next| {
             depth == 1 && is_keyword(&tokens[*at], Keyword::NOT) && is_valid(&tokens[*next])
@@ -307,8 +307,8 @@ pub(crate) fn into_table(statement: Statement) -> Statement {
         [Expr::CompoundIdentifier(parts)] => ObjectName::from(parts.clone()),
         _ => {
             // Binding tells what is wrong.
-            if let Some(place) = first_into(&mut query.body) {
-                *place = Some(into);
+            if let Some(position) = first_into(&mut query.body) {
+                *position = Some(into);
             }
             return Statement::Query(query);
         }

@@ -68,23 +68,25 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 /// `CREATE RECURSIVE VIEW v (a) AS query` is `CREATE VIEW v (a) AS WITH RECURSIVE v (a) AS (query)
 /// SELECT a FROM v`.
 fn recursive(tokens: &mut Vec<TokenWithSpan>) {
-    let places = significant_places(tokens);
+    let positions = significant_places(tokens);
     let Some(word) =
-        places.iter().take(5).position(|at| is_keyword(&tokens[*at], Keyword::RECURSIVE))
+        positions.iter().take(5).position(|at| is_keyword(&tokens[*at], Keyword::RECURSIVE))
     else {
         return;
     };
-    let open = places.iter().position(|at| tokens[*at].token == Token::LParen);
-    let begin = places.iter().position(|at| is_keyword(&tokens[*at], Keyword::AS));
+    let open = positions.iter().position(|at| tokens[*at].token == Token::LParen);
+    let begin = positions.iter().position(|at| is_keyword(&tokens[*at], Keyword::AS));
     let (Some(open), Some(begin)) = (open, begin) else { return };
-    if !places.get(word + 1).is_some_and(|at| is_keyword(&tokens[*at], Keyword::VIEW))
+    if !positions.get(word + 1).is_some_and(|at| is_keyword(&tokens[*at], Keyword::VIEW))
         || open > begin
     {
         return;
     }
-    let span = tokens[places[begin]].span;
-    let (name, list) =
-        (tokens[places[open - 1]].token.clone(), tokens[places[open]..places[begin]].to_vec());
+    let span = tokens[positions[begin]].span;
+    let (name, list) = (
+        tokens[positions[open - 1]].token.clone(),
+        tokens[positions[open]..positions[begin]].to_vec(),
+    );
     let columns = list
         .iter()
         .map(|token| token.token.clone())
@@ -105,9 +107,9 @@ fn recursive(tokens: &mut Vec<TokenWithSpan>) {
         [Token::RParen, blank(), Token::make_keyword("SELECT"), blank()].into_iter().chain(columns);
     let tail = tail.chain([blank(), Token::make_keyword("FROM"), blank(), name]);
     tokens.extend(tail.map(|token| TokenWithSpan { token, span }));
-    let after = places[begin] + 1;
+    let after = positions[begin] + 1;
     tokens.splice(after..after, head.into_iter().map(|token| TokenWithSpan { token, span }));
-    tokens.remove(places[word]);
+    tokens.remove(positions[word]);
 }
 
 fn significant_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
@@ -116,10 +118,10 @@ fn significant_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
 
 /// An option without a value is true: `sqlparser` wants to read one.
 fn give_values(tokens: &mut Vec<TokenWithSpan>) {
-    let places = significant_places(tokens);
-    let keyword = |wanted| places.iter().position(|at| is_keyword(&tokens[*at], wanted));
+    let positions = significant_places(tokens);
+    let keyword = |wanted| positions.iter().position(|at| is_keyword(&tokens[*at], wanted));
     let (Some(with), Some(end)) = (keyword(Keyword::WITH), keyword(Keyword::AS)) else { return };
-    let token = |at: usize| places.get(at).map(|at| &tokens[*at].token);
+    let token = |at: usize| positions.get(at).map(|at| &tokens[*at].token);
     if with > end || token(with + 1) != Some(&Token::LParen) {
         return;
     }
@@ -128,7 +130,7 @@ fn give_values(tokens: &mut Vec<TokenWithSpan>) {
             && matches!(token(at - 1), Some(Token::LParen | Token::Comma))
             && matches!(token(at + 1), Some(Token::RParen | Token::Comma))
     };
-    let bare: Vec<usize> = (with + 2..end).filter(is_bare).map(|at| places[at]).collect();
+    let bare: Vec<usize> = (with + 2..end).filter(is_bare).map(|at| positions[at]).collect();
     for at in bare.into_iter().rev() {
         let span = tokens[at].span;
         let value =

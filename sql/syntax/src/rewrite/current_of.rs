@@ -12,12 +12,12 @@ pub const CURRENT_OF: &str = "\u{1}current of";
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let significant: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    for places in significant.windows(4).rev() {
+    for positions in significant.windows(4).rev() {
         let is_it = [Keyword::WHERE, Keyword::CURRENT, Keyword::OF]
             .iter()
-            .zip(places)
+            .zip(positions)
             .all(|(word, at)| is_keyword(&tokens[*at], *word));
-        let Token::Word(word) = &tokens[places[3]].token else { continue };
+        let Token::Word(word) = &tokens[positions[3]].token else { continue };
         if !is_it {
             continue;
         }
@@ -26,7 +26,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
         } else {
             word.value.to_ascii_lowercase()
         };
-        let span = tokens[places[3]].span;
+        let span = tokens[positions[3]].span;
         let call = [
             Token::Whitespace(Whitespace::Space),
             Token::make_word(CURRENT_OF, Some('"')),
@@ -34,6 +34,6 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
             Token::SingleQuotedString(name),
             Token::RParen,
         ];
-        tokens.splice(places[1]..=places[3], call.map(|token| TokenWithSpan { token, span }));
+        tokens.splice(positions[1]..=positions[3], call.map(|token| TokenWithSpan { token, span }));
     }
 }

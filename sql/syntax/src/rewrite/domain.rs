@@ -16,25 +16,25 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let keyword = |token: &Token| {
         if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
     };
-    let places: Vec<usize> =
+    let positions: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let word = |at: usize| {
-        places.get(at).map_or(Keyword::NoKeyword, |place| keyword(&tokens[*place].token))
+        positions.get(at).map_or(Keyword::NoKeyword, |position| keyword(&tokens[*position].token))
     };
     let creates = word(0) == Keyword::CREATE;
     if !(creates || word(0) == Keyword::ALTER) || word(1) != Keyword::DOMAIN {
         return;
     }
     let mut end = 3;
-    while places.get(end).is_some_and(|place| tokens[*place].token == Token::Period) {
+    while positions.get(end).is_some_and(|position| tokens[*position].token == Token::Period) {
         end += 2;
     }
     if !creates && (word(end), word(end + 1)) == (Keyword::SET, Keyword::SCHEMA) {
-        tokens[places[1]].token = Token::make_keyword("TYPE");
+        tokens[positions[1]].token = Token::make_keyword("TYPE");
         return;
     }
-    let Some(&name) = places.get(2) else { return };
-    let Some(&after) = places.get(end) else { return };
+    let Some(&name) = positions.get(2) else { return };
+    let Some(&after) = positions.get(end) else { return };
     let body = if creates && word(end) == Keyword::AS { after + 1 } else { after };
     let alters_column = !creates
         && (matches!(word(end), Keyword::SET)
@@ -42,7 +42,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let span = tokens[name].span;
     let add = |out: &mut Vec<TokenWithSpan>, token: Token| out.push(TokenWithSpan { token, span });
     let mut out = tokens[..name].to_vec();
-    out[places[1]].token = Token::make_keyword("TABLE");
+    out[positions[1]].token = Token::make_keyword("TABLE");
     add(&mut out, quoted(MARK));
     add(&mut out, Token::Period);
     out.extend_from_slice(&tokens[name..after]);

@@ -11,8 +11,8 @@ pub(crate) const FETCH_MARK: char = '\u{1}';
 
 /// Puts the expressions of a statement into literals.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    for three in places.windows(3).rev() {
+    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    for three in positions.windows(3).rev() {
         let [fetch, which, open] = [0, 1, 2].map(|at| &tokens[three[at]]);
         let is_first = is_keyword(which, Keyword::FIRST) || is_keyword(which, Keyword::NEXT);
         if !is_keyword(fetch, Keyword::FETCH) || !is_first || open.token != Token::LParen {

@@ -19,9 +19,9 @@ pub fn set_columns(tree: &ForeignKeyConstraint) -> Vec<String> {
 
 /// Moves the lists of a CREATE TABLE or ALTER TABLE.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let mut places: Vec<usize> =
+    let mut positions: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let defines = places.first().is_some_and(|at| {
+    let defines = positions.first().is_some_and(|at| {
         is_keyword(&tokens[*at], Keyword::CREATE) || is_keyword(&tokens[*at], Keyword::ALTER)
     });
     if !defines {
@@ -29,28 +29,28 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     }
     let mut key = None;
     let mut at = 0;
-    while at < places.len() {
+    while at < positions.len() {
         let is = |n: usize, keyword| {
-            places.get(at + n).is_some_and(|place| is_keyword(&tokens[*place], keyword))
+            positions.get(at + n).is_some_and(|position| is_keyword(&tokens[*position], keyword))
         };
         if is(0, Keyword::FOREIGN) && is(1, Keyword::KEY) {
-            key = places.get(at + 1).copied();
+            key = positions.get(at + 1).copied();
         }
         let sets = is(0, Keyword::DELETE)
             && is(1, Keyword::SET)
             && (is(2, Keyword::NULL) || is(2, Keyword::DEFAULT));
-        if let (true, Some(place)) = (sets, key)
-            && let Some((list, columns)) = column_list(tokens, &places[at + 3..])
+        if let (true, Some(position)) = (sets, key)
+            && let Some((list, columns)) = column_list(tokens, &positions[at + 3..])
         {
-            let span = tokens[place].span;
+            let span = tokens[position].span;
             tokens.drain(list);
             let name: String =
                 columns.iter().flat_map(|column| [MARK.to_string(), column.clone()]).collect();
             tokens.insert(
-                place + 1,
+                position + 1,
                 TokenWithSpan { token: Token::make_word(&name, Some('"')), span },
             );
-            places = (0..tokens.len())
+            positions = (0..tokens.len())
                 .filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)))
                 .collect();
             key = None;
@@ -62,22 +62,22 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 /// The tokens of `(a, b)`, and the names.
 fn column_list(
     tokens: &[TokenWithSpan],
-    places: &[usize],
+    positions: &[usize],
 ) -> Option<(std::ops::Range<usize>, Vec<String>)> {
-    let first = *places.first()?;
+    let first = *positions.first()?;
     (tokens[first].token == Token::LParen).then_some(())?;
     let mut columns = Vec::new();
     let mut at = 1;
     loop {
-        let Token::Word(word) = &tokens[*places.get(at)?].token else { return None };
+        let Token::Word(word) = &tokens[*positions.get(at)?].token else { return None };
         columns.push(if word.quote_style.is_some() {
             word.value.clone()
         } else {
             word.value.to_ascii_lowercase()
         });
-        match tokens[*places.get(at + 1)?].token {
+        match tokens[*positions.get(at + 1)?].token {
             Token::Comma => at += 2,
-            Token::RParen => return Some((first..places[at + 1] + 1, columns)),
+            Token::RParen => return Some((first..positions[at + 1] + 1, columns)),
             _ => return None,
         }
     }

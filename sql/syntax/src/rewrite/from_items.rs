@@ -39,13 +39,13 @@ struct Level {
 
 /// Rewrites the tokens of one statement.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    let mut edits = edits(&places.iter().map(|at| &tokens[*at].token).collect::<Vec<_>>());
+    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    let mut edits = edits(&positions.iter().map(|at| &tokens[*at].token).collect::<Vec<_>>());
     // What was found later stands around what was found before.
     edits.sort_by_key(|(at, ..)| std::cmp::Reverse(*at));
     for (at, replaced, new) in edits {
-        let (start, span) = (places[at], tokens[places[at]].span);
-        let end = places.get(at + replaced).copied().unwrap_or(tokens.len());
+        let (start, span) = (positions[at], tokens[positions[at]].span);
+        let end = positions.get(at + replaced).copied().unwrap_or(tokens.len());
         tokens.splice(start..end, new.into_iter().map(|token| TokenWithSpan { token, span }));
     }
 }

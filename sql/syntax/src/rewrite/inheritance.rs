@@ -133,21 +133,21 @@ fn names(tokens: &[TokenWithSpan], significant: &[usize]) -> Vec<usize> {
     let mut found = Vec::new();
     let whole = Level { is_query: true, ..Level::default() };
     let mut open = vec![whole];
-    for (place, at) in significant.iter().enumerate() {
+    for (position, at) in significant.iter().enumerate() {
         let level = open.last().copied().unwrap_or(whole);
         match &tokens[*at].token {
             Token::LParen => {
-                let inner = opened(tokens, significant, place, level);
-                found.extend(inner.in_list.then_some(place + 1));
+                let inner = opened(tokens, significant, position, level);
+                found.extend(inner.in_list.then_some(position + 1));
                 open.push(inner);
             }
             Token::RParen => {
                 open.pop();
             }
-            Token::Comma if level.in_list => found.push(place + 1),
+            Token::Comma if level.in_list => found.push(position + 1),
             Token::Word(_) => {
-                let (level, names_table) = behind_word(tokens, significant, place, level);
-                found.extend(names_table.then_some(place + 1));
+                let (level, names_table) = behind_word(tokens, significant, position, level);
+                found.extend(names_table.then_some(position + 1));
                 if let Some(last) = open.last_mut() {
                     *last = level;
                 }
@@ -155,18 +155,23 @@ fn names(tokens: &[TokenWithSpan], significant: &[usize]) -> Vec<usize> {
             _ => {}
         }
     }
-    found.retain(|place| *place < significant.len());
+    found.retain(|position| *position < significant.len());
     found
 }
 
 /// What stands in the bracket that opens at a place.
-fn opened(tokens: &[TokenWithSpan], significant: &[usize], place: usize, around: Level) -> Level {
-    let next = significant.get(place + 1).map(|at| &tokens[*at]);
+fn opened(
+    tokens: &[TokenWithSpan],
+    significant: &[usize],
+    position: usize,
+    around: Level,
+) -> Level {
+    let next = significant.get(position + 1).map(|at| &tokens[*at]);
     if next.is_some_and(|next| QUERIES.iter().any(|word| is_keyword(next, *word))) {
         return Level { is_query: true, ..Level::default() };
     }
     // Brackets around joined tables; behind a word they hold arguments or columns.
-    let before = place.checked_sub(1).map(|before| &tokens[significant[before]]);
+    let before = position.checked_sub(1).map(|before| &tokens[significant[before]]);
     let joins = before.is_some_and(|before| {
         matches!(before.token, Token::Comma | Token::LParen)
             || [Keyword::FROM, Keyword::JOIN].iter().any(|word| is_keyword(before, *word))
@@ -180,26 +185,27 @@ fn opened(tokens: &[TokenWithSpan], significant: &[usize], place: usize, around:
 fn behind_word(
     tokens: &[TokenWithSpan],
     significant: &[usize],
-    place: usize,
+    position: usize,
     level: Level,
 ) -> (Level, bool) {
-    let is_at = |place: usize, keyword| {
-        significant.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    let is_at = |position: usize, keyword| {
+        significant.get(position).is_some_and(|at| is_keyword(&tokens[*at], keyword))
     };
-    let is = |keyword| is_at(place, keyword);
+    let is = |keyword| is_at(position, keyword);
     let is_query = level.is_query || is(Keyword::SELECT);
     if !is_query {
         return (level, false);
     }
-    let changes = is(Keyword::DELETE) && is_at(place + 1, Keyword::FROM)
-        || is(Keyword::MERGE) && is_at(place + 1, Keyword::INTO);
+    let changes = is(Keyword::DELETE) && is_at(position + 1, Keyword::FROM)
+        || is(Keyword::MERGE) && is_at(position + 1, Keyword::INTO);
     let has_using = level.has_using || changes;
     // IS DISTINCT FROM compares.
     let is_from = is(Keyword::FROM)
-        && !place.checked_sub(1).is_some_and(|before| is_at(before, Keyword::DISTINCT));
-    let is_first = place == 0 && (is(Keyword::TRUNCATE) || is(Keyword::LOCK));
+        && !position.checked_sub(1).is_some_and(|before| is_at(before, Keyword::DISTINCT));
+    let is_first = position == 0 && (is(Keyword::TRUNCATE) || is(Keyword::LOCK));
     let begins_list = is_from || is_first || is(Keyword::USING) && has_using;
-    let behind_only = (is(Keyword::ON) || is(Keyword::EXISTS)) && is_at(place + 1, Keyword::ONLY);
+    let behind_only =
+        (is(Keyword::ON) || is(Keyword::EXISTS)) && is_at(position + 1, Keyword::ONLY);
     let names_table = begins_list || behind_only || NAMED_BEHIND.into_iter().any(is);
     let in_list = begins_list || level.in_list && !BEHIND_LIST.into_iter().any(is);
     (Level { is_query, in_list, has_using }, names_table)
@@ -207,7 +213,7 @@ fn behind_word(
 
 /// The star behind the name that begins at a place.
 fn star_behind(tokens: &[TokenWithSpan], significant: &[usize], name: usize) -> Option<usize> {
-    let token = |place: usize| significant.get(place).map(|at| &tokens[*at].token);
+    let token = |position: usize| significant.get(position).map(|at| &tokens[*at].token);
     let mut at = name;
     matches!(token(at), Some(Token::Word(_))).then_some(())?;
     while token(at + 1) == Some(&Token::Period) && matches!(token(at + 2), Some(Token::Word(_))) {

@@ -80,8 +80,8 @@ pub(crate) fn bracketed_source(tokens: &mut Vec<TokenWithSpan>) {
         .filter(|at| is_keyword(&tokens[*at], Keyword::INSERT))
         .collect::<Vec<_>>()
     {
-        let mut behind =
-            significant(&tokens[insert + 1..]).map(|(place, token)| (insert + 1 + place, token));
+        let mut behind = significant(&tokens[insert + 1..])
+            .map(|(position, token)| (insert + 1 + position, token));
         let into = behind.next().filter(|(_, token)| is_keyword(token, Keyword::INTO));
         let Some((at, _)) = into.and_then(|_| behind.find(|(_, token)| !is_target(token))) else {
             continue;
@@ -115,12 +115,12 @@ pub(crate) fn overriding(tokens: &mut Vec<TokenWithSpan>) {
     let word = |t: &TokenWithSpan| {
         if let Token::Word(w) = &t.token { w.value.to_ascii_uppercase() } else { String::new() }
     };
-    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    if !places.iter().any(|at| is_keyword(&tokens[*at], Keyword::INSERT)) {
+    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    if !positions.iter().any(|at| is_keyword(&tokens[*at], Keyword::INSERT)) {
         return;
     }
-    for at in (1..places.len().saturating_sub(2)).rev() {
-        let [first, which, last] = [0, 1, 2].map(|n| places[at + n]);
+    for at in (1..positions.len().saturating_sub(2)).rev() {
+        let [first, which, last] = [0, 1, 2].map(|n| positions[at + n]);
         let is_it = word(&tokens[first]) == "OVERRIDING"
             && matches!(word(&tokens[which]).as_str(), "SYSTEM" | "USER")
             && word(&tokens[last]) == "VALUE";
@@ -131,7 +131,7 @@ pub(crate) fn overriding(tokens: &mut Vec<TokenWithSpan>) {
             if word(&tokens[which]) == "SYSTEM" { OVERRIDING_SYSTEM } else { OVERRIDING_USER };
         let span = tokens[first].span;
         let name = Token::make_word(name, Some('"'));
-        match list_of_action(tokens, &places[..at]) {
+        match list_of_action(tokens, &positions[..at]) {
             Some(Some(open)) => {
                 tokens.drain(first..=last);
                 tokens.splice(
@@ -151,7 +151,7 @@ pub(crate) fn overriding(tokens: &mut Vec<TokenWithSpan>) {
                 // Behind a table without columns or another name, the parser would take the clause
                 // for a name.
                 let before: Vec<&Token> =
-                    places[..at].iter().rev().take(2).map(|at| &tokens[*at].token).collect();
+                    positions[..at].iter().rev().take(2).map(|at| &tokens[*at].token).collect();
                 if let [table @ Token::Word(_), other] = before[..]
                     && !matches!(other, Token::Word(word) if word.keyword == Keyword::AS)
                 {

@@ -22,7 +22,7 @@ pub struct RowLockClause {
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let is_for = |t: &TokenWithSpan| keyword(&t.token) == Keyword::FOR;
     let mut at = 0;
-    while let Some(found) = tokens[at..].iter().position(is_for).map(|place| at + place) {
+    while let Some(found) = tokens[at..].iter().position(is_for).map(|position| at + position) {
         at = match clause(tokens, found) {
             Some((end, replacement)) => {
                 let length = replacement.len();
@@ -80,11 +80,11 @@ fn clause(tokens: &[TokenWithSpan], start: usize) -> Option<(usize, Vec<TokenWit
     let mut take = |wanted: &[Keyword]| {
         let mut end = at;
         for keyword_wanted in wanted {
-            let (place, token) = next(tokens, end)?;
+            let (position, token) = next(tokens, end)?;
             if keyword(token) != *keyword_wanted {
                 return None;
             }
-            end = place + 1;
+            end = position + 1;
         }
         at = end;
         Some(())
@@ -118,22 +118,22 @@ fn clause(tokens: &[TokenWithSpan], start: usize) -> Option<(usize, Vec<TokenWit
     put(Token::Word(mark), span);
     if has_tables {
         loop {
-            let (place, token) = next(tokens, at)?;
+            let (position, token) = next(tokens, at)?;
             let Token::Word(_) = token else { return None };
             put(Token::Period, span);
-            put(token.clone(), tokens[place].span);
-            at = place + 1;
+            put(token.clone(), tokens[position].span);
+            at = position + 1;
             match next(tokens, at) {
                 Some((comma, Token::Comma)) => at = comma + 1,
                 _ => break,
             }
         }
     }
-    while let Some((place, token)) = next(tokens, at)
+    while let Some((position, token)) = next(tokens, at)
         && matches!(keyword(token), Keyword::NOWAIT | Keyword::SKIP | Keyword::LOCKED)
     {
-        put(token.clone(), tokens[place].span);
-        at = place + 1;
+        put(token.clone(), tokens[position].span);
+        at = position + 1;
     }
     Some((at, out))
 }
@@ -145,10 +145,10 @@ fn limit_behind(tokens: &[TokenWithSpan], end: usize) -> Option<usize> {
         return None;
     }
     let mut depth = 0_usize;
-    for (place, token) in tokens.iter().enumerate().skip(begin) {
+    for (position, token) in tokens.iter().enumerate().skip(begin) {
         match &token.token {
             Token::LParen => depth += 1,
-            Token::RParen if depth == 0 => return Some(place),
+            Token::RParen if depth == 0 => return Some(position),
             Token::RParen => depth -= 1,
             other
                 if depth == 0
@@ -157,7 +157,7 @@ fn limit_behind(tokens: &[TokenWithSpan], end: usize) -> Option<usize> {
                         Keyword::FOR | Keyword::ON | Keyword::RETURNING
                     ) =>
             {
-                return Some(place);
+                return Some(position);
             }
             _ => {}
         }

@@ -65,24 +65,24 @@ fn rewrite_of(word: &str) -> Option<Rewrite> {
 /// The tokens from one on, without blanks between them.
 struct Words<'a> {
     tokens: &'a mut Vec<TokenWithSpan>,
-    places: Vec<usize>,
+    positions: Vec<usize>,
 }
 
 impl<'a> Words<'a> {
     /// The first few behind a place.
     fn from(tokens: &'a mut Vec<TokenWithSpan>, at: usize) -> Self {
         const AHEAD: usize = 6;
-        let places =
+        let positions =
             significant(&tokens[at..]).map(|(behind, _)| at + behind).take(AHEAD).collect();
-        Self { tokens, places }
+        Self { tokens, positions }
     }
 
     fn token(&self, at: usize) -> Option<&Token> {
-        self.places.get(at).map(|place| &self.tokens[*place].token)
+        self.positions.get(at).map(|position| &self.tokens[*position].token)
     }
 
     fn before(&self) -> Option<&Token> {
-        self.tokens[..*self.places.first()?]
+        self.tokens[..*self.positions.first()?]
             .iter()
             .map(|token| &token.token)
             .rfind(|token| !matches!(token, Token::Whitespace(_)))
@@ -98,7 +98,7 @@ impl<'a> Words<'a> {
 
     /// Puts other tokens in the place of those from one to another.
     fn replace(&mut self, from: usize, to: usize, new: impl IntoIterator<Item = Token>) {
-        let (from, to) = (self.places[from], self.places[to]);
+        let (from, to) = (self.positions[from], self.positions[to]);
         let span = self.tokens[from].span;
         self.tokens.splice(from..=to, new.into_iter().map(|token| TokenWithSpan { token, span }));
     }
@@ -170,15 +170,15 @@ fn creates_relation(tokens: &[TokenWithSpan]) -> bool {
 
 /// Where and how a relation is stored, as far as there is one way alone.
 fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
-    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    let token = |at: usize| places.get(at).map(|place| &tokens[*place].token);
+    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    let token = |at: usize| positions.get(at).map(|position| &tokens[*position].token);
     let is = |at: usize, word: &str| is_word(token(at), word);
     let is_index = (1..4).any(|at| is(at, "index"));
     let mut left_out: Vec<(usize, usize)> = Vec::new();
     // Options of another table, as `toast.autovacuum_enabled`.
     let mut spaced: Vec<usize> = Vec::new();
     let (mut depth, mut has_options) = (0_usize, false);
-    for at in 1..places.len() {
+    for at in 1..positions.len() {
         let begins_item =
             matches!(token(at - 1), Some(Token::LParen | Token::Comma | Token::Period));
         match token(at) {
@@ -211,22 +211,23 @@ fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
                 left_out.push((at, at + 1))
             }
             _ if depth > 0 && is(at, "with") && token(at + 1) == Some(&Token::LParen) => {
-                let end = places.get(at + 1).and_then(|open| closing(tokens, *open));
-                let end = end.and_then(|end| places.iter().position(|place| *place == end));
+                let end = positions.get(at + 1).and_then(|open| closing(tokens, *open));
+                let end =
+                    end.and_then(|end| positions.iter().position(|position| *position == end));
                 left_out.extend(end.map(|end| (at, end)));
             }
             _ => {}
         }
     }
     let mut changes: Vec<(usize, usize, Option<Token>)> =
-        left_out.iter().map(|(from, to)| (places[*from], places[*to], None)).collect();
+        left_out.iter().map(|(from, to)| (positions[*from], positions[*to], None)).collect();
     for at in spaced {
         if let (Some(Token::Word(space)), Some(Token::Word(name)), Some(end)) =
-            (token(at), token(at + 2), places.get(at + 2))
+            (token(at), token(at + 2), positions.get(at + 2))
         {
             let whole =
                 format!("{}.{}", space.value.to_ascii_lowercase(), name.value.to_ascii_lowercase());
-            changes.push((places[at], *end, Some(Token::make_word(&whole, Some('"')))));
+            changes.push((positions[at], *end, Some(Token::make_word(&whole, Some('"')))));
         }
     }
     changes.sort_unstable_by_key(|(from, ..)| std::cmp::Reverse(*from));
@@ -292,7 +293,7 @@ fn treat(words: &mut Words<'_>) {
 /// `substring(x FOR n FROM m)` says the same as with FROM first.
 fn length_first(words: &mut Words<'_>) {
     let Some(open) =
-        words.places.get(1).copied().filter(|_| words.token(1) == Some(&Token::LParen))
+        words.positions.get(1).copied().filter(|_| words.token(1) == Some(&Token::LParen))
     else {
         return;
     };
@@ -333,7 +334,7 @@ fn computed_fetch(words: &mut Words<'_>) {
     if !(words.is(1, "first") || words.is(1, "next")) || words.token(2) != Some(&Token::LParen) {
         return;
     }
-    let Some(close) = words.closing(words.places[2]) else { return };
+    let Some(close) = words.closing(words.positions[2]) else { return };
     let behind: Vec<usize> =
         significant(&words.tokens[close + 1..]).map(|(at, _)| close + 1 + at).take(2).collect();
     let [rows, only] = behind.as_slice() else { return };
@@ -365,7 +366,7 @@ fn grouping_members(words: &mut Words<'_>) {
     if words.token(open) != Some(&Token::LParen) || open == 2 && !words.is(1, "sets") {
         return;
     }
-    let first = words.places[open] + 1;
+    let first = words.positions[open] + 1;
     let (mut members, mut start, mut depth) = (Vec::new(), first, 0_usize);
     for at in first..words.tokens.len() {
         match words.tokens[at].token {
@@ -388,12 +389,12 @@ fn grouping_members(words: &mut Words<'_>) {
         if open == 2
             && member.are(&["grouping", "sets"])
             && member.token(2) == Some(&Token::LParen)
-            && member.closing(member.places[2]) == Some(last)
+            && member.closing(member.positions[2]) == Some(last)
         {
             member.tokens.remove(last);
             member.replace(0, 2, []);
         } else if member.token(0) == Some(&Token::LParen)
-            && (member.closing(member.places[0]) != Some(last) || member.is(1, "select"))
+            && (member.closing(member.positions[0]) != Some(last) || member.is(1, "select"))
         {
             member.tokens.insert(end, TokenWithSpan::wrap(Token::RParen));
             member.replace(0, 0, [Token::LParen, Token::LParen]);

@@ -33,7 +33,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     if !tokens.iter().any(|token| token.token == Token::LBracket) {
         return;
     }
-    let mut places = Places::new(source);
+    let mut positions = Places::new(source);
     let (mut depth, mut lists, mut expects_target) = (0_usize, Vec::<List>::new(), false);
     // The word before, and the INSERT or UPDATE whose targets are still to come.
     let (mut before, mut verb) = (Keyword::NoKeyword, Keyword::NoKeyword);
@@ -71,7 +71,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
                     tokens,
                     at + 1,
                     matches!(lists.last(), Some(List::Assignments(_))),
-                    &mut places,
+                    &mut positions,
                 );
                 expects_target = false;
             }
@@ -118,7 +118,7 @@ fn hide_subscripts(
     tokens: &mut Vec<TokenWithSpan>,
     start: usize,
     is_assignment: bool,
-    places: &mut Places<'_>,
+    positions: &mut Places<'_>,
 ) {
     let (mut depth, mut end, mut has_subscripts, mut behind_period) =
         (0_usize, start, false, false);
@@ -149,7 +149,8 @@ fn hide_subscripts(
     }
     let span = tokens[start].span;
     // As it was written: tokens have lost their quotes.
-    let value = format!("{SUBSCRIPT_MARK}{}", places.text_of(span.start, tokens[end - 1].span.end));
+    let value =
+        format!("{SUBSCRIPT_MARK}{}", positions.text_of(span.start, tokens[end - 1].span.end));
     let name = Token::Word(Word { value, quote_style: Some('"'), keyword: Keyword::NoKeyword });
     tokens.splice(start..end, [Token::Period, name].map(|token| TokenWithSpan { token, span }));
 }

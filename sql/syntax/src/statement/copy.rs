@@ -102,12 +102,12 @@ fn end_of_target(tokens: &[TokenWithSpan]) -> Option<usize> {
 
 /// All that is left.
 fn condition(cursor: &mut Cursor<'_>) -> Result<CopyCondition, Report> {
-    let clause_position = cursor.place().unwrap_or(1);
+    let clause_position = cursor.position().unwrap_or(1);
     cursor.word("WHERE")?;
     let first = cursor.next()?.span.start;
     let end = significant(cursor.tokens).last().map_or(first, |(_, token)| token.span.end);
-    let mut places = Places::new(cursor.source);
-    let (from, to) = (places.offset(first), places.offset(end));
+    let mut positions = Places::new(cursor.source);
+    let (from, to) = (positions.offset(first), positions.offset(end));
     cursor.at = cursor.tokens.len();
     let text = cursor.source.get(from..to).unwrap_or_default().to_owned();
     Ok(CopyCondition {
@@ -122,7 +122,7 @@ fn listed(cursor: &mut Cursor<'_>) -> Result<Vec<CopyOption>, Report> {
     cursor.next()?;
     let mut options = Vec::new();
     loop {
-        let position = cursor.place();
+        let position = cursor.position();
         let name = cursor.next_word()?.to_ascii_lowercase();
         let value = match cursor.peek().map(|t| &t.token) {
             Some(Token::Comma | Token::RParen) | None => CopyValue::None,
@@ -151,7 +151,7 @@ fn listed(cursor: &mut Cursor<'_>) -> Result<Vec<CopyOption>, Report> {
 
 /// An option of the older list.
 fn any_old_option(cursor: &mut Cursor<'_>) -> Result<CopyOption, Report> {
-    let position = cursor.place();
+    let position = cursor.position();
     let format = |name: &str| CopyOption {
         name: "format".into(),
         value: CopyValue::Text(name.into()),
@@ -191,7 +191,7 @@ fn any_old_option(cursor: &mut Cursor<'_>) -> Result<CopyOption, Report> {
 
 /// `DELIMITER AS ','`, behind its name.
 fn old_option(cursor: &mut Cursor<'_>, name: &str) -> Result<CopyOption, Report> {
-    let position = cursor.place();
+    let position = cursor.position();
     cursor.take_word("AS");
     match &cursor.next()?.token {
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => {

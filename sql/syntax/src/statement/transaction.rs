@@ -37,8 +37,8 @@ pub(crate) fn two_phase(tokens: &[TokenWithSpan]) -> Option<TwoPhase> {
 pub(crate) fn take_deferrable(tokens: &mut Vec<TokenWithSpan>) -> Option<bool> {
     let words: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |place: usize, keyword| {
-        words.get(place).is_some_and(|at| is_keyword(&tokens[*at], keyword))
+    let is = |position: usize, keyword| {
+        words.get(position).is_some_and(|at| is_keyword(&tokens[*at], keyword))
     };
     let about_transactions = is(0, Keyword::BEGIN)
         || is(0, Keyword::START)
@@ -51,8 +51,10 @@ pub(crate) fn take_deferrable(tokens: &mut Vec<TokenWithSpan>) -> Option<bool> {
     let mode = words.iter().position(|at| is_keyword(&tokens[*at], Keyword::DEFERRABLE))?;
     let negated = mode > 0 && is(mode - 1, Keyword::NOT);
     let first = if negated { mode - 1 } else { mode };
-    let is_comma = |place: Option<usize>| {
-        place.and_then(|place| words.get(place)).is_some_and(|at| tokens[*at].token == Token::Comma)
+    let is_comma = |position: Option<usize>| {
+        position
+            .and_then(|position| words.get(position))
+            .is_some_and(|at| tokens[*at].token == Token::Comma)
     };
     // One comma of those around it goes too.
     let (from, to) = if is_comma(first.checked_sub(1)) {

@@ -39,7 +39,7 @@ pub(crate) fn check(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report
     }
     let mut run = Run { symbols: (0..tokens.len()).map(symbol).collect(), ..Run::default() };
     match run.ends(statement, 0, 0) {
-        Some(()) if !run.places.contains(&tokens.len()) => {
+        Some(()) if !run.positions.contains(&tokens.len()) => {
             Err(tokens.get(run.taken).map_or_else(|| at_end(source), |token| near(token, source)))
         }
         _ => Ok(()),
@@ -280,7 +280,7 @@ impl Grammar {
 struct Run {
     symbols: Vec<Terminals>,
     /// A stack of what the parts answer.
-    places: Vec<usize>,
+    positions: Vec<usize>,
     /// Where in `answers` the ends of a rule from a place are.
     known: HashMap<(usize, usize), Range<usize>>,
     answers: Vec<usize>,
@@ -293,59 +293,59 @@ impl Run {
     /// Pushes the places where a part ends that begins at one; `None`: that is too much work.
     fn ends(&mut self, part: &Part, at: usize, depth: usize) -> Option<()> {
         if !self.symbols.get(at).is_some_and(|symbol| symbol.meets(&part.first)) {
-            self.places.extend(part.may_be_empty.then_some(at));
+            self.positions.extend(part.may_be_empty.then_some(at));
             return Some(());
         }
         let (base, depth) =
-            (self.places.len(), Some(depth + 1).filter(|depth| *depth < DEPTH_MAX)?);
+            (self.positions.len(), Some(depth + 1).filter(|depth| *depth < DEPTH_MAX)?);
         match &part.form {
             Form::Terminal => {
                 self.taken = self.taken.max(at + 1);
-                self.places.push(at + 1);
+                self.positions.push(at + 1);
             }
             Form::Rule(rule) if let Some(known) = self.known.get(&(*rule, at)) => {
-                self.places.extend(&self.answers[known.clone()])
+                self.positions.extend(&self.answers[known.clone()])
             }
             Form::Rule(rule) => {
                 self.ends(&GRAMMAR.rules[*rule], at, depth)?;
                 let start = self.answers.len();
-                self.answers.extend(&self.places[base..]);
+                self.answers.extend(&self.positions[base..]);
                 self.known.insert((*rule, at), start..self.answers.len());
             }
             Form::Choice(parts) => parts.iter().try_for_each(|part| self.ends(part, at, depth))?,
             Form::Sequence(parts) => {
-                self.places.push(at);
+                self.positions.push(at);
                 for part in parts {
-                    let reached = base..self.places.len();
+                    let reached = base..self.positions.len();
                     reached
                         .clone()
-                        .try_for_each(|from| self.ends(part, self.places[from], depth))?;
-                    self.places.drain(reached);
+                        .try_for_each(|from| self.ends(part, self.positions[from], depth))?;
+                    self.positions.drain(reached);
                     self.sort_from(base);
                 }
             }
             Form::Repetition(part) => {
-                self.places.push(at);
+                self.positions.push(at);
                 // Each round takes a token, so that what it adds is behind its beginning.
                 let mut from = base;
-                while let Some(&at) = self.places.get(from) {
+                while let Some(&at) = self.positions.get(from) {
                     self.ends(part, at, depth)?;
                     self.sort_from(from);
                     from += 1;
                 }
             }
         }
-        self.steps += 1 + self.places.len() - base;
+        self.steps += 1 + self.positions.len() - base;
         (self.steps < STEPS_MAX).then_some(())
     }
 
     /// Sorts the top of the stack, and leaves each place there once.
     fn sort_from(&mut self, base: usize) {
-        if !self.places[base..].is_sorted_by(|a, b| a < b) {
-            let mut top = self.places.split_off(base);
+        if !self.positions[base..].is_sorted_by(|a, b| a < b) {
+            let mut top = self.positions.split_off(base);
             top.sort_unstable();
             top.dedup();
-            self.places.append(&mut top);
+            self.positions.append(&mut top);
         }
     }
 }

@@ -36,16 +36,18 @@ impl Place {
 /// Rejects a tree that PostgreSQL has no syntax for. Its statement starts at `begins` in the
 /// source.
 pub(crate) fn refuse(tree: &impl Visit, begins: Location, source: &str) -> Result<(), Report> {
-    let ControlFlow::Break(place) = tree.visit(&mut Refusal) else { return Ok(()) };
+    let ControlFlow::Break(position) = tree.visit(&mut Refusal) else { return Ok(()) };
     let tokens = tokenize(source)?;
     let is_own = |token: &&TokenWithSpan| {
         !matches!(token.token, Token::Whitespace(_)) && token.span.start >= begins
     };
     let mut own = tokens.iter().filter(is_own);
-    let found = match &place {
+    let found = match &position {
         Place::Word(word) => own.find(|token| token.to_string().eq_ignore_ascii_case(word)),
-        Place::At(place) => own.find(|token| token.span.start >= *place),
-        Place::Behind(place, count) => own.filter(|token| token.span.start >= *place).nth(*count),
+        Place::At(position) => own.find(|token| token.span.start >= *position),
+        Place::Behind(position, count) => {
+            own.filter(|token| token.span.start >= *position).nth(*count)
+        }
     };
     Err(match found {
         Some(token) => near(token, source),
@@ -60,7 +62,7 @@ impl Visitor for Refusal {
 
     fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<Place> {
         match of_statement(statement) {
-            Some(place) => ControlFlow::Break(place),
+            Some(position) => ControlFlow::Break(position),
             None => ControlFlow::Continue(()),
         }
     }
@@ -111,7 +113,7 @@ impl Visitor for Refusal {
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Place> {
-        let place = match expr {
+        let position = match expr {
             Expr::Function(function) => of_call(function),
             Expr::Named { expr, .. } => Some(Place::Behind(expr.span().end, 0)),
             Expr::TypedString(typed)
@@ -122,7 +124,7 @@ impl Visitor for Refusal {
             Expr::TypedString(typed) if typed.uses_odbc_syntax => Some(Place::word("{")),
             _ => None,
         };
-        place.map_or(ControlFlow::Continue(()), ControlFlow::Break)
+        position.map_or(ControlFlow::Continue(()), ControlFlow::Break)
     }
 }
 

@@ -70,10 +70,10 @@ fn checkpoints() {
 #[test]
 fn file_headers() {
     let files = samples();
-    let [format, witness, base] =
+    let [format, sync_marker, base] =
         ["FORMAT", "SYNCED", "base/0.redb"].map(|path| &files[Path::new(path)]);
     feed(
         fuzzing::file_headers,
-        &[format, &witness[..56], &witness[8..56], &base[..368], &base[8..368]],
+        &[format, &sync_marker[..56], &sync_marker[8..56], &base[..368], &base[8..368]],
     );
 }

@@ -114,11 +114,11 @@ impl Model {
     }
 
     /// Who has written a key and is undecided.
-    fn lock(&self, place: Place) -> Option<u64> {
+    fn lock(&self, position: Place) -> Option<u64> {
         let undecided = |id: &u64| {
             matches!(self.transactions.get(id), Some(Transaction::Open | Transaction::Prepared(_)))
         };
-        self.rows.get(&place)?.iter().filter_map(|version| version.tag).find(undecided)
+        self.rows.get(&position)?.iter().filter_map(|version| version.tag).find(undecided)
     }
 
     /// Puts versions on the rows that `writer` may write. Returns the changes by shard.
@@ -134,12 +134,12 @@ impl Model {
             let (shard, relation) =
                 (ShardId(which as u32 % SHARDS), RELATIONS[which / 2 % RELATIONS.len()]);
             let key = KEYS[which / 4 % KEYS.len()];
-            let place = (shard, relation, key);
-            if self.lock(place).is_some_and(|owner| Some(owner) != tag) {
+            let position = (shard, relation, key);
+            if self.lock(position).is_some_and(|owner| Some(owner) != tag) {
                 continue;
             }
             let value = (!deleted).then(|| row(at, *value));
-            let versions = self.rows.entry(place).or_default();
+            let versions = self.rows.entry(position).or_default();
             versions.retain(|version| version.written != at);
             versions.push(Version { written: at, tag, value: value.clone() });
             changes.entry(shard).or_default().push(Change {
@@ -279,8 +279,8 @@ impl Model {
     }
 
     /// What a reader sees of a key.
-    fn read(&self, place: Place, at: u64, own: Option<u64>) -> ReadOutcome {
-        let Some(versions) = self.rows.get(&place) else { return ReadOutcome::Missing };
+    fn read(&self, position: Place, at: u64, own: Option<u64>) -> ReadOutcome {
+        let Some(versions) = self.rows.get(&position) else { return ReadOutcome::Missing };
         let mut versions: Vec<_> =
             versions.iter().filter(|version| version.written <= at).collect();
         versions.sort_by_key(|version| std::cmp::Reverse(version.written));

@@ -23,7 +23,7 @@ struct Place {
 /// Entries that are being collected.
 pub(super) struct Collector {
     bytes: Vec<u8>,
-    places: Vec<Place>,
+    positions: Vec<Place>,
     memory: Reservation,
     /// The first batch is always granted.
     granted: usize,
@@ -33,7 +33,7 @@ impl Collector {
     pub(super) fn new() -> Self {
         Self {
             bytes: Vec::new(),
-            places: Vec::new(),
+            positions: Vec::new(),
             memory: Reservation::spillable("an index build"),
             granted: batch_bytes(),
         }
@@ -41,7 +41,7 @@ impl Collector {
 
     /// Whether the entries of another row may be added.
     pub(super) fn has_room(&mut self) -> bool {
-        while self.bytes.len() + self.places.len() * size_of::<Place>() >= self.granted {
+        while self.bytes.len() + self.positions.len() * size_of::<Place>() >= self.granted {
             let more = batch_bytes();
             if self.granted >= BATCHES_MAX * more || self.memory.grow(more).is_err() {
                 return false;
@@ -55,7 +55,7 @@ impl Collector {
     pub(super) fn add(&mut self, version: Timestamp, entry: &Entry) {
         let (own, mut head) = (entry.key.get(PARTITION_PREFIX..).unwrap_or_default(), [[0; 8]; 2]);
         head.as_flattened_mut().iter_mut().zip(own).for_each(|(to, byte)| *to = *byte);
-        self.places.push(Place {
+        self.positions.push(Place {
             head: head.map(u64::from_be_bytes),
             start: self.bytes.len(),
             key_len: entry.key.len(),
@@ -68,53 +68,53 @@ impl Collector {
     }
 
     pub(super) fn sorted(mut self) -> SortedRun {
-        let key = |place: &Place| &self.bytes[place.start..place.start + place.key_len];
-        self.places.sort_unstable_by(|left, right| {
+        let key = |position: &Place| &self.bytes[position.start..position.start + position.key_len];
+        self.positions.sort_unstable_by(|left, right| {
             left.head.cmp(&right.head).then_with(|| key(left).cmp(key(right)))
         });
-        SortedRun { bytes: self.bytes, places: self.places.into_iter(), _memory: self.memory }
+        SortedRun { bytes: self.bytes, positions: self.positions.into_iter(), _memory: self.memory }
     }
 }
 
 /// See the module.
 pub(super) struct SortedRun {
     bytes: Vec<u8>,
-    places: std::vec::IntoIter<Place>,
+    positions: std::vec::IntoIter<Place>,
     _memory: Reservation,
 }
 
 impl SortedRun {
     pub(super) fn is_empty(&self) -> bool {
-        self.places.len() == 0
+        self.positions.len() == 0
     }
 
     /// Takes the next entries, with the versions of their rows, until they are so many or have so
     /// many bytes. They keep none of the run's memory.
     pub(super) fn take(&mut self, count_max: usize, bytes_max: usize) -> Vec<(Timestamp, Entry)> {
-        let (mut bytes, mut places) =
-            (Vec::new(), Vec::with_capacity(count_max.min(self.places.len())));
-        while places.len() < count_max
+        let (mut bytes, mut positions) =
+            (Vec::new(), Vec::with_capacity(count_max.min(self.positions.len())));
+        while positions.len() < count_max
             && bytes.len() < bytes_max
-            && let Some(place) = self.places.next()
+            && let Some(position) = self.positions.next()
         {
             bytes.extend_from_slice(
-                &self.bytes[place.start..][..place.key_len + place.value_len as usize],
+                &self.bytes[position.start..][..position.key_len + position.value_len as usize],
             );
-            places.push(place);
+            positions.push(position);
         }
         let mut bytes = Bytes::from(bytes);
-        let entry = |place: Place| {
-            let key = bytes.split_to(place.key_len);
+        let entry = |position: Place| {
+            let key = bytes.split_to(position.key_len);
             (
-                place.version,
+                position.version,
                 Entry {
                     key,
-                    value: bytes.split_to(place.value_len as usize),
-                    unique: place.is_unique,
+                    value: bytes.split_to(position.value_len as usize),
+                    unique: position.is_unique,
                 },
             )
         };
-        places.into_iter().map(entry).collect()
+        positions.into_iter().map(entry).collect()
     }
 }
 

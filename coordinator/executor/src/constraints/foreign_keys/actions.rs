@@ -92,20 +92,20 @@ impl Assigned {
         let target = children::child_table(session, key)?;
         let definition = &key.definition;
         let mut columns = Vec::new();
-        for (at, (place, _)) in key.child_columns.iter().enumerate() {
+        for (at, (position, _)) in key.child_columns.iter().enumerate() {
             if is_deleted
                 && !definition.set_columns.is_empty()
                 && !definition.set_columns.contains(&definition.columns[at])
             {
                 continue;
             }
-            let visible = target.visible.iter().position(|visible| visible == place);
+            let visible = target.visible.iter().position(|visible| visible == position);
             let visible =
                 visible.ok_or_else(|| Report::internal("a referencing column is hidden"))?;
             let becomes = match action {
                 ReferentialAction::SetNull => Becomes::Null,
                 ReferentialAction::SetDefault => {
-                    Becomes::Default(default_of(session, &target, *place)?)
+                    Becomes::Default(default_of(session, &target, *position)?)
                 }
                 _ => Becomes::New,
             };
@@ -122,9 +122,9 @@ impl Assigned {
 fn default_of(
     session: &SessionState,
     target: &TargetTable,
-    place: usize,
+    position: usize,
 ) -> Result<Option<RowExpression>, Report> {
-    let column = &target.table.columns[place];
+    let column = &target.table.columns[position];
     let Some(text) = &column.default else { return Ok(None) };
     let settings = session.expression_settings();
     let bound = binder::bind_expression(text, &[], column.ty, &settings.for_definition())

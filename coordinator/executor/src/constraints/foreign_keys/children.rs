@@ -269,20 +269,20 @@ fn read(
     let form = || Report::internal("the search for referencing rows gives other columns");
     let keys = batch.column(0).as_binary_opt::<i32>().ok_or_else(form)?;
     let versions = batch.column(1).as_primitive_opt::<UInt64Type>().ok_or_else(form)?;
-    let places = key
+    let positions = key
         .child_columns
         .iter()
         .map(|(at, _)| target.visible.iter().position(|visible| visible == at));
-    let places: Vec<usize> = places.collect::<Option<_>>().ok_or_else(form)?;
+    let positions: Vec<usize> = positions.collect::<Option<_>>().ok_or_else(form)?;
     for row in 0..batch.num_rows() {
         if keys.is_null(row) {
             continue;
         }
-        let value = |(place, ty): (&usize, &SqlType)| {
-            columns::cell(batch.column(ROW_IDENTITY + place), row, *ty).map_err(|e| e.report())
+        let value = |(position, ty): (&usize, &SqlType)| {
+            columns::cell(batch.column(ROW_IDENTITY + position), row, *ty).map_err(|e| e.report())
         };
         let values: Vec<Datum> =
-            places.iter().zip(&key.child_types).map(value).collect::<Result<_, _>>()?;
+            positions.iter().zip(&key.child_types).map(value).collect::<Result<_, _>>()?;
         if values.iter().any(Datum::is_null) {
             continue;
         }

@@ -21,7 +21,7 @@ use rpc::worker_api::{
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
 use schema::sync_index::table_key;
-use schema::target_table::{TargetTable, place};
+use schema::target_table::{TargetTable, position};
 use txn::coordinator::Coordinator;
 
 use super::ATTEMPTS_MAX;
@@ -69,9 +69,9 @@ pub(super) async fn lock(
         }
     }
     let mut is_there = vec![false; wanted.len()];
-    for (partition, places) in by_partition {
-        let own: Vec<Wanted> = places.iter().map(|at| wanted[*at].clone()).collect();
-        places
+    for (partition, positions) in by_partition {
+        let own: Vec<Wanted> = positions.iter().map(|at| wanted[*at].clone()).collect();
+        positions
             .into_iter()
             .zip(lock_in(session, key, partition, &own).await?)
             .for_each(|(at, found)| is_there[at] = found);
@@ -91,7 +91,7 @@ async fn lock_in(
     let referenced = key.referenced_in(&target.table)?;
     let lookup = Lookup::new(key, &target, &referenced)?;
     let values = |stored: Vec<Datum>| -> Vec<Datum> {
-        referenced.iter().map(|attnum| stored[place(*attnum)].clone()).collect()
+        referenced.iter().map(|attnum| stored[position(*attnum)].clone()).collect()
     };
     let mut rows: Vec<Option<FoundRow>> = vec![None; wanted.len()];
     let mut pending: Vec<usize> = (0..wanted.len()).collect();
@@ -183,8 +183,9 @@ async fn lock_those_there(
             wait,
             may_follow: false,
         };
-        let places = skipped.iter().map(|at| Some(place_in(target, keys[*at].clone()))).collect();
-        let seen = get(&coordinator, &reading, target.table.storage, places).await?;
+        let positions =
+            skipped.iter().map(|at| Some(position_in(target, keys[*at].clone()))).collect();
+        let seen = get(&coordinator, &reading, target.table.storage, positions).await?;
         let (waited, absent): (Vec<_>, Vec<_>) =
             skipped.into_iter().zip(seen).partition(|(_, row)| row.is_some());
         for (at, _) in absent {
@@ -200,7 +201,7 @@ async fn lock_those_there(
     Ok(locked.into_iter().map(LockedRow::found).collect())
 }
 
-fn place_in(target: &TargetTable, key: Bytes) -> Place {
+fn position_in(target: &TargetTable, key: Bytes) -> Place {
     let (group, partition) = target.destination().route(&key);
     Place { group, partition, key }
 }
@@ -215,9 +216,9 @@ pub(super) async fn still_references(
     let found = session.view().target_table(key.child, &session.expression_settings())?;
     let target = found.ok_or_else(|| Report::internal("a referencing table has gone"))?;
     let reading = session.reading(target.version, ReadAt::Newest);
-    let places = vec![Some(place_in(&target, row.clone()))];
+    let positions = vec![Some(position_in(&target, row.clone()))];
     let found =
-        get(&session.coordinator, &reading, target.table.storage, places).await?.pop().flatten();
+        get(&session.coordinator, &reading, target.table.storage, positions).await?.pop().flatten();
     match found {
         Some(found) => Ok(key.child_values(&target.decode(&found.row)?) == values),
         None => Ok(false),
@@ -298,10 +299,10 @@ impl<'a> Lookup<'a> {
     ) -> Result<Vec<Option<FoundRow>>, Report> {
         let at = ReadAt::Snapshot(snapshot);
         let keys = self.row_keys(session, wanted, at).await?;
-        let places =
-            keys.into_iter().map(|key| key.map(|key| place_in(self.target, key))).collect();
+        let positions =
+            keys.into_iter().map(|key| key.map(|key| position_in(self.target, key))).collect();
         let reading = session.reading(self.target.version, at);
-        get(&session.coordinator, &reading, self.target.table.storage, places).await
+        get(&session.coordinator, &reading, self.target.table.storage, positions).await
     }
 
     async fn entries(
@@ -312,25 +313,25 @@ impl<'a> Lookup<'a> {
         at: ReadAt,
     ) -> Result<Vec<Option<FoundRow>>, Report> {
         let reading = session.reading(self.target.version, at);
-        let places = match &index.scope {
+        let positions = match &index.scope {
             IndexScope::Global { partitioning, .. } => {
                 let global =
                     self.target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
                 let global =
                     global.ok_or_else(|| Report::internal("a unique index is not synchronous"))?;
-                let place = |wanted: &&Wanted| {
+                let position = |wanted: &&Wanted| {
                     let key = self.encoded(&partitioning.key, wanted)?;
                     let (group, partition) = global.destination().route(&key);
                     Ok(Some(Place { group, partition, key }))
                 };
-                wanted.iter().map(place).collect::<Result<Vec<_>, Report>>()?
+                wanted.iter().map(position).collect::<Result<Vec<_>, Report>>()?
             }
             IndexScope::Local => wanted
                 .iter()
                 .map(|wanted| self.local_place(index, wanted))
                 .collect::<Result<Vec<_>, Report>>()?,
         };
-        get(&session.coordinator, &reading, index.storage, places).await
+        get(&session.coordinator, &reading, index.storage, positions).await
     }
 
     /// A local unique index has the partition columns among its own, so that they tell the
@@ -368,12 +369,12 @@ async fn get(
     coordinator: &Coordinator,
     reading: &Reading,
     relation: RelationId,
-    places: Vec<Option<Place>>,
+    positions: Vec<Option<Place>>,
 ) -> Result<Vec<Option<FoundRow>>, Report> {
-    let mut rows = vec![None; places.len()];
+    let mut rows = vec![None; positions.len()];
     let mut by_partition: BTreeMap<(GroupId, PartitionId), Asked> = BTreeMap::new();
-    for (at, place) in places.into_iter().enumerate() {
-        let Some(Place { group, partition, key }) = place else { continue };
+    for (at, position) in positions.into_iter().enumerate() {
+        let Some(Place { group, partition, key }) = position else { continue };
         by_partition
             .entry((group, partition.id))
             .or_insert_with(|| (partition, Vec::new()))
@@ -382,15 +383,15 @@ async fn get(
     }
     let calls = by_partition.into_iter().map(|((group, _), (partition, keys))| async move {
         let context = reading.at_group(group);
-        let (places, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
+        let (positions, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
         let found = coordinator
             .leader(group)?
             .get(GetRequest { context, relation, partition, keys })
             .await?;
-        Ok::<_, Report>((places, found))
+        Ok::<_, Report>((positions, found))
     });
-    for (places, found) in try_join_all(calls).await? {
-        for (at, row) in places.into_iter().zip(found) {
+    for (positions, found) in try_join_all(calls).await? {
+        for (at, row) in positions.into_iter().zip(found) {
             rows[at] = row;
         }
     }

@@ -119,18 +119,18 @@ pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     for table in reading.catalog.tables() {
         for unique in table.keys() {
             let columns = unique.columns.iter().filter_map(|a| table.column(*a)).zip(1..);
-            for (column, place) in
+            for (column, position) in
                 columns.filter(|(column, _)| is_open_column(reading, table.oid, column.attnum))
             {
                 let mut row = Vec::from(qualified(reading, table, &unique.name));
                 row.extend(qualified(reading, table, &table.name));
-                row.extend([text(&column.name), Datum::Int4(place), NULL]);
+                row.extend([text(&column.name), Datum::Int4(position), NULL]);
                 rows.push(row);
             }
         }
         for key in &table.foreign_keys {
             let order = unique_columns(reading, key);
-            for ((column, referenced), place) in
+            for ((column, referenced), position) in
                 key.columns.iter().zip(&key.referenced_columns).zip(1..)
             {
                 let open = table
@@ -145,7 +145,7 @@ pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
                 row.extend(qualified(reading, table, &table.name));
                 row.extend([
                     text(&column.name),
-                    Datum::Int4(place),
+                    Datum::Int4(position),
                     in_unique.map_or(NULL, Datum::Int4),
                 ]);
                 rows.push(row);

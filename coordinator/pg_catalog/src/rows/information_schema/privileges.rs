@@ -56,7 +56,7 @@ fn user(reading: &Reading<'_>) -> Oid {
 /// What a list gives, as far as the user may know of it.
 fn given(reading: &Reading<'_>, acl: &Acl, owner: Oid, seen: Seen) -> Vec<Given> {
     let user = user(reading);
-    let is_own = |role: Oid| role != PUBLIC && reading.catalog.has_rights_of(user, role);
+    let is_own = |role: Oid| role != PUBLIC && reading.catalog.has_privileges_of(user, role);
     let is_seen = |grantor: Oid, grantee: Oid| {
         is_own(grantee)
             || is_own(grantor) && grantee != PUBLIC
@@ -66,7 +66,7 @@ fn given(reading: &Reading<'_>, acl: &Acl, owner: Oid, seen: Seen) -> Vec<Given>
     for item in acl.0.iter().filter(|item| is_seen(item.grantor, item.grantee)) {
         for (privilege, _, word) in item.privileges.each() {
             let is_owner =
-                item.grantee != PUBLIC && reading.catalog.has_rights_of(item.grantee, owner);
+                item.grantee != PUBLIC && reading.catalog.has_privileges_of(item.grantee, owner);
             let is_grantable = is_owner || item.grantable.has(privilege);
             all.push(Given {
                 grantor: item.grantor,
@@ -113,9 +113,9 @@ fn columns(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
             owner,
             seen,
         );
-        let rights = reading.catalog.rights(listed.oid());
+        let privileges = reading.catalog.privileges(listed.oid());
         for column in objects::columns(&listed) {
-            let own = rights.and_then(|rights| rights.columns.get(&column.attnum));
+            let own = privileges.and_then(|privileges| privileges.columns.get(&column.attnum));
             let own = own.map(|acl| given(reading, acl, owner, seen)).unwrap_or_default();
             let mut told = BTreeSet::new();
             for given in of_table
@@ -228,7 +228,8 @@ pub(crate) fn udt_privileges(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn enabled_roles(reading: &Reading<'_>) -> Vec<Row> {
     let user = user(reading);
-    let own = reading.catalog.roles().filter(|role| reading.catalog.has_rights_of(user, role.oid));
+    let own =
+        reading.catalog.roles().filter(|role| reading.catalog.has_privileges_of(user, role.oid));
     own.map(|role| vec![text(&role.name)]).collect()
 }
 
@@ -237,7 +238,7 @@ fn applicable(reading: &Reading<'_>, is_shown: impl Fn(bool) -> bool) -> Vec<Row
     let mut rows = Vec::new();
     for group in reading.catalog.roles() {
         for member in group.members.iter().filter(|member| {
-            reading.catalog.has_rights_of(user, member.role) && is_shown(member.admin)
+            reading.catalog.has_privileges_of(user, member.role) && is_shown(member.admin)
         }) {
             let name = role_name(reading.catalog, member.role).unwrap_or_default();
             rows.push(vec![text(name), text(&group.name), yes_or_no(member.admin)]);

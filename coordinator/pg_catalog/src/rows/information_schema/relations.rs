@@ -59,7 +59,7 @@ pub(crate) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Liste
 
 /// Whether the user has the rights of an object's owner.
 pub(crate) fn is_own(reading: &Reading<'_>, object: Oid) -> bool {
-    reading.catalog.has_rights_of(reading.system.settings.role, reading.catalog.owner(object))
+    reading.catalog.has_privileges_of(reading.system.settings.role, reading.catalog.owner(object))
 }
 
 /// Whether the user may change a relation in some way, or reference it: what is told of its
@@ -85,13 +85,13 @@ fn is_open(
     with_columns: Privileges,
 ) -> bool {
     let role = reading.system.settings.role;
-    let by_column = |rights: &std::sync::Arc<ObjectPrivileges>| {
-        let mut columns = rights.columns.values();
+    let by_column = |privileges: &std::sync::Arc<ObjectPrivileges>| {
+        let mut columns = privileges.columns.values();
         columns.any(|acl| !acl.allowed(role, with_columns, &**reading.catalog).is_empty())
     };
     is_own(reading, relation)
         || !allowed(reading.catalog, role, ObjectClass::Table, relation, any_of).is_empty()
-        || reading.catalog.rights(relation).is_some_and(by_column)
+        || reading.catalog.privileges(relation).is_some_and(by_column)
 }
 
 /// The session whose temporary object it is.

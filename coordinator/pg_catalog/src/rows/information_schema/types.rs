@@ -64,10 +64,10 @@ pub(crate) fn domain_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for (ty, domain) in all_domains(reading) {
         for check in &domain.checks {
-            let place = [reading.database(), reading.schema(ty.schema)];
-            let mut row = place.to_vec();
+            let position = [reading.database(), reading.schema(ty.schema)];
+            let mut row = position.to_vec();
             row.push(text(&*check.name));
-            row.extend(place);
+            row.extend(position);
             row.extend([text(&*ty.name), yes_or_no(false), yes_or_no(false)]);
             rows.push(row);
         }

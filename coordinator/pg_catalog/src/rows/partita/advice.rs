@@ -27,7 +27,7 @@ pub(crate) fn advice(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         for statement in coordinator.frequent_statements().await {
             // A text may have values in it.
             if statement.database != state.own_database()
-                || !state.has_rights_of(reading.system.settings.role, statement.role)
+                || !state.has_privileges_of(reading.system.settings.role, statement.role)
             {
                 continue;
             }
@@ -145,13 +145,13 @@ fn of_join(reading: Reading<'_>, [left, right]: [(Oid, i16); 2]) -> Option<Advic
     let mut sides = [side(left)?, side(right)?];
     sides.sort_by_key(|side| (!is_hashed(side), side.0.oid));
     let layout = |table: &Table| {
-        let places = state
+        let positions = state
             .partition_map(table.storage)?
             .partitions
             .iter()
             .map(|part| (part.lower.clone(), part.group))
             .collect::<Vec<_>>();
-        Some((table.partitioning.key.hash_buckets, places))
+        Some((table.partitioning.key.hash_buckets, positions))
     };
     let [(anchor, key), (other, attnum)] = &sides;
     let column = other.column(*attnum).filter(|column| {

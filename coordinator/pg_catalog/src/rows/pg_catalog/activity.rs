@@ -211,8 +211,8 @@ fn session_row(
 /// Whether the reader may see the details of a session.
 fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
     let role = reading.system.settings.role;
-    reading.catalog.has_rights_of(role, role_oid(reading.catalog, &session.user))
-        || reading.catalog.has_rights_of(role, READ_ALL_STATS)
+    reading.catalog.has_privileges_of(role, role_oid(reading.catalog, &session.user))
+        || reading.catalog.has_privileges_of(role, READ_ALL_STATS)
 }
 
 /// What is told of a session to those that it does not concern.
@@ -268,7 +268,7 @@ pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'
             let mut row = vec![Datum::Int4(session.pid), database, text(session.database)];
             if state
                 .role_named(&session.user)
-                .is_some_and(|user| state.has_rights_of(role, user.oid))
+                .is_some_and(|user| state.has_privileges_of(role, user.oid))
             {
                 row.extend([
                     oid(build.table),

@@ -15,7 +15,7 @@ use crate::roles::said_acl;
 use crate::rows::{NONE, NULL, Reading, Row, big, oid, text};
 
 /// What of the rights to connect PostgreSQL has put down for the templates.
-const TEMPLATE_RIGHTS: [&str; 2] = ["=c/postgres", "postgres=CTc/postgres"];
+const TEMPLATE_PRIVILEGES: [&str; 2] = ["=c/postgres", "postgres=CTc/postgres"];
 
 pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
     let row = |database: &Database| {
@@ -37,7 +37,7 @@ pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
             NULL, // daticulocale
             NULL, // datcollversion
             if is_first_template && reading.catalog.said_acl(database.oid).is_none() {
-                Datum::Array(TEMPLATE_RIGHTS.into_iter().map(text).collect())
+                Datum::Array(TEMPLATE_PRIVILEGES.into_iter().map(text).collect())
             } else {
                 said_acl(reading.catalog, ObjectClass::Database, database.oid)
             },

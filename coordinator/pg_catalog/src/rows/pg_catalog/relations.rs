@@ -95,12 +95,12 @@ struct Class {
 fn class_of(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_>) -> Class {
     match listed {
         Listed::Table(table) => Class {
-            access_method: if table.is_divided() { NONE } else { oid(HEAP) },
+            access_method: if table.is_declaratively_partitioned() { NONE } else { oid(HEAP) },
             filenode: Datum::Oid(table.storage.0),
             has_index: !table.indexes.is_empty() || !table.uniques.is_empty(),
             kind: if table.materialized.is_some() {
                 "m"
-            } else if table.is_divided() {
+            } else if table.is_declaratively_partitioned() {
                 "p"
             } else {
                 "r"
@@ -114,7 +114,7 @@ fn class_of(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_
             access_method: oid(access_method(index.method())),
             filenode: index.storage.map_or(NONE, |s| Datum::Oid(s.0)),
             has_index: false,
-            kind: if index.table.is_divided() { "I" } else { "i" },
+            kind: if index.table.is_declaratively_partitioned() { "I" } else { "i" },
             columns: index.columns.len() + index.include.len(),
             checks: 0,
             replica_identity: "n",
@@ -258,7 +258,7 @@ fn partition_bound(reading: &Reading<'_>, table: &Table) -> Datum {
 }
 
 pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
-    let divided = reading.catalog.tables().filter(|table| table.is_divided());
+    let divided = reading.catalog.tables().filter(|table| table.is_declaratively_partitioned());
     let row = |table: &std::sync::Arc<Table>| {
         let key = table.partition_key.as_ref()?;
         let default = reading
@@ -294,8 +294,10 @@ pub(crate) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = attributes(reading);
     for row in &mut rows {
         let (Datum::Oid(relation), Datum::Int2(attnum)) = (&row[0], &row[5]) else { continue };
-        let acl =
-            reading.catalog.rights(Oid(*relation)).and_then(|rights| rights.columns.get(attnum));
+        let acl = reading
+            .catalog
+            .privileges(Oid(*relation))
+            .and_then(|privileges| privileges.columns.get(attnum));
         if let Some(acl) = acl {
             row.push(shown_acl(reading.catalog, acl));
         }
@@ -401,10 +403,10 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 fn index_attributes(index: &ListedIndex<'_>, rows: &mut Vec<Row>) {
-    for ((name, ty), place) in index.named_columns().zip(1..) {
+    for ((name, ty), position) in index.named_columns().zip(1..) {
         let shape =
             Attribute { not_null: false, has_default: false, dropped: false, generated: None };
-        rows.push(attribute(index.oid, &name, ty, place, shape));
+        rows.push(attribute(index.oid, &name, ty, position, shape));
     }
 }
 

@@ -100,7 +100,7 @@ pub(crate) fn pg_stat_statements(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>
     let row = move |(key, totals): (StatementKey, StatementTotals)| {
         let is_open = [key.role, READ_ALL_STATS]
             .into_iter()
-            .any(|other| reading.catalog.has_rights_of(reading.system.settings.role, other));
+            .any(|other| reading.catalog.has_privileges_of(reading.system.settings.role, other));
         let (id, query) = if is_open {
             (Datum::Int8(key.id), text(&*totals.text))
         } else {

@@ -10,13 +10,13 @@ use catalog::objects::Partitioning;
 use catalog::state::CatalogState;
 use parking_lot::Mutex;
 use partition::key::KeySchema;
+use rpc::maintenance_api::LoadSample;
 use rpc::statistics::{LoadCell, Throughput};
-use rpc::upkeep_api::LoadSample;
 use telemetry::latency::Latencies;
 use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::Coordinator;
-use crate::upkeep::load::Load;
+use crate::maintenance::load::Load;
 
 /// Between two entries, and for how long they are kept. Periods end at multiples of the clock, so
 /// those of all coordinators line up.

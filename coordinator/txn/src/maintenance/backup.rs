@@ -11,7 +11,7 @@ use common::error::Report;
 use common::ids::RelationId;
 use common::sqlstate::SqlState;
 use query::access::paths::partition_ref;
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest, Versions};
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest, Versions};
 use rpc::worker_api::{LockWait, Precondition};
 use schema::write_set::{Destination, WriteSet};
 use tokio::time::Instant;
@@ -68,24 +68,24 @@ impl Coordinator {
             },
         };
         let PartitionMap { partitions, .. } = map.as_ref();
-        let place =
+        let position =
             partitions.partition_point(|partition| partition.lower <= wanted.lo).saturating_sub(1);
         let end = partitions
-            .get(place + 1)
+            .get(position + 1)
             .map(|next| next.lower.clone())
             .filter(|end| wanted.hi.as_ref().is_none_or(|hi| end < hi));
-        let partition = &partitions[place];
+        let partition = &partitions[position];
         if let Some(at) = dropped_at.filter(|_| state.group(partition.group).is_none()) {
             return Ok(Reply::Lost(at));
         }
         let wanted = Versions { hi: end.clone().or_else(|| wanted.hi.clone()), ..wanted.clone() };
-        let request = UpkeepRequest::Export {
+        let request = MaintenanceRequest::Export {
             version: state.version(),
             partition: partition_ref(partition),
             wanted,
         };
-        let UpkeepReply::Exported(mut exported) =
-            self.leader(partition.group)?.upkeep(request).await?
+        let MaintenanceReply::Exported(mut exported) =
+            self.leader(partition.group)?.maintenance(request).await?
         else {
             return Err(Report::internal(
                 "a worker has answered a read of versions with something else",

@@ -11,7 +11,7 @@ use rand::{Rng, SeedableRng};
 /// What goes wrong, and how often. Thousandths (`permille`) are of messages, or of operations of a
 /// disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Weather {
+pub(crate) struct FaultRates {
     pub(crate) delay_ms_max: u64,
     /// Messages that take up to `slow_ms_max`.
     pub(crate) slow_permille: u32,
@@ -37,7 +37,7 @@ pub(crate) struct Weather {
 
 /// What kinds of trouble there are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum Climate {
+pub(crate) enum FaultProfile {
     /// All kinds.
     Any,
     /// Nodes die often.
@@ -56,20 +56,20 @@ pub(crate) enum Climate {
 
 /// The generator, and the weather. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Chance(Arc<Mutex<State>>);
+pub(crate) struct RandomSource(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
     random: StdRng,
-    weather: Weather,
+    fault_rates: FaultRates,
 }
 
-impl Chance {
+impl RandomSource {
     /// In fine weather.
     pub(crate) fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             random: StdRng::seed_from_u64(seed),
-            weather: Weather::default(),
+            fault_rates: FaultRates::default(),
         })))
     }
 
@@ -78,37 +78,37 @@ impl Chance {
         self.0.lock().random = StdRng::seed_from_u64(seed);
     }
 
-    pub(crate) fn weather(&self) -> Weather {
-        self.0.lock().weather
+    pub(crate) fn fault_rates(&self) -> FaultRates {
+        self.0.lock().fault_rates
     }
 
-    pub(crate) fn set_weather(&self, weather: Weather) {
-        self.0.lock().weather = weather;
+    pub(crate) fn set_fault_rates(&self, fault_rates: FaultRates) {
+        self.0.lock().fault_rates = fault_rates;
     }
 
     /// Chooses a weather: some things go wrong in each, and few in many.
-    pub(crate) fn choose_weather(&self, climate: Climate) -> Weather {
+    pub(crate) fn choose_fault_rates(&self, fault_profile: FaultProfile) -> FaultRates {
         let any = self.choose_any();
-        match climate {
-            Climate::Any | Climate::Moves => any,
-            Climate::Failovers => Weather {
+        match fault_profile {
+            FaultProfile::Any | FaultProfile::Moves => any,
+            FaultProfile::Failovers => FaultRates {
                 delay_ms_max: any.delay_ms_max.min(3),
                 disk_ms_max: any.disk_ms_max.min(2),
-                ..Weather::default()
+                ..FaultRates::default()
             },
-            Climate::Restarts => Weather {
+            FaultProfile::Restarts => FaultRates {
                 crash_per_million: 4_000,
                 crash_every_ms: 1_500,
                 disk_death_per_million: 3_000,
                 ..any
             },
-            Climate::Thinking => Weather {
+            FaultProfile::Thinking => FaultRates {
                 crash_every_ms: 1_500,
                 delay_ms_max: any.delay_ms_max,
-                ..Weather::default()
+                ..FaultRates::default()
             },
-            Climate::FailingSyncs => Weather { sync_error_per_million: 50_000, ..any },
-            Climate::Vanishing => Weather {
+            FaultProfile::FailingSyncs => FaultRates { sync_error_per_million: 50_000, ..any },
+            FaultProfile::Vanishing => FaultRates {
                 slow_permille: 10,
                 slow_vote_permille: 500,
                 slow_ms_max: 5_000,
@@ -122,10 +122,10 @@ impl Chance {
         }
     }
 
-    fn choose_any(&self) -> Weather {
+    fn choose_any(&self) -> FaultRates {
         let one_of = |list: &[u64]| list[self.below(list.len() as u64) as usize];
         let small = |list: &[u64]| u32::try_from(one_of(list)).unwrap_or(0);
-        Weather {
+        FaultRates {
             delay_ms_max: one_of(&[0, 1, 3, 10, 40]),
             slow_permille: small(&[0, 0, 5, 30]),
             slow_vote_permille: small(&[0, 0, 100]),
@@ -166,11 +166,11 @@ impl Chance {
 
     /// How long a message takes.
     pub(crate) fn delay(&self) -> Duration {
-        let weather = self.weather();
-        if self.permille(weather.slow_permille) {
-            self.millis(weather.slow_ms_max + 1)
+        let fault_rates = self.fault_rates();
+        if self.permille(fault_rates.slow_permille) {
+            self.millis(fault_rates.slow_ms_max + 1)
         } else {
-            self.millis(weather.delay_ms_max + 1)
+            self.millis(fault_rates.delay_ms_max + 1)
         }
     }
 }

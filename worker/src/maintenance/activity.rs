@@ -15,7 +15,7 @@ use common::ids::{PartitionId, RelationId};
 use parking_lot::Mutex;
 use partition::range::successor;
 use rpc::handover_api::PartitionActivity;
-use rpc::upkeep_api::LoadSample;
+use rpc::maintenance_api::LoadSample;
 
 /// At least one key in 2 to this power is sampled.
 const SHIFT_MAX: u64 = 9;
@@ -104,7 +104,8 @@ pub(crate) struct Activity {
     /// One key in 2 to this power is sampled.
     shift: AtomicU64,
     samples: Mutex<Samples>,
-    /// See [`rpc::upkeep_api::UpkeepReply::Scanned`]. A coordinator takes them every few seconds.
+    /// See [`rpc::maintenance_api::MaintenanceReply::Scanned`]. A coordinator takes them every few
+    /// seconds.
     pub(crate) scanned: Mutex<BTreeMap<(RelationId, bool), u64>>,
 }
 

@@ -13,7 +13,7 @@ use catalog::state::CatalogState;
 use common::ids::{GroupId, PartitionId, RelationId};
 use partition::range::KeyRange;
 use query::access::paths::partition_ref;
-use rpc::upkeep_api::{IndexFault, UpkeepReply, VerifyRequest};
+use rpc::maintenance_api::{IndexFault, MaintenanceReply, VerifyRequest};
 use rpc::worker_api::{GetRequest, LockWait, PartitionRef, ReadAt, ReadContext};
 
 use crate::core::{Core, OwnedPartition};
@@ -32,7 +32,10 @@ struct Check<'a> {
 }
 
 impl Core {
-    pub(super) async fn verify(self: &Arc<Self>, request: VerifyRequest) -> Result<UpkeepReply> {
+    pub(super) async fn verify(
+        self: &Arc<Self>,
+        request: VerifyRequest,
+    ) -> Result<MaintenanceReply> {
         let VerifyRequest { version, at, index, reads_entries, partition, from } = request;
         let state = self.state(version).await?;
         let unknown = || WorkerError::UnknownIndex(index);
@@ -80,7 +83,7 @@ impl Core {
         };
         let faults =
             if reads_entries { check.surplus(found).await? } else { check.missing(found).await? };
-        Ok(UpkeepReply::Verified { faults, bytes, next: piece.next })
+        Ok(MaintenanceReply::Verified { faults, bytes, next: piece.next })
     }
 }
 
@@ -137,18 +140,18 @@ impl Check<'_> {
     /// The values at these keys of the other side, in their order.
     async fn get(&self, relation: RelationId, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>> {
         let (mut found, context) = (vec![None; keys.len()], self.context);
-        for ((group, _), (partition, places)) in self.owners(relation, &keys)? {
+        for ((group, _), (partition, positions)) in self.owners(relation, &keys)? {
             let request = GetRequest {
                 context,
                 relation,
                 partition,
-                keys: places.iter().map(|at| keys[*at].clone()).collect(),
+                keys: positions.iter().map(|at| keys[*at].clone()).collect(),
             };
             let rows = match group == self.core.id {
                 true => self.core.get_uncounted(request).await?,
                 false => self.core.directory.leader(group)?.get(request).await?,
             };
-            places
+            positions
                 .into_iter()
                 .zip(rows)
                 .for_each(|(at, row)| found[at] = row.map(|found| found.row));

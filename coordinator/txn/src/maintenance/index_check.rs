@@ -12,14 +12,14 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use query::access::paths::partition_ref;
 use query::inverted::is_inverted;
-use rpc::upkeep_api::{IndexFault, UpkeepReply, UpkeepRequest, VerifyRequest};
+use rpc::maintenance_api::{IndexFault, MaintenanceReply, MaintenanceRequest, VerifyRequest};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::Coordinator;
+use crate::maintenance::owners;
 use crate::snapshots::Snapshot;
 use crate::transaction::is_stale;
-use crate::upkeep::owners;
 
 /// Faults that are listed; all are counted.
 const FAULTS_MAX: usize = 1_000;
@@ -117,8 +117,8 @@ impl Coordinator {
                     partition,
                     from,
                 };
-                let UpkeepReply::Verified { faults, bytes, next } =
-                    leader.upkeep(UpkeepRequest::Verify(request)).await?
+                let MaintenanceReply::Verified { faults, bytes, next } =
+                    leader.maintenance(MaintenanceRequest::Verify(request)).await?
                 else {
                     return Err(Report::internal("not an answer to the check of an index"));
                 };

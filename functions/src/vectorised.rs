@@ -44,7 +44,7 @@ const ROWLESS_TICKS: usize = 64;
 
 /// A definition with the SQL types of its arguments and result.
 #[derive(Clone, Debug)]
-pub(crate) struct LiftedFunction {
+pub(crate) struct VectorisedFunction {
     /// Unique: the definition's key and, where that does not tell them, the types. See
     /// [`crate::udf_names`].
     name: String,
@@ -73,7 +73,7 @@ pub struct DescribedCall<'a> {
 /// The call that an expression is.
 pub fn described_call(expr: &Expr) -> Option<DescribedCall<'_>> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    let LiftedFunction { definition, arg_types, result, collation, .. } =
+    let VectorisedFunction { definition, arg_types, result, collation, .. } =
         call.func.inner().downcast_ref()?;
     Some(DescribedCall {
         name: &definition.name,
@@ -89,7 +89,7 @@ pub fn described_types(function: &ScalarUDF) -> Option<(&[SqlType], SqlType)> {
     function
         .inner()
         .downcast_ref()
-        .map(|LiftedFunction { arg_types, result, .. }| (arg_types.as_slice(), *result))
+        .map(|VectorisedFunction { arg_types, result, .. }| (arg_types.as_slice(), *result))
 }
 
 impl std::fmt::Debug for Definition {
@@ -99,7 +99,7 @@ impl std::fmt::Debug for Definition {
 }
 
 /// The names do not tell what users call the types, which some functions do.
-impl PartialEq for LiftedFunction {
+impl PartialEq for VectorisedFunction {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
             && self
@@ -110,15 +110,15 @@ impl PartialEq for LiftedFunction {
     }
 }
 
-impl Eq for LiftedFunction {}
+impl Eq for VectorisedFunction {}
 
-impl Hash for LiftedFunction {
+impl Hash for VectorisedFunction {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.name.hash(state);
     }
 }
 
-impl LiftedFunction {
+impl VectorisedFunction {
     pub(crate) fn new(
         definition: &'static Definition,
         arg_types: Vec<SqlType>,
@@ -387,7 +387,7 @@ fn answer(array: Arc<dyn Array>, constant: bool) -> DataFusionResult<ColumnarVal
     }
 }
 
-impl ScalarUDFImpl for LiftedFunction {
+impl ScalarUDFImpl for VectorisedFunction {
     fn name(&self) -> &str {
         &self.name
     }
@@ -438,7 +438,7 @@ impl ScalarUDFImpl for LiftedFunction {
 }
 
 #[async_trait]
-impl AsyncScalarUDFImpl for LiftedFunction {
+impl AsyncScalarUDFImpl for VectorisedFunction {
     async fn invoke_async_with_args(
         &self,
         args: ScalarFunctionArgs,
@@ -459,7 +459,7 @@ impl AsyncScalarUDFImpl for LiftedFunction {
     }
 }
 
-impl LiftedFunction {
+impl VectorisedFunction {
     /// Asks the catalog, row by row.
     async fn ask(&self, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
         let mut results = Vec::with_capacity(args.number_rows);

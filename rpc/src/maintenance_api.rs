@@ -10,14 +10,14 @@ use crate::worker_api::{PartitionRef, ReadContext};
 
 /// One call, since protocol 4. Each can be repeated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum UpkeepRequest {
+pub enum MaintenanceRequest {
     /// The sample of the last seconds' requests.
     Load,
     /// Returns when no leader of the group will serve an older version any more.
     Learn { version: CatalogVersion },
     /// A reader waits for the asynchronous index with that key space: its feed should not pause.
-    /// Since protocol 5 the answer is [`UpkeepReply::Untouched`] instead if the reader need not
-    /// wait for this group.
+    /// Since protocol 5 the answer is [`MaintenanceReply::Untouched`] instead if the reader need
+    /// not wait for this group.
     Hurry { storage: RelationId, unless: Option<FeedProbe> },
     /// Waits for the transactions that have written the relation, or locked rows of it, without
     /// knowing that version.
@@ -41,9 +41,9 @@ pub enum UpkeepRequest {
     Sample { relation: RelationId, share: f64, bytes_max: u32 },
 }
 
-/// The answer to an [`UpkeepRequest`].
+/// The answer to an [`MaintenanceRequest`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum UpkeepReply {
+pub enum MaintenanceReply {
     Done,
     Load(Vec<LoadSample>),
     HasChanged(bool),

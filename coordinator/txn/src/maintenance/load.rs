@@ -8,7 +8,7 @@ use common::ids::{PartitionId, RelationId};
 use futures::future::join_all;
 use partition::hot_keys::{self, HotKey, Sample};
 use rpc::host_api::{PeerCall, Rumour};
-use rpc::upkeep_api::{LoadSample, UpkeepReply, UpkeepRequest};
+use rpc::maintenance_api::{LoadSample, MaintenanceReply, MaintenanceRequest};
 
 use crate::coordinator::Coordinator;
 
@@ -41,12 +41,12 @@ impl Load {
 
     /// The hot spots of a relation, but for the keys that are salted.
     pub fn hot_keys(&self, cut: &Partitioning, map: &PartitionMap) -> Vec<HotKey<'_>> {
-        let places: HashMap<PartitionId, usize> =
+        let positions: HashMap<PartitionId, usize> =
             map.partitions.iter().enumerate().map(|(at, partition)| (partition.id, at)).collect();
         let samples = self.of(map.relation).iter().filter_map(
             |LoadSample { partition, key, is_write, rate, .. }| {
                 Some(Sample {
-                    partition: *places.get(partition)?,
+                    partition: *positions.get(partition)?,
                     key,
                     is_write: *is_write,
                     rate: *rate,
@@ -69,7 +69,7 @@ impl Coordinator {
         let calls = state.live_groups().map(|group| async move {
             tokio::time::timeout(
                 ANSWER_WAIT,
-                self.leader(group.id).ok()?.upkeep(UpkeepRequest::Load),
+                self.leader(group.id).ok()?.maintenance(MaintenanceRequest::Load),
             )
             .await
             .ok()?
@@ -77,7 +77,7 @@ impl Coordinator {
         });
         let mut load = Load::default();
         for reply in join_all(calls).await {
-            let Some(UpkeepReply::Load(samples)) = reply else { continue };
+            let Some(MaintenanceReply::Load(samples)) = reply else { continue };
             samples
                 .into_iter()
                 .for_each(|sample| load.0.entry(sample.relation).or_default().push(sample));

@@ -80,7 +80,7 @@ impl Mark {
 
 /// The file, open.
 #[derive(Debug)]
-pub(crate) struct Witness {
+pub(crate) struct SyncMarker {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     mark: Mutex<Mark>,
@@ -90,7 +90,7 @@ pub(crate) struct Witness {
     invalid_slot: Option<usize>,
 }
 
-impl Witness {
+impl SyncMarker {
     /// Writes the file of a directory that has none.
     pub(crate) fn create(
         disk: &dyn Disk,
@@ -145,18 +145,18 @@ impl Witness {
     /// Fails unless the two files are of the same age. `CHECKPOINT` is written first, so it may be
     /// one ahead.
     pub(crate) fn check_against(&self, state: &CheckpointState) -> Result<(), StorageError> {
-        let (witnessed, stored) = (self.mark().checkpoint, state.number);
-        if stored < witnessed {
+        let (marked, stored) = (self.mark().checkpoint, state.number);
+        if stored < marked {
             let what =
-                format!("it has checkpoint {stored}, but {FILE} has seen checkpoint {witnessed}");
+                format!("it has checkpoint {stored}, but {FILE} has seen checkpoint {marked}");
             return Err(StorageError::outdated(
                 &self.path.with_file_name(checkpoint_file::FILE),
                 what,
             ));
         }
-        if stored > witnessed + 1 {
+        if stored > marked + 1 {
             let what = format!(
-                "it has seen checkpoint {witnessed}, but {} has checkpoint {stored}",
+                "it has seen checkpoint {marked}, but {} has checkpoint {stored}",
                 checkpoint_file::FILE
             );
             return Err(StorageError::outdated(&self.path, what));

@@ -58,7 +58,7 @@ pub(crate) struct Rules<'a> {
 pub(crate) type Publish<'a> = &'a mut dyn FnMut(BaseView);
 
 /// Folds a memtable whose [drops](drop_ranges) are done, everything up to the rules' position.
-pub(crate) fn fold(
+pub(crate) fn flush(
     base: &Base,
     memtable: &Memtable,
     rules: &Rules<'_>,
@@ -448,11 +448,11 @@ impl<'a> Merge<'a> {
             }
             let stays = target == Some((version.written, version.tag));
             if !stays && !overwritten {
-                let place = VersionKey::encode(relation, key, version.written);
-                self.versions.remove(&*place).map_err(StorageError::base(path))?;
+                let position = VersionKey::encode(relation, key, version.written);
+                self.versions.remove(&*position).map_err(StorageError::base(path))?;
                 if target.is_none() {
                     self.removed +=
-                        (place.len() + version.value.as_ref().map_or(0, Vec::len)) as u64;
+                        (position.len() + version.value.as_ref().map_or(0, Vec::len)) as u64;
                 }
             }
             if stays && version.tag.is_none() {
@@ -606,11 +606,11 @@ impl Stored<'_> {
                 self.step()?;
             }
         }
-        let place = VersionKey::encode(relation, key, Timestamp::MAX);
+        let position = VersionKey::encode(relation, key, Timestamp::MAX);
         self.rows = Some(
             self.view
                 .versions
-                .range::<&[u8]>(&*place..)
+                .range::<&[u8]>(&*position..)
                 .map_err(StorageError::base(&self.view.path))?,
         );
         self.step()

@@ -25,7 +25,7 @@ use common::ids::{GroupId, RelationId};
 use futures::future::try_join_all;
 use rpc::coordinator_api::{CoordinatorApi, StatementInfo};
 use rpc::error::is_unknown_call;
-use rpc::upkeep_api::UpkeepRequest;
+use rpc::maintenance_api::MaintenanceRequest;
 
 use crate::coordinator::Coordinator;
 
@@ -63,7 +63,7 @@ impl Coordinator {
         let calls = owners(state, [relation]).into_iter().map(|group| async move {
             match self
                 .leader(group)?
-                .upkeep(UpkeepRequest::AwaitUsers { version: state.version(), relation })
+                .maintenance(MaintenanceRequest::AwaitUsers { version: state.version(), relation })
                 .await
             {
                 // A worker of the last release cannot be asked.

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use common::ids::{CatalogVersion, ShardId, TransactionId};
-use rpc::upkeep_api::{Exported, Versions};
+use rpc::maintenance_api::{Exported, Versions};
 use rpc::worker_api::{PartitionRef, ReadAt};
 use storage::{Change, Engine, Frame, History, Record, ScanRange, TransactionState};
 
@@ -22,7 +22,7 @@ const SCANNED_BYTES: u64 = 128 << 10;
 const VERSION_BYTES: usize = 16;
 
 impl Core {
-    /// See [`rpc::upkeep_api::UpkeepRequest::Export`].
+    /// See [`rpc::maintenance_api::MaintenanceRequest::Export`].
     pub(super) async fn export(
         self: &Arc<Self>,
         version: CatalogVersion,

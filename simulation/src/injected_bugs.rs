@@ -5,7 +5,7 @@ use clap::ValueEnum;
 
 /// A fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum Plant {
+pub(crate) enum InjectedBug {
     /// Disks say that they have synced, and have not.
     SyncLies,
     /// A vote that got lost counts as given.

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 /// A service, for as long as it may answer.
 #[derive(Debug)]
-pub(crate) struct Tenure<T> {
+pub(crate) struct LeaderService<T> {
     pub(crate) service: T,
     /// `None` for a group that is not replicated.
     pub(crate) leadership: Option<Arc<Leadership>>,
@@ -22,7 +22,7 @@ pub(crate) struct Tenure<T> {
     pub(crate) stays: AtomicBool,
 }
 
-impl<T> Tenure<T> {
+impl<T> LeaderService<T> {
     /// Whether no other service has answered for the group up to this call.
     pub(crate) async fn confirm(&self) -> bool {
         let has_led = match &self.leadership {
@@ -35,60 +35,65 @@ impl<T> Tenure<T> {
 
 /// Holds the current tenure of one group, if there is one.
 #[derive(Debug)]
-pub(crate) struct Seat<T> {
+pub(crate) struct LeaderSlot<T> {
     group: GroupId,
-    tenure: watch::Sender<Option<Arc<Tenure<T>>>>,
+    leader: watch::Sender<Option<Arc<LeaderService<T>>>>,
 }
 
-impl<T> Seat<T> {
+impl<T> LeaderSlot<T> {
     pub(crate) fn new(group: GroupId) -> Self {
-        Self { group, tenure: watch::Sender::new(None) }
+        Self { group, leader: watch::Sender::new(None) }
     }
 
     /// Lets calls in.
-    pub(crate) fn open(&self, service: T, leadership: Option<Arc<Leadership>>) -> Arc<Tenure<T>> {
+    pub(crate) fn open(
+        &self,
+        service: T,
+        leadership: Option<Arc<Leadership>>,
+    ) -> Arc<LeaderService<T>> {
         let ended = leadership
             .as_ref()
             .map_or_else(CancellationToken::new, |leadership| leadership.token());
-        let tenure = Arc::new(Tenure { service, leadership, ended, stays: AtomicBool::new(false) });
-        self.tenure.send_replace(Some(Arc::clone(&tenure)));
-        tenure
+        let leader =
+            Arc::new(LeaderService { service, leadership, ended, stays: AtomicBool::new(false) });
+        self.leader.send_replace(Some(Arc::clone(&leader)));
+        leader
     }
 
     /// Ends the tenure, and the calls that it has let in.
     pub(crate) fn close(&self) {
-        if let Some(tenure) = self.tenure.send_replace(None) {
-            tenure.ended.cancel();
+        if let Some(leader) = self.leader.send_replace(None) {
+            leader.ended.cancel();
         }
     }
 
-    pub(crate) fn current(&self) -> Result<Arc<Tenure<T>>, RpcError> {
-        self.tenure
+    pub(crate) fn current(&self) -> Result<Arc<LeaderService<T>>, RpcError> {
+        self.leader
             .borrow()
             .clone()
-            .filter(|tenure| !tenure.ended.is_cancelled())
+            .filter(|leader| !leader.ended.is_cancelled())
             .ok_or(RpcError::NotLeader(self.group))
     }
 
     /// Whether it has a tenure with a lease.
     pub(crate) fn is_serving(&self) -> bool {
-        self.current().is_ok_and(|tenure| {
-            tenure.leadership.as_ref().is_none_or(|leadership| leadership.has_lease())
+        self.current().is_ok_and(|leader| {
+            leader.leadership.as_ref().is_none_or(|leadership| leadership.has_lease())
         })
     }
 
-    /// See [`Tenure::stays`].
+    /// See [`LeaderService::stays`].
     pub(crate) fn stays(&self) -> bool {
-        self.current().is_ok_and(|tenure| tenure.stays.load(Ordering::SeqCst))
+        self.current().is_ok_and(|leader| leader.stays.load(Ordering::SeqCst))
     }
 
     /// See [`rpc::host_api::HostApi::await_leader`].
     pub(crate) async fn await_serving(&self) -> bool {
         let serving = async {
-            let mut changes = self.tenure.subscribe();
+            let mut changes = self.leader.subscribe();
             loop {
-                if let Ok(tenure) = self.current()
-                    && tenure.confirm().await
+                if let Ok(leader) = self.current()
+                    && leader.confirm().await
                 {
                     return;
                 }

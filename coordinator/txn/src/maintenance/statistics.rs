@@ -8,8 +8,8 @@ use catalog::state::CatalogState;
 use common::ids::Oid;
 use futures::future::join_all;
 use rpc::coordinator_api::CoordinatorApi;
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::statistics::{StatementKey, StatementTotals, Statistics, StatisticsCall};
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use telemetry::tally::{Count, Use};
 
 use crate::coordinator::Coordinator;
@@ -109,14 +109,14 @@ impl Coordinator {
         let calls = state.live_groups().map(|group| async move {
             tokio::time::timeout(
                 ANSWER_WAIT,
-                self.leader(group.id).ok()?.upkeep(UpkeepRequest::TakeScanned),
+                self.leader(group.id).ok()?.maintenance(MaintenanceRequest::TakeScanned),
             )
             .await
             .ok()?
             .ok()
         });
         for reply in join_all(calls).await {
-            let Some(UpkeepReply::Scanned(scanned)) = reply else { continue };
+            let Some(MaintenanceReply::Scanned(scanned)) = reply else { continue };
             for ((storage, is_whole), rows) in scanned {
                 let Some(table) = state.table_of_storage(storage) else { continue };
                 let index = state.indexes_of(&table).find(|index| index.storage == storage);

@@ -28,7 +28,8 @@ pub(crate) async fn execute(
     let Some(relation) = find(&around, alter)? else {
         return if alter.if_exists { Ok(()) } else { Err(around.missing(&alter.name)) };
     };
-    let table = state.table_of_storage(relation).filter(|table| !table.is_divided());
+    let table =
+        state.table_of_storage(relation).filter(|table| !table.is_declaratively_partitioned());
     let partitioning = state
         .partitioned(relation)
         .map(|(_, partitioning)| partitioning)

@@ -1,4 +1,4 @@
-//! What a leader does for those who look after its tables ([`rpc::upkeep_api`]).
+//! What a leader does for those who look after its tables ([`rpc::maintenance_api`]).
 //!
 //! - [`activity`]: the sample of requests.
 //! - `export`: reads versions for a backup.
@@ -11,7 +11,7 @@ mod verify;
 use std::sync::Arc;
 
 use common::ids::{CatalogVersion, RelationId, Timestamp, TransactionId};
-use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::worker_api::{PartitionRef, ReadContext};
 use storage::{Frame, ScanRange};
 
@@ -22,31 +22,38 @@ use crate::read::read;
 use crate::sizes::sample::sample;
 
 impl Core {
-    /// See [`rpc::worker_api::WorkerApi::upkeep`].
-    pub(crate) async fn upkeep(self: &Arc<Self>, request: UpkeepRequest) -> Result<UpkeepReply> {
+    /// See [`rpc::worker_api::WorkerApi::maintenance`].
+    pub(crate) async fn maintenance(
+        self: &Arc<Self>,
+        request: MaintenanceRequest,
+    ) -> Result<MaintenanceReply> {
         match request {
-            UpkeepRequest::Load => {
-                Ok(UpkeepReply::Load(self.activity.recent(self.clock.monotonic())))
+            MaintenanceRequest::Load => {
+                Ok(MaintenanceReply::Load(self.activity.recent(self.clock.monotonic())))
             }
-            UpkeepRequest::Learn { version } => {
-                self.learn(version).await.map(|()| UpkeepReply::Done)
+            MaintenanceRequest::Learn { version } => {
+                self.learn(version).await.map(|()| MaintenanceReply::Done)
             }
-            UpkeepRequest::Hurry { storage, unless } => Ok(self.hurry_feed(storage, unless).await),
-            UpkeepRequest::AwaitUsers { version, relation } => {
-                self.await_users(version, relation).await.map(|()| UpkeepReply::Done)
+            MaintenanceRequest::Hurry { storage, unless } => {
+                Ok(self.hurry_feed(storage, unless).await)
             }
-            UpkeepRequest::HasChanged { context, relation, partition, since } => self
+            MaintenanceRequest::AwaitUsers { version, relation } => {
+                self.await_users(version, relation).await.map(|()| MaintenanceReply::Done)
+            }
+            MaintenanceRequest::HasChanged { context, relation, partition, since } => self
                 .has_changed(context, relation, partition, since)
                 .await
-                .map(UpkeepReply::HasChanged),
-            UpkeepRequest::Verify(request) => self.verify(request).await,
-            UpkeepRequest::Export { version, partition, wanted } => {
-                self.export(version, partition, wanted).await.map(UpkeepReply::Exported)
+                .map(MaintenanceReply::HasChanged),
+            MaintenanceRequest::Verify(request) => self.verify(request).await,
+            MaintenanceRequest::Export { version, partition, wanted } => {
+                self.export(version, partition, wanted).await.map(MaintenanceReply::Exported)
             }
-            UpkeepRequest::Sample { relation, share, bytes_max } => {
-                sample(self, relation, share, bytes_max as usize).await.map(UpkeepReply::Sample)
+            MaintenanceRequest::Sample { relation, share, bytes_max } => {
+                sample(self, relation, share, bytes_max as usize)
+                    .await
+                    .map(MaintenanceReply::Sample)
             }
-            UpkeepRequest::TakeScanned => Ok(UpkeepReply::Scanned(
+            MaintenanceRequest::TakeScanned => Ok(MaintenanceReply::Scanned(
                 std::mem::take(&mut *self.activity.scanned.lock()).into_iter().collect(),
             )),
         }

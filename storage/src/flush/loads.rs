@@ -131,13 +131,13 @@ fn search(
         .versions
         .range::<&[u8]>((Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper)));
     for (seen, version) in versions.map_err(StorageError::base(&view.path))?.enumerate() {
-        let (place, content) = version.map_err(StorageError::base(&view.path))?;
-        let key = VersionKey::key(place.value());
+        let (position, content) = version.map_err(StorageError::base(&view.path))?;
+        let key = VersionKey::key(position.value());
         if seen >= versions_max && key != from {
             return Ok(Some(key.to_vec()));
         }
         if Content::decode(content.value()).is_some_and(|content| content.tag == Some(id)) {
-            keys.push(VersionKey::without_timestamp(place.value()).to_vec());
+            keys.push(VersionKey::without_timestamp(position.value()).to_vec());
         }
     }
     Ok(None)
