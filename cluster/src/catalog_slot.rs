@@ -1,9 +1,9 @@
 //! A copy of the catalog in this process, and the service that runs while it leads.
 //!
 //! In a replica the catalog's keys ([`catalog::store::replicated`]) are the metadata of the engine,
-//! each behind [`PREFIX`]. The service writes behind, so each answer and each update of a watch
-//! waits here until all that the service had written by then is committed. A timestamp waits only
-//! for the oracle's own mark.
+//! each prefixed with [`PREFIX`]. The service writes behind, so each answer and each update of a
+//! watch waits here until all that the service had written by then is committed. A timestamp waits
+//! only for the oracle's own mark.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -64,7 +64,8 @@ pub(crate) struct ReplicaContext {
 }
 
 impl ReplicaContext {
-    /// Runs a catalog's plans until its tenure has `ended`, once this process can reach the groups.
+    /// Runs a catalog's plans until its term as leader has `ended`, once this process can reach the
+    /// groups.
     fn rebalance(&self, service: &Arc<CatalogService>, ended: &CancellationToken) {
         let (joined, service, ended) =
             (Arc::clone(&self.joined), Arc::clone(service), ended.clone());
@@ -130,7 +131,10 @@ impl CatalogSlot {
                         .await;
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the catalog could not be made a Raft group, and goes on with one copy")
+                    tracing::error!(
+                        %error,
+                        "the catalog could not be made a Raft group, and goes on with one copy"
+                    )
                 }
             }
             files.set_retired(false);

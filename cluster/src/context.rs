@@ -1,4 +1,4 @@
-//! What the slots of a host share.
+//! The context that the replica slots of a host share.
 
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 //! authenticated connections as all calls.
 //!
 //! Each node reports its load, and which of its peers answer late. From these [`reports`] all nodes
-//! come to the same verdict on who is slow, without the catalog. A slow node gives its leaderships
-//! away ([`crate::steering`]); gossip never moves data.
+//! come to the same conclusion about which nodes are slow, without the catalog. A slow node gives
+//! its leaderships away ([`crate::steering`]); gossip never moves data.
 
 mod reports;
 
@@ -27,7 +27,7 @@ use crate::context::Context;
 
 /// Between two reports, and between the library's probes.
 const ROUND: Duration = Duration::from_secs(2);
-/// Between two reports after a peer has become late or has recovered, so that the verdict comes
+/// Between two reports after a peer has become late or has recovered, so that the conclusion comes
 /// soon.
 const QUICK_ROUND: Duration = Duration::from_millis(200);
 /// So many of those follow the last reason for one.

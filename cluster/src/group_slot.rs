@@ -125,7 +125,9 @@ impl GroupSlot {
             biased;
             () = leadership.ended() => None,
             () = stop.cancelled() => None,
-            successor = Box::pin(steering::steer(replica, view, leaving, &leader.stays, &drain)) => Some(successor),
+            successor = Box::pin(
+                steering::steer(replica, view, leaving, &leader.stays, &drain)
+            ) => Some(successor),
             never = announce(replica, &worker) => match never {},
         };
         self.leader_slot.close();
@@ -138,7 +140,11 @@ impl GroupSlot {
         if let Some(successor) = successor {
             replica.hand_over(successor).await;
         }
-        tracing::info!(%group, handed_over = successor.is_some(), "this node does not lead the group any more");
+        tracing::info!(
+            %group,
+            handed_over = successor.is_some(),
+            "this node does not lead the group any more"
+        );
         Ok(())
     }
 

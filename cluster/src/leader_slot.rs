@@ -1,4 +1,4 @@
-//! The door between calls and whoever serves a group in this process now.
+//! The leader slot: admits calls to the service that currently leads a group in this process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +33,7 @@ impl<T> LeaderService<T> {
     }
 }
 
-/// Holds the current tenure of one group, if there is one.
+/// Holds the current leader service of one group, if there is one.
 #[derive(Debug)]
 pub(crate) struct LeaderSlot<T> {
     group: GroupId,
@@ -60,7 +60,7 @@ impl<T> LeaderSlot<T> {
         leader
     }
 
-    /// Ends the tenure, and the calls that it has let in.
+    /// Ends the leader service, and the calls that it has let in.
     pub(crate) fn close(&self) {
         if let Some(leader) = self.leader.send_replace(None) {
             leader.ended.cancel();
@@ -75,7 +75,7 @@ impl<T> LeaderSlot<T> {
             .ok_or(RpcError::NotLeader(self.group))
     }
 
-    /// Whether it has a tenure with a lease.
+    /// Whether it has a leader service with a lease.
     pub(crate) fn is_serving(&self) -> bool {
         self.current().is_ok_and(|leader| {
             leader.leadership.as_ref().is_none_or(|leadership| leadership.has_lease())

@@ -1,5 +1,5 @@
-//! What a leader does beside serving: it brings the group's membership to what the catalog wants,
-//! reports it, and finds the moment to hand over.
+//! Membership and leadership management: a leader brings the group's membership to what the catalog
+//! wants, reports it, and finds the moment to hand over.
 //!
 //! The leadership moves only while no transaction holds anything in the group, so clients see no
 //! error. Only a node that stops, or cannot write, gives up waiting for that.
@@ -31,7 +31,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// Between attempts of a leader that must go, and how long it goes on with them.
 const DRAIN_PAUSE: Duration = Duration::from_millis(50);
 const LEAVE_LIMIT: Duration = Duration::from_secs(7);
-/// How long it looks for somebody to take over.
+/// How long it looks for a successor.
 const SUCCESSOR_LIMIT: Duration = Duration::from_secs(2);
 /// Before the first attempt to hand over to a preferred replica, doubled after each that fails, up
 /// to the second.

@@ -1,4 +1,4 @@
-//! What any node keeps of the cluster: the newest catalog state, and the routes to the catalog and
+//! A node's view of the cluster: the newest catalog state, and the routes to the catalog and
 //! to all groups.
 
 use std::sync::Arc;

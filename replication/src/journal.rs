@@ -1,6 +1,6 @@
-//! The log that all replicas of a process share. It is an engine, for its checksums, its witness
-//! and its handling of a full disk: Raft's entries are opaque records in that engine's log, and
-//! everything else is its metadata.
+//! The log that all replicas of a process share. It is an engine, for its checksums, its sync
+//! marker and its handling of a full disk: Raft's entries are opaque records in that engine's log,
+//! and everything else is its metadata.
 //!
 //! One task writes all that is queued with one sync. The queue is bounded by Raft, which has a
 //! limited number of appends in flight for each replica.
@@ -87,7 +87,7 @@ impl Journal {
             .collect()
     }
 
-    /// Writes a frame behind all that are queued, and waits until it is durable.
+    /// Writes a frame after all that are queued, and waits until it is durable.
     pub(crate) async fn write(&self, frame: Frame) -> Result<(), Report> {
         let (done, written) = oneshot::channel();
         self.enqueue(frame, Box::new(move |result| _ = done.send(result)));

@@ -37,7 +37,7 @@ const PROPOSE_PAUSE: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Deposed;
 
-/// A place in the order of a term's proposals.
+/// A position in the order of a term's proposals.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Ticket(u64);
 
@@ -94,7 +94,7 @@ impl Leadership {
         Ok(leadership)
     }
 
-    /// Queues frames behind all earlier ones. Each takes effect as a whole. The ticket stands for
+    /// Queues frames after all earlier ones. Each takes effect as a whole. The ticket stands for
     /// them and all earlier ones.
     pub fn propose(&self, frames: impl IntoIterator<Item = Frame>) -> Ticket {
         let (last, queue) = &mut *self.queue.lock();

@@ -9,7 +9,7 @@
 //! | --- | --- |
 //! | [`replica`] | opening a replica, its messages, its membership, and the trimming of its log |
 //! | [`leadership`] | one term as leader: proposals and the lease |
-//! | `progress` | what a leader tells its followers outside of the log: closed timestamps and horizons |
+//! | `progress` | what a leader sends its followers outside of the log: closed timestamps and horizons |
 //! | [`store`] | a process's replicas on disk |
 //! | `journal`, `log_store` | the shared log, and one replica's part of it |
 //! | `machine` | applying entries to the engine |

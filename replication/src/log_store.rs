@@ -2,7 +2,7 @@
 //!
 //! Each entry, and each truncation, is an opaque record ([`Logged`]). The vote and the id of the
 //! last purged entry are metadata, under `vote/KEY` and `purged/KEY`. Memory holds the id and the
-//! place of every entry, and the newest entries themselves.
+//! position of every entry, and the newest entries themselves.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;

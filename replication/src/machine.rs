@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `raft/applied` | the id of the last entry; written in each entry's frame |
 //! | `raft/members` | the last membership |
-//! | `raft/group` | the group, so that an engine in another replica's place is refused |
+//! | `raft/group` | the group, so that an engine in another replica's directory is refused |
 //!
 //! To Raft a snapshot is only the promise that the engine is durable up to an entry. Its data is
 //! read when a replica needs it ([`crate::snapshots`]).
@@ -227,7 +227,11 @@ impl Machine {
             match blocking(move || engine.append_committed(&*frames)).await {
                 Err(error) if is_transient(&error) => {
                     if self.problem.lock().replace(error.message.clone()).is_none() {
-                        tracing::error!(replica = %self.key(), %error, "an entry cannot be applied, and waits");
+                        tracing::error!(
+                            replica = %self.key(),
+                            %error,
+                            "an entry cannot be applied, and waits"
+                        );
                     }
                     tokio::time::sleep(FULL_PAUSE).await;
                 }

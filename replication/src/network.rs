@@ -181,7 +181,9 @@ impl RaftNetworkV2<Types> for Link {
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            sent = Box::pin(snapshots::send(self, vote)) => sent.map_err(|error| Unreachable::new(&error).into()),
+            sent = Box::pin(snapshots::send(self, vote)) => {
+                sent.map_err(|error| Unreachable::new(&error).into())
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What a leader tells its followers several times a second, outside of the log, so that an idle
-//! group writes nothing.
+//! Progress messages, which a leader sends its followers several times a second, outside of the
+//! log, so that an idle group writes nothing.
 //!
 //! It holds for a follower once that has applied the log as far as the leader had when it spoke.
 //! The *closed timestamp* then lets it serve reads by itself: every commit at or below it is in the

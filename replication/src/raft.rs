@@ -1,4 +1,5 @@
-//! What `openraft` is given: types, a runtime whose tasks the simulation can see, and the timing.
+//! The configuration of `openraft`: types, a runtime whose tasks the simulation can see, and the
+//! timing.
 
 use openraft::type_config::alias;
 use std::fmt;

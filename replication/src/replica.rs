@@ -245,7 +245,7 @@ impl Replica {
         self.raft.runtime_config().elect(false);
     }
 
-    /// Tells all members a closed timestamp that this replica has confirmed as their leader, and
+    /// Sends all members a closed timestamp that this replica has confirmed as their leader, and
     /// its horizons.
     pub async fn announce(&self, closed: Timestamp) {
         let Some((engine, applied)) = self.engine().zip(self.machine.applied()) else { return };

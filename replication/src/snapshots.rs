@@ -50,7 +50,12 @@ pub(crate) async fn send(link: &Link, vote: Vote) -> Result<SnapshotResponse<Typ
         transfer(link, vote).await
     };
     if let Err(error) = &sent {
-        tracing::warn!(replica = %machine.key(), to = %link.peer.worker, %error, "a snapshot could not be sent");
+        tracing::warn!(
+            replica = %machine.key(),
+            to = %link.peer.worker,
+            %error,
+            "a snapshot could not be sent"
+        );
         tokio::time::sleep(FAILURE_PAUSE).await;
     }
     sent

@@ -41,7 +41,10 @@ pub struct ByValue<T>(pub T);
 macro_rules! calls {
     (
         $api:ident, $call:ident, $reply:ident, $streams:path;
-        $($(#[$attribute:meta])* $variant:ident $method:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*
+        $(
+            $(#[$attribute:meta])*
+            $variant:ident $method:ident($($argument:ident: $type:ty),*) -> $answer:ty;
+        )*
         => $($other:item)*
     ) => {
         #[doc = concat!("A call of [`", stringify!($api), "`].")]
@@ -60,7 +63,9 @@ macro_rules! calls {
             /// Calls the method.
             pub async fn run(self, api: &dyn $api) -> Answer<$reply> {
                 match self {
-                    $(Self::$variant { $($argument),* } => api.$method($($argument),*).await.map($reply::$variant),)*
+                    $(Self::$variant { $($argument),* } => {
+                        api.$method($($argument),*).await.map($reply::$variant)
+                    })*
                 }
             }
         }
@@ -70,7 +75,10 @@ macro_rules! calls {
             $(async fn $method(&self, $($argument: $type),*) -> Answer<$answer> {
                 match self.0.call($call::$variant { $($argument),* }).await? {
                     $reply::$variant(answer) => Ok(answer),
-                    _ => Err(RpcError::Decode(concat!("not an answer to ", stringify!($method)).to_owned()).into()),
+                    _ => {
+                        let message = concat!("not an answer to ", stringify!($method));
+                        Err(RpcError::Decode(message.to_owned()).into())
+                    }
                 }
             })*
 
@@ -118,9 +126,17 @@ calls! {
     PrepareOutcomeOf prepare_outcome_of(transaction: TransactionId) -> PrepareOutcome;
     KeepAlive keep_alive(transactions: Vec<TransactionId>) -> ();
     IndexFeed index_feed(request: IndexFeedRequest) -> Timestamp;
-    IndexFresh index_fresh(version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32, keys: Option<Vec<Span>>) -> bool;
+    IndexFresh index_fresh(
+        version: CatalogVersion,
+        index: Oid,
+        storage: RelationId,
+        at: Timestamp,
+        wait_ms: u32,
+        keys: Option<Vec<Span>>
+    ) -> bool;
     IndexLag index_lag() -> Vec<IndexLag>;
-    BuildIndex build_index(catalog_version: CatalogVersion, index: Oid) -> Result<u64, WriteOutcome>;
+    BuildIndex build_index(catalog_version: CatalogVersion, index: Oid)
+        -> Result<u64, WriteOutcome>;
     Handover handover(request: HandoverRequest) -> HandoverReply;
     Sizes sizes(partitions: Vec<(RelationId, PartitionId)>) -> Vec<PartitionSize>;
     Maintain maintain(task: StorageTask) -> ();

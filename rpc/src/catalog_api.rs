@@ -1,4 +1,4 @@
-//! What the catalog does for everybody. Catalog states and changes cross as bytes: `catalog` owns
+//! The catalog's API. Catalog states and changes cross as bytes: `catalog` owns
 //! their form.
 
 use crate::host_api::Members;
@@ -143,7 +143,7 @@ pub trait CatalogApi: Send + Sync {
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer>;
     /// Registers a worker, unless its directory is not the one that the cluster expects (55000).
     async fn register(&self, request: RegisterRequest) -> Answer<Registration>;
-    /// A worker is alive; one that is not heard of is marked down. 55000 tells a worker that it
+    /// A worker is alive; one that is not heard of is marked down. 55000 notifies a worker that it
     /// must stop.
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()>;
     /// A leader reports the members of its group, after it has seen that epoch of the wanted
@@ -158,16 +158,16 @@ pub trait CatalogApi: Send + Sync {
     /// catalog's process). One that is not heard of is forgotten, with what its open transactions
     /// have in the catalog.
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()>;
-    /// Tells that every vote of a group below `up_to` has its decision there; learns the same of
-    /// all groups that have told since the catalog began. A group that has committed below them all
-    /// needs to remember that no more.
+    /// Reports that every prepare of a group below `up_to` has its decision there; learns the same
+    /// of all groups that have reported since the catalog began. A group that has committed below
+    /// them all needs to remember that no more.
     async fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,
     ) -> Answer<Vec<(GroupId, Timestamp)>>;
 
-    /// Tells the oldest snapshot that a node still reads, and learns the oldest in the cluster:
+    /// Reports the oldest snapshot that a node still reads, and learns the oldest in the cluster:
     /// what is older may go.
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp>;
 

@@ -1,4 +1,4 @@
-//! What a coordinator does for other coordinators: it tells of its sessions, ends them, and hands
+//! A coordinator's API for other coordinators: it lists its sessions, ends them, and hands
 //! them notifications.
 
 use async_trait::async_trait;

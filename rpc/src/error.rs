@@ -1,4 +1,4 @@
-//! What can go wrong between two nodes.
+//! Errors of calls between nodes.
 
 use common::error::SqlError;
 use common::ids::GroupId;
@@ -71,7 +71,10 @@ pub enum RpcError {
     #[error("the leader of {} was lost", Named(*.0))]
     LeaderLost(GroupId),
     /// The call was not carried out.
-    #[error("{} has no leader: this node reaches {reached} of its {replicas} replicas", Named(*group))]
+    #[error(
+        "{} has no leader: this node reaches {reached} of its {replicas} replicas",
+        Named(*group)
+    )]
     NoLeader { group: GroupId, reached: usize, replicas: usize },
     /// The transaction cannot commit, and nothing of it will take effect.
     #[error("could not serialize access because group {group} has changed its leader")]

@@ -61,7 +61,7 @@ const CALLS_WINDOW: u32 = 4 << 20;
 /// HTTP/2's largest window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 /// Calls, and streams, in flight on one connection. Waits for locks are among them, and the commit
-/// that ends these must find a place.
+/// that ends these must find a free slot.
 const CALLS_MAX: u32 = 1 << 16;
 /// Cancelled streams that a server has not looked at yet; more of them close the connection.
 const CANCELLED_MAX: usize = 1 << 14;
@@ -73,7 +73,7 @@ const KEPT_ERROR: Duration = Duration::from_millis(50);
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// When a server stops, running calls have this long to end by themselves, and then this long to be
-/// told off.
+/// rejected.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 const STOP_CLOSE: Duration = Duration::from_secs(1);
 

@@ -1,5 +1,5 @@
-//! What a group's leader does when partitions move, split or merge. `catalog::rebalance` explains
-//! the protocol.
+//! The handover API of a group's leader, used when partitions move, split or merge.
+//! `catalog::rebalance` explains the protocol.
 //!
 //! A handover is named by the catalog version that began it, and so is each attempt at its switch.
 //! Everything else about it stands in the catalog.
@@ -27,12 +27,12 @@ pub enum HandoverRequest {
     /// From the source to the target, after the last import: gets ready to take over in that
     /// attempt.
     Accept { handover: CatalogVersion, attempt: CatalogVersion, marks: Vec<FeedMark> },
-    /// Removes the rows of the former partitions that have expired in that version.
+    /// Removes the rows of the retired partitions that have expired in that version.
     Clean { version: CatalogVersion },
     /// Finds keys of a partition, in order and from the first, with about the same number of bytes
     /// between each two.
     Sample { version: CatalogVersion, relation: RelationId, partition: PartitionId },
-    /// Tells which partitions were in use lately.
+    /// Reports which partitions were in use lately.
     Activity,
 }
 

@@ -1,4 +1,4 @@
-//! Who a node is, and what it has seen: a call or a directory that ends up in the wrong place is
+//! Node identity and catalog position: a call or a directory that ends up at the wrong node is
 //! refused.
 //!
 //! | mistake | noticed by |

@@ -3,7 +3,7 @@
 //!
 //! A session is the unit that can be in a deadlock: it holds locks as a transaction, as a statement
 //! that commits by itself, or as itself (advisory locks), at several workers at once. Whoever waits
-//! tells its session's number with the request ([`LockWait::session`]).
+//! sends its session's number with the request ([`LockWait::session`]).
 
 use common::ids::{Oid, RelationId, TransactionId};
 use serde::{Deserialize, Serialize};
@@ -268,7 +268,7 @@ impl AdvisoryKey {
     }
 }
 
-/// Somebody who waits at a worker.
+/// A lock request that waits at a worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LockWaiter {
     pub ticket: WaitTicket,
@@ -280,7 +280,7 @@ pub struct LockWaiter {
     pub blockers: Vec<LockOwner>,
 }
 
-/// Why somebody else ends a wait.
+/// Why another session ends a wait.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum EndOfWait {
     /// 40P01, with the detail.

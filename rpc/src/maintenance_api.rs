@@ -1,4 +1,4 @@
-//! What a group's leader does for those who look after its tables: it reports load, checks indexes,
+//! The maintenance API of a group's leader: it reports load, checks indexes,
 //! reads rows for backups, and waits for old transactions.
 
 use bytes::Bytes;

@@ -31,7 +31,7 @@ pub enum ReadSource {
     Relation,
     /// The entries of a local index.
     Entries(RelationId),
-    /// The rows that the entries of a local index stand for.
+    /// The rows that the entries of a local index refer to.
     Rows(RelationId),
 }
 

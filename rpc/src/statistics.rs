@@ -1,4 +1,4 @@
-//! What a coordinator has counted, as others ask for it
+//! A coordinator's statistics counters, as others request them
 //! ([`crate::coordinator_api::CoordinatorApi::statistics`]).
 
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! What a group's leader does for coordinators and for other groups.
+//! The API of a group's leader, for coordinators and for other groups.
 //!
 //! # Transactions
 //!
 //! A statement or a transaction block is a transaction with an id from the oracle. At each group
 //! that it touches it has a *participant*, which holds row locks, provisional writes and, later, a
-//! vote:
+//! prepare:
 //!
 //! 1. [`WorkerApi::lock`] and [`WorkerApi::write`] take row locks; writes of a statement that
 //!    commits by itself travel in [`CommitRequest::writes`] instead, so that the common statement
@@ -14,27 +14,27 @@
 //! 2. One group: [`WorkerApi::commit`] appends all shards' changes as one framed record, takes the
 //!    commit timestamp after the locks are held, and answers it. Several groups:
 //!    [`WorkerApi::prepare`] at all of them in one round, each with the names of all. Each takes a
-//!    prepare timestamp from the oracle after its locks are held and makes its vote durable. The
-//!    transaction **is committed** once all votes are durable; its commit timestamp is the largest
-//!    prepare timestamp. The client is told then; [`WorkerApi::decide`] follows without anyone
-//!    waiting. Before that, [`WorkerApi::undo`] voids what a group was told to write since a
-//!    timestamp: ROLLBACK TO. A savepoint itself costs no message: it is the timestamp of the last
-//!    write that was answered, because every later one gets a higher one from the oracle. The locks
-//!    that were taken since go, too ([`LockRequest::stage`]).
-//! 3. Who meets an undecided vote (a reader, or a participant whose coordinator is gone) asks every
-//!    named participant by [`WorkerApi::prepare_outcome_of`]; a participant that has not voted
-//!    answers *forbidden* and will refuse that vote for ever, so the outcome is the same for
-//!    everybody.
+//!    prepare timestamp from the oracle after its locks are held and makes its prepare durable. The
+//!    transaction **is committed** once all prepares are durable; its commit timestamp is the
+//!    largest prepare timestamp. The client gets its answer then; [`WorkerApi::decide`] follows
+//!    without anyone waiting. Before that, [`WorkerApi::undo`] voids what a group was asked to
+//!    write since a timestamp: ROLLBACK TO. A savepoint itself costs no message: it is the
+//!    timestamp of the last write that was answered, because every later one gets a higher one from
+//!    the oracle. The locks that were taken since go, too ([`LockRequest::stage`]).
+//! 3. Whoever meets an undecided prepare (a reader, or a participant whose coordinator is gone)
+//!    asks every named participant by [`WorkerApi::prepare_outcome_of`]; a participant that has not
+//!    prepared answers *forbidden* and will refuse that prepare for ever, so the outcome is the
+//!    same for everybody.
 //!
-//! A serializable transaction's commit or vote carries what it has read ([`Validation`]); a group
-//! where it has only read votes too.
+//! A serializable transaction's commit or prepare carries what it has read ([`Validation`]); a
+//! group where it has only read prepares too.
 //!
 //! # Versions and epochs
 //!
 //! Each request names the catalog version that it was planned with and the epoch of each partition;
 //! a group that knows a newer epoch answers SQLSTATE 55000 with `retryable` set and the message
 //! `partition map is stale`, and the coordinator plans again. A group that knows only an older
-//! version first waits (bounded) for the catalog to tell it the newer one.
+//! version first waits (bounded) for the catalog to send it the newer one.
 
 use std::any::Any;
 use std::pin::Pin;
@@ -60,7 +60,7 @@ use crate::reads::{ReadRequest, ReadResponse, Span};
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
 
-/// Batches as they come; dropping the stream cancels the work behind it.
+/// Batches as they come; dropping the stream cancels the work that produces them.
 pub type BatchStream = Pin<Box<dyn Stream<Item = Answer<RecordBatch>> + Send>>;
 
 /// A partition as the sender believes it to be owned.
@@ -90,7 +90,7 @@ pub struct ReadContext {
     /// As [`LockRequest::is_known`], of the reader's transaction: without its writes the answer
     /// would be wrong.
     pub is_known: bool,
-    /// For a table that somebody keeps readers from.
+    /// For a table that is locked against readers.
     pub wait: LockWait,
     /// Any replica whose closed timestamp has passed the snapshot may answer.
     pub may_follow: bool,
@@ -220,7 +220,7 @@ pub enum WriteOutcome {
     /// The precondition [`Precondition::Absent`] failed, or a unique local index has such an entry
     /// already.
     Duplicate {
-        /// Place in the request: partition, write.
+        /// Position in the request: partition, write.
         at: (u32, u32),
         /// The constraint or unique index.
         constraint: Option<Oid>,
@@ -261,7 +261,7 @@ pub enum LockedRow {
     Found(FoundRow),
     /// The key is locked, and has no row.
     Missing,
-    /// It is not locked: somebody else has it, or there were rows enough.
+    /// It is not locked: another transaction has it, or there were rows enough.
     Skipped,
 }
 
@@ -320,7 +320,7 @@ pub enum WriteResponse {
     Refused(WriteOutcome),
 }
 
-/// Voids what a transaction has written here above `after`, and releases what it has locked behind
+/// Voids what a transaction has written here above `after`, and releases what it has locked after
 /// the stage `to`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct UndoRequest {
@@ -380,12 +380,12 @@ pub enum CommitResponse {
     Refused(WriteOutcome),
 }
 
-/// The vote of one of several groups.
+/// The request to prepare one of several groups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PrepareRequest {
     pub catalog_version: CatalogVersion,
     pub transaction: TransactionId,
-    /// All groups whose votes make the commit.
+    /// All groups whose prepares make the commit.
     pub participants: Vec<GroupId>,
     pub writes: Vec<PartitionWrites>,
     pub wait: LockWait,
@@ -414,12 +414,12 @@ pub enum Outcome {
     Aborted,
 }
 
-/// What a participant knows of its own vote.
+/// What a participant knows of its own prepare outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PrepareOutcome {
     Prepared(Timestamp),
     Decided(Outcome),
-    /// It had not voted and never will.
+    /// It had not prepared and never will.
     Forbidden,
     /// As [`Self::Forbidden`] for a transaction of several groups. One of a single group is so old
     /// that its commit may have been forgotten.
@@ -590,11 +590,11 @@ pub trait WorkerApi: Send + Sync {
     async fn undo(&self, request: UndoRequest) -> Answer<Timestamp>;
     /// Commits on this group alone.
     async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse>;
-    /// Votes.
+    /// Prepares a transaction.
     async fn prepare(&self, request: PrepareRequest) -> Answer<PrepareResponse>;
     /// Ends a transaction here and frees its locks; of an unknown transaction, does nothing.
     async fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answer<()>;
-    /// Tells the vote, or forbids it.
+    /// Returns the prepare outcome, or forbids the prepare.
     async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome>;
     /// Keeps a transaction's participant alive; one that is not heard of for a while is aborted.
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()>;
@@ -625,7 +625,7 @@ pub trait WorkerApi: Send + Sync {
     /// Takes part in a move, split or merge of partitions.
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply>;
 
-    /// Reports, checks or waits for somebody who looks after the group's tables.
+    /// Reports, checks or waits for the maintenance of the group's tables.
     async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply>;
     /// Sizes of partitions (estimates).
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>)

@@ -148,7 +148,7 @@ impl Base {
         self.instance.file.check()
     }
 
-    /// Whether somebody still reads an earlier opening of the file.
+    /// Whether a reader still uses an earlier opening of the file.
     pub(crate) fn has_earlier_readers(&self) -> bool {
         self.superseded.iter().any(|instance| instance.strong_count() > 0)
     }

@@ -1,4 +1,4 @@
-//! How frames stand in the log.
+//! The encoding of frames in the log.
 //!
 //! A frame is a header of [`HEADER`] bytes and a body:
 //!
@@ -10,9 +10,9 @@
 //! | 8 | position of the frame in the log |
 //! | 4 | how many bytes before the frame were not yet durable when it was written |
 //!
-//! The last field tells a torn tail from corruption: a damaged frame followed by a whole one is a
-//! torn tail as long as the whole one was written before the damaged one was synced (the disk may
-//! persist pages in any order), and corruption otherwise.
+//! The last field distinguishes a torn tail from corruption: a damaged frame followed by a whole
+//! one is a torn tail as long as the whole one was written before the damaged one was synced (the
+//! disk may persist pages in any order), and corruption otherwise.
 //!
 //! The body is, for each record, the shard, two reserved numbers (both 0), a kind and the record's
 //! fields. Integers are little-endian base-128 varints, byte strings have their length before them.
@@ -449,7 +449,10 @@ mod tests {
             prop_assert!(header.body <= body_bound(&frame));
             prop_assert_eq!((header.position, header.durable), (position, durable));
             prop_assert!(header.verify(encoded, SEAL));
-            prop_assert_eq!(decode_body(&Bytes::copy_from_slice(&encoded[HEADER..])).unwrap(), frame);
+            prop_assert_eq!(
+                decode_body(&Bytes::copy_from_slice(&encoded[HEADER..])).unwrap(),
+                frame
+            );
         }
 
         #[test]

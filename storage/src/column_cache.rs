@@ -1,9 +1,9 @@
 //! Columns of the base, kept in memory for scans.
 //!
-//! A base keeps rows; a scan that has turned a stretch of them into columns leaves these behind as
+//! A base keeps rows; a scan that has turned a range of them into columns keeps these as
 //! a [`Block`], and the next scan takes them as they are, without a copy. A block has what every
 //! reader with a recent enough snapshot finds in the base between two keys: of each key the newest
-//! version, unless that is a deletion. It is made only of stretches where each tagged version is
+//! version, unless that is a deletion. It is made only of ranges where each tagged version is
 //! committed, so no decision of a transaction changes it; a reader whose snapshot is older than the
 //! block's newest version reads the rows.
 //!
@@ -11,7 +11,7 @@
 //!
 //! Each published state of a base ([`crate::base::BaseView`]) has its own set of blocks
 //! ([`Blocks`]), and a reader adds to the set of the state that it reads: what it adds is true of
-//! that state for ever. A fold takes the blocks over into the set of the next state, but for those
+//! that state for ever. A flush takes the blocks over into the set of the next state, but for those
 //! in whose range it wrote ([`Survivors`]). Rows in memtables are no part of blocks; a scan merges
 //! them in.
 //!
@@ -214,7 +214,7 @@ impl Contents {
         lacking
     }
 
-    /// The first row at or behind a key.
+    /// The first row at or after a key.
     pub(crate) fn row_at(&self, key: &[u8]) -> usize {
         let (mut from, mut to) = (0, self.rows());
         while from < to {
@@ -231,7 +231,7 @@ impl Contents {
     }
 }
 
-/// Columns of a stretch of the base, from `lo` up to and without `hi`; without `hi` to the
+/// Columns of a range of the base, from `lo` up to and without `hi`; without `hi` to the
 /// relation's end.
 #[derive(Debug)]
 pub(crate) struct Block {
@@ -296,7 +296,7 @@ impl Drop for Block {
     }
 }
 
-/// What is known about a place.
+/// What is known about a position.
 pub(crate) enum Found {
     Block(Arc<Block>),
     /// No block; the next one, if any, begins there.
@@ -387,9 +387,9 @@ pub(crate) struct Survivors(Vec<(Arc<Block>, bool)>);
 impl Survivors {
     /// A key's row changes.
     pub(crate) fn touch(&mut self, relation: RelationId, key: &[u8]) {
-        let behind =
+        let after =
             self.0.partition_point(|(block, _)| (block.relation, &*block.lo) <= (relation, key));
-        if let Some((block, survives)) = behind.checked_sub(1).and_then(|at| self.0.get_mut(at))
+        if let Some((block, survives)) = after.checked_sub(1).and_then(|at| self.0.get_mut(at))
             && block.contains(relation, key)
         {
             *survives = false;

@@ -16,7 +16,7 @@ const FIRST_ROWS: usize = 1_024;
 /// A column of a scan's output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RowColumn {
-    /// Place in the stored row.
+    /// Position in the stored row.
     Stored(usize),
     /// The key, as Binary.
     Key,
@@ -32,7 +32,7 @@ pub struct RowLayout {
     /// Types and missing values of the stored row (see [`common::row::decode_row`]).
     pub types: Vec<SqlType>,
     pub missing: Vec<Datum>,
-    /// The output columns; a place is one of `types`.
+    /// The output columns; a position is one of `types`.
     pub columns: Vec<RowColumn>,
 }
 
@@ -52,7 +52,7 @@ impl RowLayout {
 /// Collects rows into the columns of a layout.
 pub struct RowColumns {
     columns: Vec<RowColumn>,
-    /// For each of `columns` that is stored, its place in `stored`.
+    /// For each of `columns` that is stored, its position in `stored`.
     positions: Vec<usize>,
     stored: BatchBuilder,
     keys: Option<BinaryBuilder>,

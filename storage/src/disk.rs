@@ -38,7 +38,7 @@ pub trait DiskFile: Send + Sync + Debug {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Cuts the file or extends it by zeros.
+    /// Truncates the file or extends it by zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Writes `len` zeros.
     fn write_zeros(&self, offset: u64, len: u64) -> io::Result<()> {

@@ -45,7 +45,7 @@ pub(crate) use background::Control;
 use checkpoint::Checkpointer;
 pub use options::EngineOptions;
 
-/// Memtables of less than this part of their limit are not folded before their time.
+/// Memtables of less than this part of their limit are not flushed before their time.
 const WORTH_FLUSHING: usize = 8;
 /// Frames of more than this are not appended [at once](Engine::append_at_once).
 const SHORT_BYTES: usize = 64 << 10;
@@ -107,11 +107,11 @@ pub(crate) struct Shared {
     pub(crate) control: Mutex<Control>,
     /// Signals `control` to the thread.
     pub(crate) work: Condvar,
-    /// Signals that memtables were frozen or folded.
+    /// Signals that memtables were frozen or flushed.
     pub(crate) room: Condvar,
     pub(crate) last_timestamp: AtomicU64,
     pub(crate) oldest_snapshot: AtomicU64,
-    /// Below which timestamps the votes of each group have their decisions.
+    /// Below which timestamps the prepares of each group have their decisions.
     pub(crate) decided_up_to: RwLock<HashMap<GroupId, Timestamp>>,
     pub(crate) hold: AtomicU64,
     pub(crate) checkpoint_position: AtomicU64,
@@ -420,8 +420,8 @@ impl Engine {
         self.shared.oldest_snapshot.fetch_max(at.0, Ordering::AcqRel);
     }
 
-    /// Below which timestamps all votes of each group have their decisions there: what is committed
-    /// below them need not be remembered for them.
+    /// Below which timestamps all prepares of each group have their decisions there: what is
+    /// committed below them need not be remembered for them.
     pub fn set_decided_up_to(&self, decided: HashMap<GroupId, Timestamp>) {
         *self.shared.decided_up_to.write() = decided;
     }
@@ -450,8 +450,8 @@ impl Engine {
         self.shared.compact()
     }
 
-    /// Has the memtables folded soon, unless they are small: a scan of the base costs less than one
-    /// of memory.
+    /// Has the memtables flushed soon, unless they are small: a scan of the base costs less than
+    /// one of memory.
     pub fn flush_soon(&self) {
         if self.shared.active_bytes.load(Ordering::Acquire)
             > self.shared.memtable_bytes_max / WORTH_FLUSHING

@@ -1,4 +1,4 @@
-//! What can go wrong with a disk, and what a client is told.
+//! Storage errors, and how they are reported to clients.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,13 +18,22 @@ pub enum StorageError {
     #[error("data directory \"{}\" is in use by another process", path.display())]
     InUse { path: PathBuf },
     /// The directory holds files that are not ours; nothing was touched.
-    #[error("\"{}\" is not a data directory: it is not empty and has no file FORMAT", path.display())]
+    #[error(
+        "\"{}\" is not a data directory: it is not empty and has no file FORMAT",
+        path.display()
+    )]
     NotOurs { path: PathBuf },
     /// The directory was written by a version that this one cannot read.
-    #[error("file FORMAT of data directory \"{}\" says \"{found}\", this version reads \"{expected}\"", path.display())]
+    #[error(
+        "file FORMAT of data directory \"{}\" says \"{found}\", this version reads \"{expected}\"",
+        path.display()
+    )]
     Format { path: PathBuf, found: String, expected: String },
     /// The directory holds more shards than the engine was opened with.
-    #[error("data directory \"{}\" holds shard {found}, but only {shards} shards are configured", path.display())]
+    #[error(
+        "data directory \"{}\" holds shard {found}, but only {shards} shards are configured",
+        path.display()
+    )]
     TooFewShards { path: PathBuf, found: ShardId, shards: u32 },
     /// A file's content is not what was written.
     #[error("\"{}\" is corrupt at byte {offset}: {what}", path.display())]
@@ -35,7 +44,7 @@ pub enum StorageError {
     /// A file is intact, but older than the files around it.
     #[error("\"{}\" is outdated: {what}", path.display())]
     Outdated { path: PathBuf, what: String },
-    /// A file is intact, but was written for another place.
+    /// A file is intact, but was written for another directory or shard.
     #[error("\"{}\" does not belong here: {what}", path.display())]
     Foreign { path: PathBuf, what: String },
     /// redb reported an error for a base file.

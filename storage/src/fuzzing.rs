@@ -1,7 +1,7 @@
 //! Entry points for fuzzers. Each takes any bytes, and panics only on a bug.
 //!
 //! Random bytes never have a valid checksum, so each function also gives them one, to reach the
-//! decoder behind it.
+//! decoder after it.
 
 use std::io;
 use std::path::PathBuf;

@@ -4,7 +4,7 @@
 //!
 //! The log is the truth. A group's state changes only by [`Engine::append`]: frames go to the log,
 //! one `fdatasync` makes all of them durable, and then they are applied, in order, to their shards'
-//! memtables. A frame is atomic, even if it has records of several shards. A checkpoint folds a
+//! memtables. A frame is atomic, even if it has records of several shards. A checkpoint flushes a
 //! frozen memtable into the shard's redb file in large sorted transactions, with the applied log
 //! position in the same transaction, and then old segments go. A read merges memtables over base.
 //!
@@ -13,11 +13,11 @@
 //!
 //! # Keys and versions
 //!
-//! A version's place is relation, key, timestamp (newer versions first). Keys may be prefixes of
-//! each other; memtable and base compare the parts one by one (see [`version`]), so keys stand as
-//! they are. A value says whether it is a row or a deletion, and whether it is *tagged*: written by
-//! a transaction that had not committed when it was written. A tagged version's outcome stands in
-//! the transaction table; its key's timestamp is the one of its writing, which is above every
+//! A version's position is relation, key, timestamp (newer versions first). Keys may be prefixes of
+//! each other; memtable and base compare the parts one by one (see [`version`]), so keys are stored
+//! as they are. A value says whether it is a row or a deletion, and whether it is *tagged*: written
+//! by a transaction that had not committed when it was written. A tagged version's outcome stands
+//! in the transaction table; its key's timestamp is the one of its writing, which is above every
 //! version that its key had then (the writer holds the row's lock), so versions of one key are in
 //! commit order.
 //!
@@ -34,7 +34,7 @@
 //! # Columns
 //!
 //! [`View::scan`] lends rows. [`View::scan_columns`] gives whole Arrow columns where it can: of
-//! stretches of the base, which it keeps in memory for the next scan (see [`column_cache`]), with
+//! blocks of the base, which it keeps in memory for the next scan (see [`column_cache`]), with
 //! the memtables' rows merged in.
 //!
 //! # Damage and lack of space

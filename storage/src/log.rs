@@ -3,7 +3,7 @@
 //! A segment file is named after the position of its first byte (16 hexadecimal digits) and holds
 //! frames only, one after the other, then zeros. A frame never spans segments. A segment is
 //! complete and synced before the next one's name exists; so only the last one can have a torn
-//! tail, and only after the position that the [witness](crate::witness) knows as durable.
+//! tail, and only after the position that the [sync marker](crate::sync_marker) knows as durable.
 //!
 //! [`LogWriter`] is the one writer (the engine's append mutex owns it), [`LogFiles`] what readers
 //! share.
@@ -89,8 +89,8 @@ pub(crate) fn create_if_empty(disk: &dyn Disk, directory: &Path) -> Result<(), S
 }
 
 impl LogFiles {
-    /// Opens the segments without changing anything. Those that the witness names must be there;
-    /// format 1 has no witness.
+    /// Opens the segments without changing anything. Those that the sync marker names must be
+    /// there; format 1 has no sync marker.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         directory: &Path,
@@ -349,7 +349,7 @@ impl Segment {
         Ok(end)
     }
 
-    /// Replays the last segment, and tells a torn tail from damage.
+    /// Replays the last segment, and distinguishes a torn tail from damage.
     pub(crate) fn replay_last(
         &self,
         position: u64,

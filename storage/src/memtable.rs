@@ -1,8 +1,8 @@
-//! What a shard was told since its last checkpoint: versions in memory, sorted.
+//! The memtable: the versions written to a shard since its last checkpoint, sorted in memory.
 //!
 //! One writer (who holds the engine's append mutex) and any number of readers without locks. The
 //! bytes of rows that were written together are one allocation: for each its key, then its content.
-//! Relation, timestamp and key length stand beside them; see [`crate::version`] for the order.
+//! Relation, timestamp and key length are stored beside them; see [`crate::version`] for the order.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -57,18 +57,18 @@ impl Row {
     }
 }
 
-/// A place in the order of versions: a row, or what one looks for.
-trait Place {
+/// A position in the order of versions: a row, or what one looks for.
+trait Positioned {
     fn position(&self) -> (RelationId, &[u8], Timestamp);
 }
 
-impl Place for Row {
+impl Positioned for Row {
     fn position(&self) -> (RelationId, &[u8], Timestamp) {
         (self.relation, self.key(), self.at)
     }
 }
 
-impl Place for (RelationId, &[u8], Timestamp) {
+impl Positioned for (RelationId, &[u8], Timestamp) {
     fn position(&self) -> (RelationId, &[u8], Timestamp) {
         *self
     }
@@ -82,7 +82,7 @@ fn order(left: (RelationId, &[u8], Timestamp), right: (RelationId, &[u8], Timest
         .then_with(|| right.2.cmp(&left.2))
 }
 
-macro_rules! ordered_by_place {
+macro_rules! ordered_by_position {
     ($type:ty) => {
         impl PartialEq for $type {
             fn eq(&self, other: &Self) -> bool {
@@ -106,11 +106,11 @@ macro_rules! ordered_by_place {
     };
 }
 
-ordered_by_place!(Row);
-ordered_by_place!(dyn Place + '_);
+ordered_by_position!(Row);
+ordered_by_position!(dyn Positioned + '_);
 
-impl<'a> Borrow<dyn Place + 'a> for Row {
-    fn borrow(&self) -> &(dyn Place + 'a) {
+impl<'a> Borrow<dyn Positioned + 'a> for Row {
+    fn borrow(&self) -> &(dyn Positioned + 'a) {
         self
     }
 }
@@ -255,7 +255,7 @@ impl Memtable {
         self.metadata.lock().iter().map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
-    /// Whether there is anything to fold.
+    /// Whether there is anything to flush.
     pub(crate) fn is_touched(&self) -> bool {
         self.touched.load(Atomic::Acquire)
     }
@@ -284,10 +284,10 @@ impl Memtable {
         self.keys.may_have(relation, key)
     }
 
-    /// The first version at or behind a place: of that key, those at or below `at` come first.
+    /// The first version at or after a position: of that key, those at or below `at` come first.
     pub(crate) fn seek(&self, relation: RelationId, key: &[u8], at: Timestamp) -> Option<Held<'_>> {
         let position = (relation, key, at);
-        let position: &dyn Place = &position;
+        let position: &dyn Positioned = &position;
         self.rows.lower_bound(Bound::Included(position))
     }
 
@@ -298,7 +298,7 @@ impl Memtable {
             (None, Some(next)) => (RelationId(next), &[][..], Timestamp::MAX),
             (None, None) => return self.rows.back(),
         };
-        let position: &dyn Place = &position;
+        let position: &dyn Positioned = &position;
         self.rows.upper_bound(Bound::Excluded(position))
     }
 }

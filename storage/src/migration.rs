@@ -4,7 +4,7 @@
 //!    stays as it is.
 //! 2. `FORMAT` becomes "format 2, incomplete", with a new identity. From here on a release that
 //!    reads format 1 refuses the directory.
-//! 3. Each base of format 1 is copied to a file with checksums, which takes its place.
+//! 3. Each base of format 1 is copied to a file with checksums, which replaces it.
 //! 4. `SYNCED` is written, then `CHECKPOINT`.
 //! 5. `FORMAT` becomes "format 2, ready".
 //!

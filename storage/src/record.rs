@@ -1,4 +1,4 @@
-//! What the log says: records, grouped into frames that happen entirely or not at all.
+//! Log records, grouped into frames that happen entirely or not at all.
 
 use bytes::Bytes;
 use common::ids::{GroupId, RelationId, ShardId, Timestamp, TransactionId};
@@ -25,11 +25,11 @@ pub enum Record {
     Write { at: Timestamp, changes: Vec<Change> },
     /// Rows of a transaction that has not committed: tagged versions. Opens the transaction.
     Provisional { transaction: TransactionId, at: Timestamp, changes: Vec<Change> },
-    /// The vote: the transaction commits here if everybody votes so. A decision that came before
-    /// stands.
+    /// The transaction is prepared here, and commits if all participants prepare. A decision that
+    /// came before stands.
     Prepare { transaction: TransactionId, at: Timestamp, participants: Vec<GroupId> },
     /// The end of a transaction: its commit timestamp, or `None` for abort. For an id that was
-    /// never seen it forbids the vote. The first decision stands.
+    /// never seen it forbids the prepare. The first decision stands.
     Decide { transaction: TransactionId, outcome: Option<Timestamp> },
     /// What an open transaction has written above `after` and below `at` was never written: its
     /// ROLLBACK TO.
@@ -48,9 +48,9 @@ pub enum Record {
 pub enum TransactionState {
     /// Nothing, or it was decided so long ago that nobody can ask.
     Unknown,
-    /// It has written and has not voted.
+    /// It has written and has not prepared.
     Open,
-    /// It has voted at `at`.
+    /// It has prepared at `at`.
     Prepared { at: Timestamp, participants: Vec<GroupId> },
     /// It is committed at that timestamp.
     Committed(Timestamp),

@@ -156,7 +156,10 @@ impl Space {
         if self.low.swap(true, Ordering::AcqRel) {
             return;
         }
-        tracing::warn!(directory = %self.directory.display(), "the disk is full: new rows are refused until there is room");
+        tracing::warn!(
+            directory = %self.directory.display(),
+            "the disk is full: new rows are refused until there is room"
+        );
         if let Some(Err(error)) = reserve.as_ref().map(|file| file.set_len(0)) {
             tracing::warn!(%error, "the reserve of disk space could not be released");
         }
@@ -189,7 +192,10 @@ impl Space {
         reserve.as_ref().is_some_and(|file| {
             let is_taken = file.allocate(self.reserve_bytes).is_ok();
             if !is_taken && let Err(error) = file.set_len(0) {
-                tracing::debug!(%error, "a part of the reserve of disk space could not be released");
+                tracing::debug!(
+                    %error,
+                    "a part of the reserve of disk space could not be released"
+                );
             }
             is_taken
         })

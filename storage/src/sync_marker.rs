@@ -1,9 +1,9 @@
-//! The file `SYNCED`: a witness of how far the log is durable, which segments it has, and which
+//! The file `SYNCED`: a record of how far the log is durable, which segments it has, and which
 //! checkpoint is the last.
 //!
-//! By itself the log cannot tell a damaged or lost last frame from one whose write a crash
+//! By itself the log cannot distinguish a damaged or lost last frame from one whose write a crash
 //! interrupted. So its end is noted here after each sync, before the commit is acknowledged. That
-//! write is not synced: it outlives the process, and after a power failure the witness may be
+//! write is not synced: it outlives the process, and after a power failure the sync marker may be
 //! behind the log, never ahead.
 //!
 //! The file has three slots of 512 bytes. Slots 0 and 1 take turns for the changes that must be
@@ -171,7 +171,11 @@ impl SyncMarker {
         mark.last_segment = mark.last_segment.max(last_segment);
         mark.synced_end = mark.synced_end.max(end);
         if let Err(error) = self.file.write_at(&mark.encode(), UNSYNCED_SLOT * SLOT_BYTES as u64) {
-            tracing::debug!(%error, path = %self.path.display(), "the end of the log could not be noted");
+            tracing::debug!(
+                %error,
+                path = %self.path.display(),
+                "the end of the log could not be noted"
+            );
         }
     }
 

@@ -6,7 +6,7 @@
 //!
 //! ROLLBACK TO removes nothing: it notes from when to when the transaction's versions are void
 //! ([`Undone`]). A version's key has the timestamp of its writing, so that says it all, however
-//! many versions there are; the fold drops them in time.
+//! many versions there are; the flush drops them in time.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl Entry {
         Self { state, undone: Undone::default() }
     }
 
-    /// Who voted with this group.
+    /// The participants that prepared together with this group.
     fn participants(&self) -> Arc<[GroupId]> {
         match &self.state {
             State::Prepared { participants, .. } | State::Committed { participants, .. } => {
@@ -90,7 +90,7 @@ impl Entry {
         }
     }
 
-    /// Whether a group may still ask what became of it: one that has voted below its commit
+    /// Whether a group may still ask what became of it: one that has prepared below its commit
     /// timestamp, and has no decision for all of that.
     pub(crate) fn may_be_asked(&self, decided_up_to: &HashMap<GroupId, Timestamp>) -> bool {
         let State::Committed { at, participants, .. } = &self.state else { return false };
@@ -131,7 +131,7 @@ impl State {
     }
 }
 
-/// All transactions that somebody may still ask for.
+/// All transactions that a caller may still ask for.
 #[derive(Debug)]
 pub(crate) struct TransactionTable {
     shards: [RwLock<HashMap<TransactionId, Entry>>; SHARDS],
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_commit_is_remembered_until_all_who_voted_know_it() {
+    fn a_commit_is_remembered_until_all_participants_know_it() {
         let table = TransactionTable::new();
         let (id, participants) = (TransactionId(5), vec![GroupId(1), GroupId(2)]);
         table.apply(
@@ -281,13 +281,14 @@ mod tests {
             LogPosition(2),
         );
         let entry = table.entry(id).unwrap();
-        let may_be_asked = |told: &[(u32, u64)]| {
-            let told = told.iter().map(|(group, up_to)| (GroupId(*group), Timestamp(*up_to)));
-            entry.may_be_asked(&told.collect())
+        let may_be_asked = |reported: &[(u32, u64)]| {
+            let reported =
+                reported.iter().map(|(group, up_to)| (GroupId(*group), Timestamp(*up_to)));
+            entry.may_be_asked(&reported.collect())
         };
-        assert!(may_be_asked(&[]), "nobody has told anything");
-        assert!(may_be_asked(&[(1, 20)]), "the other one has not told anything");
-        assert!(may_be_asked(&[(1, 20), (2, 10)]), "its vote at 10 may be the one");
+        assert!(may_be_asked(&[]), "nobody has reported anything");
+        assert!(may_be_asked(&[(1, 20)]), "the other one has not reported anything");
+        assert!(may_be_asked(&[(1, 20), (2, 10)]), "its prepare at 10 may be the one");
         assert!(!may_be_asked(&[(1, 20), (2, 11)]));
 
         // A commit by one group alone, and an abort, are nobody else's affair.

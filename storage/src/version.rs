@@ -3,14 +3,14 @@
 //! # The order
 //!
 //! Versions are sorted by relation, then by key as plain bytes, then from new to old. Keys may be
-//! prefixes of each other, so a key with its timestamp behind it must not be compared as one byte
+//! prefixes of each other, so a key with its timestamp after it must not be compared as one byte
 //! string: the timestamp of the short key would be compared with the rest of the long one. Escaping
 //! would make that safe, but it costs a pass over each key at each read and one more byte for each
 //! zero (integer keys are mostly zeros). Both ordered structures take a comparison of our own, so
 //! none is needed: the memtable compares the three fields, and the base's key type [`VersionKey`]
 //! compares everything before the last 8 bytes first and the last 8 bytes (the complement of the
-//! timestamp, big-endian) then. Keys stand raw on disk and in memory, and a scan lends them to its
-//! visitor without decoding.
+//! timestamp, big-endian) then. Keys are stored raw on disk and in memory, and a scan lends them to
+//! its visitor without decoding.
 
 use std::cmp::Ordering;
 
@@ -194,20 +194,33 @@ mod tests {
 
     proptest! {
         #[test]
-        fn base_order_is_relation_key_newest(a in (0u32..3, key(), time()), b in (0u32..3, key(), time())) {
-            let encode = |(relation, key, at): &(u32, Vec<u8>, u64)| VersionKey::encode(RelationId(*relation), key, Timestamp(*at));
-            let expected = (a.0, &a.1, std::cmp::Reverse(a.2)).cmp(&(b.0, &b.1, std::cmp::Reverse(b.2)));
+        fn base_order_is_relation_key_newest(
+            a in (0u32..3, key(), time()),
+            b in (0u32..3, key(), time()),
+        ) {
+            let encode = |(relation, key, at): &(u32, Vec<u8>, u64)| {
+                VersionKey::encode(RelationId(*relation), key, Timestamp(*at))
+            };
+            let expected =
+                (a.0, &a.1, std::cmp::Reverse(a.2)).cmp(&(b.0, &b.1, std::cmp::Reverse(b.2)));
             prop_assert_eq!(VersionKey::compare(&encode(&a), &encode(&b)), expected);
         }
 
         #[test]
-        fn keys_compare_as_bytes(shared in proptest::collection::vec(any::<u8>(), 0..30), a in key(), b in key()) {
+        fn keys_compare_as_bytes(
+            shared in proptest::collection::vec(any::<u8>(), 0..30),
+            a in key(),
+            b in key(),
+        ) {
             let (a, b) = ([shared.clone(), a].concat(), [shared, b].concat());
             prop_assert_eq!(compare_keys(&a, &b), a.cmp(&b));
         }
 
         #[test]
-        fn contents_round_trip(tag in proptest::option::of(any::<u64>()), value in proptest::option::of(key())) {
+        fn contents_round_trip(
+            tag in proptest::option::of(any::<u64>()),
+            value in proptest::option::of(key()),
+        ) {
             let content = Content { tag: tag.map(TransactionId), value: value.as_deref() };
             let mut out = Vec::new();
             content.encode(&mut out);

@@ -1,9 +1,9 @@
 //! Reading a shard: point gets here, scans in [`scan`], scans of columns in [`columns`].
 //!
-//! A shard's state is three layers: the active memtable, the one that a checkpoint is folding (if
+//! A shard's state is three layers: the active memtable, the one that a checkpoint is flushing (if
 //! any), and the base. A reader finds a key's versions in all of them. Nearly always a newer
 //! layer's version is newer; when an older layer may have a newer one (rows copied with their old
-//! timestamps), the newest timestamps of the layers tell, and it is asked too.
+//! timestamps), the newest timestamps of the layers show that, and it is asked too.
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
@@ -169,8 +169,8 @@ struct Found {
 }
 
 impl Found {
-    fn new(written: Timestamp, verdict: Visibility, content: Content<'_>) -> Option<Self> {
-        let outcome = match (verdict, content.value) {
+    fn new(written: Timestamp, visibility: Visibility, content: Content<'_>) -> Option<Self> {
+        let outcome = match (visibility, content.value) {
             (Visibility::Skip, _) => return None,
             (Visibility::Undecided(transaction), _) => ReadOutcome::Undecided(transaction),
             (Visibility::Visible(_), None) => ReadOutcome::Missing,
@@ -273,8 +273,8 @@ impl View {
 }
 
 impl View {
-    /// Whether somebody but `own` has committed a change to the range's keys after `since`, or has
-    /// voted for one.
+    /// Whether a transaction other than `own` has committed a change to the range's keys after
+    /// `since`, or has prepared one.
     pub fn has_changed(
         &self,
         range: ScanRange<'_>,

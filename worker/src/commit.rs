@@ -52,7 +52,7 @@ pub(crate) const STAMP: Timestamp = Timestamp::MAX;
 
 /// What happens once a job is applied (with its timestamp) or has failed (without), before it is
 /// answered. Not for a job that is left in doubt.
-pub(crate) type Then = Box<dyn FnOnce(Option<Timestamp>) + Send>;
+pub(crate) type Completion = Box<dyn FnOnce(Option<Timestamp>) + Send>;
 
 /// A frame on its way to the log.
 pub(crate) struct Job {
@@ -65,7 +65,7 @@ pub(crate) struct Job {
     held: Option<(Held, Writing)>,
     /// The transaction that it commits or prepares.
     participant: Option<Arc<Participant>>,
-    then: Option<Then>,
+    then: Option<Completion>,
     answer: Option<oneshot::Sender<Result<Timestamp, Report>>>,
 }
 
@@ -113,7 +113,7 @@ impl Job {
 
     /// With something to do at its end.
     #[must_use]
-    pub(crate) fn then(mut self, then: Then) -> Self {
+    pub(crate) fn then(mut self, then: Completion) -> Self {
         self.then = Some(then);
         self
     }
@@ -160,10 +160,10 @@ struct Batch {
     jobs: Vec<(Job, Timestamp)>,
 }
 
-/// Counts somebody who waits, until it is dropped.
-struct Waits<'a>(&'a AtomicUsize);
+/// Counts a waiting caller, until it is dropped.
+struct WaitGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Waits<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -243,7 +243,7 @@ impl Pipeline {
         let (answer, answered) = oneshot::channel();
         job.answer = Some(answer);
         let is_alone = self.waiting.fetch_add(1, Ordering::AcqRel) == 0;
-        let _waits = Waits(&self.waiting);
+        let _waits = WaitGuard(&self.waiting);
         if is_alone && self.log.is_none() && common::tasks::may_block_here() {
             // There is nobody to share the sync with.
             if let Some(batch) = self.stamper.stamp(&mut vec![job]).await {

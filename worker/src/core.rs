@@ -1,4 +1,4 @@
-//! What all parts of a worker share.
+//! The state that all parts of a worker share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +110,7 @@ impl Core {
         })
     }
 
-    /// Refuses a reader whose transaction has lost here what it held. Asked behind each read: an
+    /// Refuses a reader whose transaction has lost here what it held. Checked after each read: an
     /// abort is announced before it takes any write away.
     pub(crate) fn require_known(&self, context: &ReadContext) -> Result<()> {
         let Some(own) = context.own.filter(|_| context.is_known) else { return Ok(()) };
@@ -145,7 +145,7 @@ impl Core {
         if at < self.engine.oldest_snapshot() { Err(WorkerError::SnapshotTooOld) } else { Ok(()) }
     }
 
-    /// Refuses what was read of a dropped relation or a former partition whose rows may have been
+    /// Refuses what was read of a dropped relation or a retired partition whose rows may have been
     /// removed. They vanish from existing views too, so this is asked after each read.
     pub(crate) fn refuse_removed(&self, relation: RelationId, at: Timestamp) -> Result<()> {
         if at < self.fence.cleaned() {
@@ -256,7 +256,7 @@ pub(crate) struct OwnedPartition {
     pub(crate) range: partition::range::KeyRange,
 }
 
-/// How a key space is cut: by its own map, or, for a local index, by its table's.
+/// How a key space is partitioned: by its own map, or, for a local index, by its table's.
 pub(crate) fn map_of(state: &CatalogState, relation: RelationId) -> Option<Arc<PartitionMap>> {
     state
         .partition_map(relation)

@@ -1,4 +1,4 @@
-//! What a worker refuses, and how a client hears of it.
+//! A worker's errors, and how they are reported to clients.
 
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
@@ -46,10 +46,10 @@ pub enum WorkerError {
     /// A call from before a ROLLBACK TO that came after it.
     #[error("transaction {0} was rolled back to a savepoint meanwhile")]
     Undone(TransactionId),
-    /// A call of a transaction that has voted already.
+    /// A call of a transaction that has prepared already.
     #[error("transaction {0} has voted and takes no further writes")]
     AlreadyPrepared(TransactionId),
-    /// A participant that must be asked for its vote does not answer.
+    /// A participant that must be asked for its prepare outcome does not answer.
     #[error("the outcome of transaction {0} is not known yet")]
     Undecided(TransactionId),
     /// The log could not be synced, and a commit or a prepare that the call depends on may or may

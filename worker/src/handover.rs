@@ -8,7 +8,7 @@
 //! Operations:
 //! - [`admission`]: what reads, locks and writes do at a seal.
 //! - [`source`]: begins, copies and seals.
-//! - [`target`]: imports, and removes the rows of former partitions.
+//! - [`target`]: imports, and removes the rows of retired partitions.
 
 pub(crate) mod admission;
 pub(crate) mod copier;

@@ -129,7 +129,7 @@ pub struct Registered {
 
 impl Registered {
     /// Registers as what the directory says. A new directory's node id is on disk first, so a
-    /// registration that is cut short can be repeated.
+    /// registration that is interrupted can be repeated.
     pub async fn register(
         keepers: Keepers,
         catalog: &dyn CatalogApi,
@@ -243,7 +243,7 @@ impl Registered {
         }
     }
 
-    /// Tells the catalog that this worker is there and how far its log has come, until `stop`.
+    /// Reports to the catalog that this worker is there and how far its log has come, until `stop`.
     async fn beat(
         self: Arc<Self>,
         catalog: Arc<dyn CatalogApi>,

@@ -1,9 +1,9 @@
 //! Locks of rows, tables and advisory keys at this worker: first come first served, gone when
 //! nobody holds or wants them.
 //!
-//! State: this file has the lock table, built from [`shard`] and [`entry`]. [`writers`] tracks who
-//! writes each table, [`announcement`] marks a table that is being locked, and [`advisory_holders`]
-//! lists the sessions with advisory locks.
+//! State: this file has the lock table, built from [`shard`] and [`entry`]. [`held`] is one owner's
+//! set of locks, [`writers`] tracks who writes each table, [`announcement`] marks a table that is
+//! being locked, and [`advisory_holders`] lists the sessions with advisory locks.
 //!
 //! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are requested in
 //! [`crate::txn::protocol`] and [`crate::txn::writes`]. The lock modes and their conflicts are in
@@ -28,25 +28,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::RelationId;
 use parking_lot::Mutex;
-use rpc::locks::{
-    AdvisoryKey, EndOfWait, LockMode, LockTarget, LockWait, ModeSet, WaitLimit, WaitTicket,
-};
+use rpc::locks::{AdvisoryKey, EndOfWait, LockMode, LockTarget, LockWait, ModeSet, WaitTicket};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use crate::error::{Result, WorkerError};
+use crate::error::Result;
 
 pub(crate) mod advisory;
 pub(crate) mod advisory_holders;
 pub(crate) mod announcement;
 pub(crate) mod deadlocks;
 mod entry;
+mod held;
 mod shard;
 pub(crate) mod tables;
 pub(crate) mod writers;
 
 pub(crate) use entry::Owner;
 use entry::{Entry, Request, Waiter};
+pub(crate) use held::Held;
 use shard::{LockId, Shard};
 
 /// Parts of the table; a power of two.
@@ -149,9 +149,9 @@ pub(crate) struct LockTable {
     hasher: RandomState,
     /// Never locked together with a shard.
     waits: Mutex<HashMap<WaitTicket, Wait>>,
-    /// Somebody has begun to wait.
+    /// An owner has begun to wait.
     waiting: Notify,
-    /// Tables that somebody locks or wants to ([`crate::locks::tables`]).
+    /// Tables that an owner locks or wants to ([`crate::locks::tables`]).
     announced: Mutex<HashMap<RelationId, Announced>>,
     /// The number of these tables: no writer looks further when it is 0.
     announced_count: AtomicUsize,
@@ -252,7 +252,7 @@ impl LockTable {
         self.shard(id).lock().holders(id)
     }
 
-    /// Somebody begins to lock a table, and maybe to keep readers from it.
+    /// An owner begins to lock a table, and maybe to keep readers from it.
     pub(crate) fn announce_table(&self, relation: RelationId, closes: bool) {
         self.change_announced(relation, |count| {
             count.all += 1;
@@ -260,7 +260,7 @@ impl LockTable {
         });
     }
 
-    /// Somebody has let go of a table.
+    /// An owner has released a table.
     pub(crate) fn withdraw_table(&self, relation: RelationId, closes: bool) {
         self.change_announced(relation, |count| {
             count.all = count.all.saturating_sub(1);
@@ -280,19 +280,19 @@ impl LockTable {
             .store(announced.values().filter(|count| count.closing > 0).count(), Ordering::SeqCst);
     }
 
-    /// Whether somebody keeps readers from the table, or wants to.
+    /// Whether an owner keeps readers from the table, or wants to.
     pub(crate) fn is_table_closed(&self, relation: RelationId) -> bool {
         self.closed_count.load(Ordering::SeqCst) > 0
             && self.announced.lock().get(&relation).is_some_and(|count| count.closing > 0)
     }
 
-    /// Whether somebody locks the table, or wants to.
+    /// Whether an owner locks the table, or wants to.
     pub(crate) fn is_table_announced(&self, relation: RelationId) -> bool {
         self.announced_count.load(Ordering::SeqCst) > 0
             && self.announced.lock().contains_key(&relation)
     }
 
-    /// The tables that somebody locks or wants to.
+    /// The tables that an owner locks or wants to.
     pub(crate) fn strong_tables(&self) -> Vec<RelationId> {
         self.announced.lock().keys().copied().collect()
     }
@@ -385,7 +385,7 @@ impl LockTable {
         noted.into_iter().map(blocked).filter(|wait| !wait.blockers.is_empty()).collect()
     }
 
-    /// Comes back when somebody has waited for as long as it wants before a deadlock is looked for;
+    /// Returns when a waiter has waited for as long as it wants before a deadlock is looked for;
     /// answers who.
     pub(crate) async fn overdue(&self) -> Vec<WaitTicket> {
         loop {
@@ -433,7 +433,7 @@ impl NotedWait {
         }
     }
 
-    /// Comes back when somebody ends the wait.
+    /// Returns when another task ends the wait.
     pub(crate) async fn ended(&mut self) -> EndOfWait {
         (&mut self.ended).await.unwrap_or(EndOfWait::Canceled)
     }
@@ -445,7 +445,8 @@ impl Drop for NotedWait {
     }
 }
 
-/// A place in a queue. Dropping it leaves the queue, or gives back what has been granted meanwhile.
+/// A position in a queue. Dropping it leaves the queue, or gives back what has been granted
+/// meanwhile.
 struct Waiting {
     table: Arc<LockTable>,
     id: LockId,
@@ -465,166 +466,6 @@ impl Drop for Waiting {
             }
             entry.leave(ticket)
         });
-    }
-}
-
-/// Locks of one owner; dropping it releases them.
-#[derive(Debug)]
-pub(crate) struct Held {
-    table: Arc<LockTable>,
-    owner: Owner,
-    ids: Vec<LockId>,
-    /// Locks of which the owner wanted more than it had, and what it had.
-    raised: Vec<(LockId, ModeSet)>,
-    /// For each stage of a transaction that has taken some: how many of both there were before.
-    stages: Vec<(u32, usize, usize)>,
-}
-
-impl Held {
-    /// No locks yet.
-    pub(crate) fn new(table: &Arc<LockTable>, owner: Owner) -> Self {
-        Self {
-            table: Arc::clone(table),
-            owner,
-            ids: Vec::new(),
-            raised: Vec::new(),
-            stages: Vec::new(),
-        }
-    }
-
-    /// Locks for a statement by itself, of a session (0: nobody's).
-    pub(crate) fn for_statement(table: &Arc<LockTable>, session: i32) -> Self {
-        Self::new(table, table.new_statement(session))
-    }
-
-    /// Whose they are.
-    pub(crate) fn owner(&self) -> Owner {
-        self.owner
-    }
-
-    /// Whether the owner has a lock in that mode or a stronger one.
-    pub(crate) fn holds(&self, key: &LockKey, mode: LockMode) -> bool {
-        self.table
-            .holders(key)
-            .iter()
-            .any(|(owner, modes)| *owner == self.owner && modes.covers(mode))
-    }
-
-    /// Takes a lock if nobody is in the way; tells whether it could.
-    pub(crate) fn take_free(&mut self, key: &LockKey, mode: LockMode) -> bool {
-        let id = self.table.id(key);
-        let request = self.table.request(id, self.owner, mode);
-        self.note(id, request);
-        request != Request::Busy
-    }
-
-    fn note(&mut self, id: LockId, request: Request) {
-        match request {
-            Request::Granted => self.ids.push(id),
-            Request::Raised(before) => self.raised.push((id, before)),
-            Request::Already | Request::Busy => {}
-        }
-    }
-
-    /// Takes a lock, waiting as `wait` says. A lock that the owner has already is no wait.
-    pub(crate) async fn take(
-        &mut self,
-        key: LockKey,
-        mode: LockMode,
-        wait: LockWait,
-    ) -> Result<()> {
-        if self.take_free(&key, mode) {
-            return Ok(());
-        }
-        let limit = match wait.limit {
-            WaitLimit::No | WaitLimit::Skip => {
-                return Err(WorkerError::LockNotAvailable(key.target()));
-            }
-            WaitLimit::Millis(limit) => Some(Duration::from_millis(u64::from(limit))),
-            WaitLimit::Forever => None,
-        };
-        let id = self.table.id(&key);
-        let before = self
-            .table
-            .holders(&key)
-            .into_iter()
-            .find(|(owner, _)| *owner == self.owner)
-            .map(|(_, modes)| modes);
-        let request = match self.table.enter(&key, id, self.owner, mode, wait) {
-            Err(done) => done,
-            Ok(mut waiting) => {
-                let woken = &mut waiting.woken;
-                let answer = match limit {
-                    Some(limit) => tokio::time::timeout(limit, woken)
-                        .await
-                        .map_err(|_| WorkerError::LockTimeout)?,
-                    None => woken.await,
-                };
-                match answer {
-                    Ok(Ok(())) => {}
-                    Ok(Err(EndOfWait::Deadlock(detail))) => {
-                        return Err(WorkerError::Deadlock { detail });
-                    }
-                    Ok(Err(EndOfWait::Canceled)) | Err(_) => return Err(WorkerError::WaitCanceled),
-                }
-                waiting.is_taken = true;
-                before.map_or(Request::Granted, Request::Raised)
-            }
-        };
-        self.note(id, request);
-        Ok(())
-    }
-
-    /// Forgets a lock that its owner has released otherwise.
-    pub(crate) fn forget(&mut self, key: &LockKey) {
-        let id = self.table.id(key);
-        self.ids.retain(|held| *held != id);
-    }
-
-    /// Takes over the locks of another set of the same owner.
-    pub(crate) fn absorb(&mut self, mut other: Self) {
-        debug_assert_eq!(self.owner, other.owner);
-        if self.ids.len() >= MANY {
-            for id in &other.ids {
-                self.table.shard(*id).lock().lock_group(*id, self.owner);
-            }
-        }
-        self.ids.append(&mut other.ids);
-        self.raised.append(&mut other.raised);
-    }
-
-    /// As [`Self::absorb`], of locks that were taken in a stage of the transaction, which is not
-    /// below the last one's.
-    pub(crate) fn absorb_in(&mut self, stage: u32, other: Self) {
-        let before = (self.ids.len(), self.raised.len());
-        if (other.ids.is_empty() && other.raised.is_empty())
-            || self.stages.last().is_some_and(|(last, ..)| *last >= stage)
-        {
-            return self.absorb(other);
-        }
-        self.stages.push((stage, before.0, before.1));
-        self.absorb(other);
-    }
-
-    /// Lets go of what was taken in later stages than this.
-    pub(crate) fn go_back(&mut self, stage: u32) {
-        let first = self.stages.partition_point(|(taken, ..)| *taken <= stage);
-        let Some(&(_, ids, raised)) = self.stages.get(first) else { return };
-        self.stages.truncate(first);
-        for (id, before) in self.raised.drain(raised..).rev() {
-            self.table.at(id, |entry| entry.reduce(self.owner, before));
-        }
-        for id in self.ids.drain(ids..) {
-            self.table.release(id, self.owner);
-        }
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        for id in self.ids.drain(..) {
-            self.table.release(id, self.owner);
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a leader does for those who look after its tables ([`rpc::maintenance_api`]).
+//! Table maintenance at a group's leader ([`rpc::maintenance_api`]).
 //!
 //! - [`activity`]: the sample of requests.
 //! - `export`: reads versions for a backup.

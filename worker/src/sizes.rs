@@ -1,9 +1,9 @@
 //! How many rows and bytes each partition has, for the planner and the balancer.
 //!
-//! A partition is counted by a scan when somebody first asks, and every commit adds its difference
-//! from then on. A write that did not read what it replaced cannot tell its difference; when such
-//! writes have become many, the partition is counted again. A count is an estimate: changes that
-//! are committed while it runs may be counted once, twice or not at all.
+//! A partition is counted by a scan when a caller first asks, and every commit adds its difference
+//! from then on. A write that did not read what it replaced cannot compute its difference; when
+//! such writes have become many, the partition is counted again. A count is an estimate: changes
+//! that are committed while it runs may be counted once, twice or not at all.
 
 pub(crate) mod count;
 pub(crate) mod sample;
@@ -55,7 +55,7 @@ struct Known {
     next: Duration,
 }
 
-/// The sizes that somebody has asked for.
+/// The sizes that callers have asked for.
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
     known: Mutex<HashMap<PartitionId, Known>>,

@@ -14,8 +14,8 @@
 //!
 //! Operations:
 //! - [`row_locks`]: locks rows by key.
-//! - [`protocol`]: write, undo, commit, prepare and decide; resolving a prepared transaction
-//!   without its coordinator.
+//! - [`protocol`]: write, undo, commit, prepare and decide.
+//! - [`resolution`]: resolves a transaction without its coordinator.
 //! - [`writes`]: checks a request's preconditions and adds its local index entries.
 //! - [`validation`]: the commit check of serializable transactions.
 //! - [`recovery`]: transactions that were undecided at a restart.
@@ -27,6 +27,7 @@ pub(crate) mod participants;
 pub(crate) mod plan;
 pub(crate) mod protocol;
 pub(crate) mod recovery;
+mod resolution;
 pub(crate) mod row_locks;
 pub(crate) mod validation;
 pub(crate) mod validator;

@@ -1,4 +1,4 @@
-//! What each node tells all others about itself, and who is slow by that.
+//! Health reports that nodes gossip, and the detection of slow nodes from them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const CALLS_KEPT: usize = 8;
 pub(super) struct Delays(BTreeMap<WorkerId, VecDeque<Duration>>);
 
 impl Delays {
-    /// Answers whether the last calls to that peer differ so much that the verdict on it may be
+    /// Answers whether the last calls to that peer differ so much that its classification may be
     /// changing.
     pub(super) fn note(&mut self, peer: WorkerId, took: Duration) -> bool {
         let calls = self.0.entry(peer).or_default();

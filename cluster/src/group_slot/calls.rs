@@ -72,7 +72,8 @@ impl Serving {
 }
 
 impl LeaderService<Serving> {
-    /// Lets a call in that a change of the leader would make fail; `None` if the tenure ends first.
+    /// Lets a call in that a change of the leader would make fail; `None` if the leader's service
+    /// ends first.
     async fn admit(&self, transaction: Option<TransactionId>) -> Option<Busy> {
         let Serving { worker, busy, is_draining } = &self.service;
         while !self.ended.is_cancelled() {

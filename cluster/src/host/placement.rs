@@ -192,8 +192,8 @@ impl Host {
         Ok(())
     }
 
-    /// Tells the replicas where the other nodes are, and notes where the catalog is, for the next
-    /// start.
+    /// Gives the replicas the addresses of the other nodes, and notes where the catalog is, for the
+    /// next start.
     async fn note_addresses(&self, context: &Context, state: &CatalogState) -> Result<(), Report> {
         for replica in self.replicas_running() {
             let workers = state

@@ -270,7 +270,7 @@ impl SessionLocks {
         transaction.savepoints.push(taken);
     }
 
-    /// RELEASE: the savepoint and those behind it go.
+    /// RELEASE: the savepoint and later ones go.
     pub fn release(&self, position: usize) {
         self.of_transaction.lock().savepoints.truncate(position);
     }
@@ -343,7 +343,10 @@ impl Drop for Unsure<'_> {
             if let Ok(leader) = keeper(&coordinator)
                 && let Err(error) = leader.advisory_unlock(session, key, keep).await
             {
-                tracing::debug!(%error, "an advisory lock may be held for nothing until its session ends");
+                tracing::debug!(
+                    %error,
+                    "an advisory lock may be held for nothing until its session ends"
+                );
             }
         });
     }
@@ -359,13 +362,16 @@ impl Drop for SessionLocks {
             if let Ok(leader) = keeper(&coordinator)
                 && let Err(error) = leader.end_session(session).await
             {
-                tracing::debug!(%error, "a session's advisory locks stay until the worker forgets it");
+                tracing::debug!(
+                    %error,
+                    "a session's advisory locks stay until the worker forgets it"
+                );
             }
         });
     }
 }
 
-/// Tells the keeper of advisory locks, until `stop`, which sessions live, and ends the holders
+/// Reports to the keeper of advisory locks, until `stop`, which sessions live, and ends the holders
 /// whose lease has run out.
 pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let renew = async {

@@ -1,5 +1,5 @@
-//! Whether a statement is committing: meanwhile nobody can cancel it, because nobody could tell its
-//! client what became of it.
+//! Whether a statement is committing: meanwhile nobody can cancel it, because nobody could report
+//! to its client what became of it.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What all sessions of a coordinator share.
+//! The coordinator: the state that all its sessions share.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -92,7 +92,7 @@ impl ConnectedSession {
         self.open_database.oid
     }
 
-    /// As it is told to others.
+    /// As it is reported to others.
     fn info(&self) -> SessionInfo {
         let activity = self.activity.lock().clone();
         SessionInfo {

@@ -30,7 +30,7 @@ const SESSIONS_WAIT: Duration = Duration::from_secs(15);
 /// Before it is asked again.
 const SESSIONS_PAUSE: Duration = Duration::from_millis(200);
 
-/// A database that somebody has connected to.
+/// A database that a client has connected to.
 #[derive(Default)]
 pub struct OpenDatabase {
     /// Its number in the catalog.
@@ -65,7 +65,7 @@ impl std::fmt::Debug for OpenDatabase {
     }
 }
 
-/// The databases that somebody has connected to; there are never more than the catalog has.
+/// The databases that a client has connected to; there are never more than the catalog has.
 #[derive(Debug, Default)]
 pub struct OpenDatabases(Mutex<HashMap<Oid, Arc<OpenDatabase>>>);
 

@@ -20,7 +20,7 @@ pub struct Task {
     pub constraint: Oid,
     /// The referencing table.
     pub child: Oid,
-    /// Its place among the statement's: of several violations the first is told.
+    /// Its position among the statement's: of several violations the first is reported.
     pub number: usize,
     pub what: What,
 }
@@ -69,7 +69,7 @@ pub struct Deferred {
     modes: ConstraintModes,
 }
 
-/// A place in it, to go back to.
+/// A position in it, to go back to.
 #[derive(Clone, Debug, Default)]
 pub struct DeferredMark {
     tasks: Arc<Vec<Task>>,
@@ -128,7 +128,7 @@ impl Deferred {
         taken
     }
 
-    /// The place that was reached.
+    /// The position that was reached.
     pub fn mark(&self) -> DeferredMark {
         DeferredMark { tasks: Arc::clone(&self.tasks), modes: self.modes.clone() }
     }

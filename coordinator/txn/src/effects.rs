@@ -1,4 +1,4 @@
-//! Whether a statement that has failed has left something behind, so that it must not be run again.
+//! Whether a statement that has failed has had side effects, so that it must not be run again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

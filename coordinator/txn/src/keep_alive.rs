@@ -37,7 +37,7 @@ impl LiveTransactions {
     }
 }
 
-/// Tells participants, until `stop`, that their transactions live.
+/// Notifies participants, until `stop`, that their transactions live.
 pub async fn keep_transactions_alive(
     coordinator: Arc<Coordinator>,
     stop: tokio_util::sync::CancellationToken,

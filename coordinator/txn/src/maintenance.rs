@@ -1,4 +1,4 @@
-//! What a coordinator does to look after tables, beside running statements.
+//! Table maintenance at a coordinator.
 //!
 //! - [`load`]: the load of partitions, and hot keys.
 //! - [`index_check`]: compares indexes with their tables, on demand and in the background.

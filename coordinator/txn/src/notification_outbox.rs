@@ -1,4 +1,5 @@
-//! What other coordinators have not taken yet, in order, for as long as the catalog knows them.
+//! The outbox: notifications that other coordinators have not received yet, in order, for as long
+//! as the catalog knows them.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl Outbox {
         }
     }
 
-    /// Whether somebody must begin to send.
+    /// Whether the caller must begin to send.
     fn begins(&self, to: &str) -> bool {
         self.0
             .lock()
@@ -133,7 +134,7 @@ impl Outbox {
             .is_some_and(|waiting| !std::mem::replace(&mut waiting.is_being_sent, true))
     }
 
-    /// Tells what a coordinator has taken, unless it is late.
+    /// Reports what a coordinator has taken, unless it is late.
     fn taken(&self, by: &str) -> Option<watch::Receiver<u64>> {
         self.0
             .lock()

@@ -18,17 +18,17 @@ const ALIVE: Duration = Duration::from_secs(2);
 /// How long another coordinator may take to answer; a slower one is left out.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
-/// Tells the catalog that this coordinator is there, and keeps session numbers in stock, until
+/// Reports to the catalog that this coordinator is there, and keeps session numbers in stock, until
 /// `stop`.
 pub async fn send_heartbeats(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     loop {
         let (name, address) =
             (coordinator.options.name.clone(), coordinator.options.address.clone());
-        let telling = async {
+        let reporting = async {
             coordinator.catalog.coordinator_alive(name, address).await?;
             coordinator.stock_pids().await
         };
-        match stop.run_until_cancelled(telling).await {
+        match stop.run_until_cancelled(reporting).await {
             None => return,
             Some(Ok(())) => {}
             Some(Err(error)) => {

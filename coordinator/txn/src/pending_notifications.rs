@@ -1,4 +1,4 @@
-//! What a transaction notifies, and what it says of listening: nothing of it happens before the
+//! A transaction's pending NOTIFY, LISTEN and UNLISTEN commands: none takes effect before the
 //! commit.
 
 use std::collections::HashSet;
@@ -115,7 +115,7 @@ impl Pending {
         state.savepoints.push(position);
     }
 
-    /// RELEASE: the savepoint and those behind it go.
+    /// RELEASE: the savepoint and later ones go.
     pub fn release(&self, position: usize) {
         self.state.lock().savepoints.truncate(position);
     }
@@ -151,7 +151,7 @@ impl Work {
         Ok(())
     }
 
-    /// Behind it.
+    /// After it.
     pub async fn settle(
         self,
         coordinator: &Arc<Coordinator>,

@@ -1,4 +1,4 @@
-//! What the hosts of the cluster say of their replicas. The catalog knows where the copies should
+//! The status of replicas, as their hosts report it. The catalog knows where the copies should
 //! be, but not who leads or how far each has come.
 
 use std::collections::HashMap;

@@ -1,13 +1,15 @@
 //! Schema changes inside a transaction.
 //!
 //! They are kept in the session, which binds its statements against the catalog with them applied.
-//! Workers learn what they must know of new tables and indexes through the transaction's shadow
-//! ([`catalog::state::pending`]). The end of the transaction publishes all of it in one step,
-//! together with the rows, or discards it.
+//! Workers learn what they must know of new tables and indexes through the transaction's pending
+//! catalog changes ([`catalog::state::pending`]). The end of the transaction publishes all of it in
+//! one step, together with the rows, or discards it.
 //!
 //! Who changes a table has it locked (see the crate `ddl`); others that write it, or change it too,
 //! wait. What two transactions could change all the same gives the second to commit 40001. What
 //! only one of them changes does not disturb the other.
+
+mod cleanup;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,10 +28,11 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use rpc::error::is_lost_answer;
-use rpc::worker_api::{LockWait, Outcome, PrepareOutcome};
+use rpc::worker_api::LockWait;
 use schema::schema_view::SchemaView;
 use schema::write_set::WriteSet;
 
+pub use self::cleanup::{drop_abandoned, tend_schema_changes};
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
 use crate::databases::OpenDatabase;
 use crate::sequences::SequenceMemory;
@@ -37,12 +40,8 @@ use crate::transaction::{Committed, Transaction};
 
 /// How often a change is proposed again when the catalog changes under it.
 const ATTEMPTS_MAX: usize = 50;
-/// How long a transaction may stay prepared before others find out what became of it.
-const PREPARED_LIMIT: Duration = Duration::from_secs(5);
 /// Between two attempts to reach a catalog that does not answer.
 const CATALOG_PAUSE: Duration = Duration::from_millis(200);
-/// How often they look.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The schema changes of one open transaction. Dropping it discards them.
 pub struct SchemaChanges {
@@ -137,7 +136,7 @@ impl SchemaChanges {
 
     /// The catalog as the transaction sees it.
     pub fn view(&self) -> Arc<SchemaView> {
-        // When somebody else has changed the same things, the commit will say so.
+        // When another transaction has changed the same things, the commit will say so.
         let state = self.state_on(self.coordinator.state()).ok();
         let mut changes = self.changes.lock();
         let previous = match (&changes.view, &state) {
@@ -178,12 +177,12 @@ impl SchemaChanges {
     }
 
     /// Whether nobody else sees the table's rows: the transaction itself made it, or has written
-    /// its rows anew.
+    /// its rows again.
     pub fn has_made(&self, table: &Table) -> bool {
         self.changes.lock().state.as_ref().is_some_and(|state| state.has_created(table.storage))
     }
 
-    /// Adds changes, and tells the workers of them what they must know; `None` when the catalog has
+    /// Adds changes, and sends the workers what they must know of them; `None` when the catalog has
     /// moved on since `base`.
     pub async fn add(
         &self,
@@ -291,7 +290,7 @@ impl SchemaChanges {
         Ok(Some(version))
     }
 
-    /// The changes, ready to be published: where the session's own sequences stand is written into
+    /// The changes, ready to be published: the state of the session's own sequences is written into
     /// them.
     pub fn settled(&self, sequences: &SequenceMemory) -> Vec<Change> {
         let mut made = self.changes.lock().made.clone();
@@ -387,7 +386,10 @@ impl SchemaChanges {
         // makes them.
         self.changes.lock().ended = true;
         if let Err(error) = conclude(&self.coordinator, self.transaction, Step::Finish).await {
-            tracing::warn!(%error, "schema changes of a transaction that has committed could not be made yet");
+            tracing::warn!(
+                %error,
+                "schema changes of a transaction that has committed could not be made yet"
+            );
         }
         self.end();
     }
@@ -448,7 +450,10 @@ impl Drop for SchemaChanges {
         common::tasks::spawn("discard_schema_changes", async move {
             if is_known && let Err(error) = conclude(&coordinator, transaction, Step::Discard).await
             {
-                tracing::warn!(%error, "schema changes of a transaction could not be discarded yet");
+                tracing::warn!(
+                    %error,
+                    "schema changes of a transaction could not be discarded yet"
+                );
             }
             coordinator.schema_changes.lock().remove(&transaction);
         });
@@ -509,105 +514,4 @@ fn concurrent_change() -> Report {
 /// Whether the catalog has not answered, whether or not the call has reached it.
 fn is_unanswered(error: &Report) -> bool {
     matches!(error.sqlstate, SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN)
-}
-
-/// Ends, until `stop`, what coordinators have left behind: changes of transactions of this
-/// coordinator's former life, and prepared ones whose outcome nobody has told. Temporary objects of
-/// sessions that have ended go too.
-pub async fn tend_schema_changes(
-    coordinator: Arc<Coordinator>,
-    stop: tokio_util::sync::CancellationToken,
-) {
-    let mut prepared_since: HashMap<TransactionId, Duration> = HashMap::new();
-    while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
-        drop_abandoned(&coordinator).await;
-        let ids: Vec<TransactionId> =
-            coordinator.cache.current().shadows().map(|(id, _)| id).collect();
-        let now = coordinator.clock.monotonic();
-        prepared_since.retain(|id, _| ids.contains(id));
-        for id in ids {
-            if coordinator.schema_changes.lock().contains(&id) {
-                continue;
-            }
-            // Looked at again: a transaction that has ended since has made its changes, and what it
-            // had not prepared before must not be discarded now.
-            let raw = coordinator.cache.current();
-            let Some((_, shadow)) = raw.shadows().find(|(known, _)| *known == id) else { continue };
-            let decided = match &shadow.prepared {
-                None if shadow.node == coordinator.options.name => Some(Step::Discard),
-                None => None,
-                Some(_)
-                    if now.saturating_sub(*prepared_since.entry(id).or_insert(now))
-                        < PREPARED_LIMIT =>
-                {
-                    None
-                }
-                Some(prepared) => outcome(&coordinator, id, &prepared.participants).await,
-            };
-            if let Some(step) = decided
-                && let Err(error) = conclude(&coordinator, id, step).await
-            {
-                tracing::warn!(%id, %error, "left schema changes could not be ended yet");
-            }
-        }
-    }
-}
-
-/// What became of a prepared transaction, when its participants say so.
-async fn outcome(
-    coordinator: &Coordinator,
-    id: TransactionId,
-    participants: &[GroupId],
-) -> Option<Step> {
-    let votes = participants
-        .iter()
-        .map(|group| async move { coordinator.leader(*group)?.prepare_outcome_of(id).await });
-    let votes: Result<Vec<PrepareOutcome>, Report> =
-        futures::future::join_all(votes).await.into_iter().collect();
-    let votes = votes.ok()?;
-    let is_lost = |vote: &PrepareOutcome| {
-        matches!(
-            vote,
-            PrepareOutcome::Forbidden
-                | PrepareOutcome::Forgotten
-                | PrepareOutcome::Decided(Outcome::Aborted)
-        )
-    };
-    let is_committed =
-        |vote: &PrepareOutcome| matches!(vote, PrepareOutcome::Decided(Outcome::Committed(_)));
-    // Votes alone decide nothing: a group that is not named here, where a serializable transaction
-    // has only read, may have refused its own.
-    match (votes.iter().any(is_lost), votes.iter().any(is_committed)) {
-        (true, _) => Some(Step::Discard),
-        (false, true) => Some(Step::Finish),
-        (false, false) => None,
-    }
-}
-
-/// How often a cleanup is proposed again when the catalog changes under it.
-const CLEANUP_ATTEMPTS_MAX: usize = 50;
-
-/// Drops the temporary objects of this coordinator's sessions that have ended.
-pub async fn drop_abandoned(coordinator: &Coordinator) {
-    for _ in 0..CLEANUP_ATTEMPTS_MAX {
-        let state = coordinator.state();
-        let name = &coordinator.options.name;
-        let changes =
-            state.abandoned(|owner| owner.node != *name || coordinator.is_connected(owner.session));
-        if changes.is_empty() {
-            return;
-        }
-        match coordinator.propose(state.version(), &changes).await {
-            Ok(_) => return,
-            Err(error) if error.retryable => {}
-            Err(error) => {
-                tracing::warn!(%error, "temporary objects of sessions that have ended could not be dropped yet");
-                return;
-            }
-        }
-        let next = CatalogVersion(state.version().0 + 1);
-        if coordinator.cache.wait_for(next, CATALOG_WAIT).await.is_err() {
-            return;
-        }
-    }
 }

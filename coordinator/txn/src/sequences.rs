@@ -5,9 +5,9 @@
 //! they are used up quickly. What a session has seen of its sequences (`currval`, `lastval`) is in
 //! its [`SequenceMemory`].
 //!
-//! Kernels cannot wait, and nearly always need not: [`SequenceReader::next`] draws from the run in
-//! hand. When that is used up in the middle of a statement, the kernel's thread is handed over to
-//! the runtime's other work until the next run is there.
+//! Kernels cannot wait, and nearly always need not: [`SequenceReader::next`] draws from the
+//! reserved run. When that is used up in the middle of a statement, the kernel's thread is handed
+//! over to the runtime's other work until the next run is there.
 //!
 //! A sequence that the session's own, uncommitted changes have made or altered is not known to the
 //! catalog; its values are counted in the session, and [`SequenceMemory::settle`] writes into the
@@ -38,7 +38,7 @@ const RUN_MAX: u32 = 8_192;
 /// A run that was used up within this time is followed by one of twice its length.
 const QUICK: Duration = Duration::from_millis(100);
 
-/// A run in hand.
+/// A reserved run.
 #[derive(Clone, Copy, Debug)]
 struct ReservedRange {
     generation: u64,
@@ -59,7 +59,7 @@ struct Held {
 }
 
 impl Held {
-    /// The next value of the run in hand, unless it is used up or of an older generation.
+    /// The next value of the reserved run, unless it is used up or of an older generation.
     fn draw(&self, generation: u64) -> Option<i64> {
         let mut reserved = self.reserved.lock();
         let reserved = reserved
@@ -83,7 +83,7 @@ impl Held {
     }
 }
 
-/// The runs that a coordinator has in hand.
+/// The runs that a coordinator has reserved.
 #[derive(Debug, Default)]
 pub struct Sequences(Mutex<HeldRuns>);
 
@@ -117,7 +117,7 @@ pub struct SequenceMemory(Mutex<Seen>);
 struct Seen {
     current: HashMap<Oid, i64>,
     last: Option<Oid>,
-    /// Where sequences stand that only this session's uncommitted changes know.
+    /// The state of sequences that only this session's uncommitted changes know.
     own: HashMap<Oid, SequenceState>,
 }
 
@@ -135,7 +135,7 @@ impl SequenceMemory {
         seen.last = None;
     }
 
-    /// Writes into changes that are about to be committed where the session's own sequences stand;
+    /// Writes into changes that are about to be committed the state of the session's own sequences;
     /// they are everybody's from then on.
     pub fn settle(&self, changes: &mut [Change]) {
         let mut seen = self.0.lock();
@@ -284,7 +284,7 @@ impl SequenceReader {
         })
     }
 
-    /// The sequence of which `lastval` tells.
+    /// The sequence whose value `lastval` returns.
     pub fn last_used(&self) -> Option<Oid> {
         self.memory.0.lock().last
     }
@@ -366,7 +366,7 @@ impl SequenceReader {
         wait(self.standing(&sequence))
     }
 
-    /// Gives the rest of the run in hand back to the catalog: before a change of the sequence that
+    /// Gives the rest of the reserved run back to the catalog: before a change of the sequence that
     /// goes on where it stands.
     pub async fn give_back(&self, sequence: &Sequence) -> Result<(), Report> {
         if !self.is_shared(sequence) {
@@ -389,7 +389,7 @@ impl SequenceReader {
     }
 }
 
-/// Whether the catalog has given no run after the one in hand.
+/// Whether the catalog has given no run after the reserved one.
 fn is_newest(reserved: &ReservedRange, answer: &SequenceAnswer) -> bool {
     reserved.generation == answer.generation && answer.is_called && reserved.end == answer.value
 }

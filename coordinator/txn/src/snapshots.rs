@@ -1,9 +1,9 @@
 //! The snapshots that this coordinator's transactions and statements read at: as long as one is
 //! here, no worker drops the versions that it sees.
 //!
-//! The oldest is told to the catalog every [`EXCHANGE`], from which the workers learn the oldest of
-//! all. A snapshot that is taken between two exchanges is safe meanwhile, because the catalog keeps
-//! versions for longer than that anyhow.
+//! The oldest is reported to the catalog every [`EXCHANGE`], from which the workers learn the
+//! oldest of all. A snapshot that is taken between two exchanges is safe meanwhile, because the
+//! catalog keeps versions for longer than that anyhow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::Coordinator;
 
-/// How often the oldest snapshot is told.
+/// How often the oldest snapshot is reported.
 const EXCHANGE: Duration = Duration::from_secs(3);
 
 /// The snapshots in use, with how many use each.
@@ -60,15 +60,15 @@ impl Drop for Snapshot {
     }
 }
 
-/// Tells the catalog the oldest snapshot, until `stop`.
+/// Reports the oldest snapshot to the catalog, until `stop`.
 pub async fn report_oldest_snapshot(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let node = coordinator.options.name.clone();
     while stop.run_until_cancelled(tokio::time::sleep(EXCHANGE)).await.is_some() {
         let oldest = coordinator.snapshots.oldest().unwrap_or(Timestamp::MAX);
-        let told = stop
+        let reported = stop
             .run_until_cancelled(coordinator.catalog.oldest_snapshot(node.clone(), oldest))
             .await;
-        if let Some(Err(error)) = told {
+        if let Some(Err(error)) = reported {
             tracing::debug!(%error, "the oldest snapshot could not be told");
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A [`Transaction`] is what a statement (or a block) does at the groups under one id. A statement
 //! by itself whose writes all go to one group commits in one message, and needs an id only where
-//! that group is replicated. What a session knows of BEGIN … COMMIT is
+//! that group is replicated. A session's transaction block, from BEGIN to COMMIT is
 //! [`crate::transaction_block`].
 
 mod buffer;
@@ -34,7 +34,7 @@ use crate::coordinator::Coordinator;
 pub use commit::commit_statement;
 pub use moves::is_stale;
 
-/// How often a decision is told to a participant that does not answer; then it finds out by itself.
+/// How often a decision is sent to a participant that does not answer; then it finds out by itself.
 const DECIDE_ATTEMPTS: u32 = 5;
 /// Between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -74,7 +74,7 @@ struct Participant {
     stage: u32,
 }
 
-/// A place in a transaction, to go back to.
+/// A position in a transaction, to go back to.
 #[derive(Clone, Debug, Default)]
 pub struct Mark {
     /// The timestamp of the newest write before it.
@@ -104,7 +104,7 @@ pub struct Transaction {
     participants: BTreeMap<GroupId, Participant>,
     /// The timestamp of the newest write that was answered.
     written: Arc<AtomicU64>,
-    /// Each place that was marked, and each return to one, began the next; see
+    /// Each position that was marked, and each return to one, began the next; see
     /// [`rpc::worker_api::LockRequest::stage`].
     stage: u32,
     /// Whether something is written that is not undone.
@@ -144,7 +144,7 @@ impl Transaction {
         self.serializable = reads;
     }
 
-    /// The groups that vote on its writes; none when it has not written.
+    /// The groups that must prepare its writes; none when it has not written.
     pub fn voters(&self) -> Vec<GroupId> {
         if self.has_written { self.participants.keys().copied().collect() } else { Vec::new() }
     }
@@ -196,7 +196,7 @@ impl Transaction {
         self.stage
     }
 
-    /// The place that has been reached. Nothing may be on its way.
+    /// The position that has been reached. Nothing may be on its way.
     pub fn mark(&mut self) -> Mark {
         self.stage += 1;
         let written = Timestamp(self.written.load(Ordering::Acquire));
@@ -285,7 +285,7 @@ impl Transaction {
         refusal.map_or(Ok(()), |refusal| Err(late_refusal(&self.coordinator, &refusal)))
     }
 
-    /// Writes provisionally, at all owners at once, behind what is buffered.
+    /// Writes provisionally, at all owners at once, after what is buffered.
     pub async fn write(
         &mut self,
         version: CatalogVersion,
@@ -361,14 +361,14 @@ impl Transaction {
 
     /// When this is dropped half-way (a client has gone), dropping the transaction does the rest.
     pub(crate) async fn abort_now(&mut self) {
-        let telling = decide(
+        let sending = decide(
             &self.coordinator,
             self.id,
             self.participants.keys().copied().collect(),
             Outcome::Aborted,
         );
-        if tokio::time::timeout(ABORT_WAIT, telling).await.is_err() {
-            self.tell(Outcome::Aborted);
+        if tokio::time::timeout(ABORT_WAIT, sending).await.is_err() {
+            self.send_decision(Outcome::Aborted);
         }
         self.finish();
     }
@@ -380,7 +380,7 @@ impl Transaction {
     }
 
     /// Sends the outcome to all participants, in the background.
-    pub fn tell(&self, outcome: Outcome) {
+    pub fn send_decision(&self, outcome: Outcome) {
         let (coordinator, id) = (Arc::clone(&self.coordinator), self.id);
         let participants = self.participants.keys().copied().collect();
         common::tasks::spawn("decide", async move {
@@ -392,7 +392,7 @@ impl Transaction {
 impl Drop for Transaction {
     fn drop(&mut self) {
         if !self.ended {
-            self.tell(Outcome::Aborted);
+            self.send_decision(Outcome::Aborted);
             self.coordinator.transactions.forget(self.id);
         }
     }

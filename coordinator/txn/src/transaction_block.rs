@@ -1,4 +1,4 @@
-//! What a session knows of BEGIN … COMMIT.
+//! A session's transaction block, from BEGIN to COMMIT.
 //!
 //! A block is made explicit by BEGIN, or implicit by the protocol: the statements of one simple
 //! query, a pipeline up to its Sync, and a single statement above READ COMMITTED. Its work at the
@@ -102,7 +102,7 @@ impl TransactionBlock {
         self.0.as_ref().is_some_and(|block| block.failed)
     }
 
-    /// Whether the client opened a block with BEGIN: what ReadyForQuery tells.
+    /// Whether the client opened a block with BEGIN: what ReadyForQuery reports.
     pub fn is_explicit(&self) -> bool {
         self.0.as_ref().is_some_and(|block| !block.implicit)
     }
@@ -168,7 +168,7 @@ impl TransactionBlock {
         self.0.as_ref().is_some_and(|block| block.transaction.is_some())
     }
 
-    /// The groups that vote on the block's writes; none when it has not written.
+    /// The groups that must prepare the block's writes; none when it has not written.
     pub fn voters(&self) -> Vec<GroupId> {
         self.0
             .as_ref()
@@ -386,7 +386,7 @@ impl TransactionBlock {
             .filter(|transaction| transaction.has_buffered())
     }
 
-    /// The place that the block's writes have reached.
+    /// The position that the block's writes have reached.
     pub fn mark(&mut self) -> Mark {
         let transaction = self.0.as_mut().and_then(|block| block.transaction.as_mut());
         transaction.map(Transaction::mark).unwrap_or_default()
@@ -437,7 +437,7 @@ impl TransactionBlock {
         }
     }
 
-    /// The place that the deferred tasks have reached.
+    /// The position that the deferred tasks have reached.
     pub fn deferred_mark(&self) -> DeferredMark {
         self.0.as_ref().map(|block| block.deferred.mark()).unwrap_or_default()
     }
@@ -467,7 +467,7 @@ impl TransactionBlock {
         self.0.as_ref().map_or(0, |block| block.savepoints.len())
     }
 
-    /// The place of the newest savepoint of that name.
+    /// The index of the newest savepoint of that name.
     pub fn savepoint(&self, name: &str) -> Result<usize, Report> {
         let position = self.0.as_ref().and_then(|block| {
             block.savepoints.iter().rposition(|savepoint| savepoint.name == name)
@@ -476,14 +476,14 @@ impl TransactionBlock {
         position.ok_or_else(|| Report::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, missing()))
     }
 
-    /// RELEASE: the savepoint and those behind it go, their work stays.
+    /// RELEASE: the savepoint and later ones go, their work stays.
     pub fn release(&mut self, position: usize) {
         if let Some(block) = &mut self.0 {
             block.savepoints.truncate(position);
         }
     }
 
-    /// ROLLBACK TO: the work since goes, with the savepoints behind; a failed block takes
+    /// ROLLBACK TO: the work since goes, with the later savepoints; a failed block takes
     /// statements again.
     pub async fn roll_back_to(&mut self, position: usize) -> Result<(), Report> {
         let Some(block) = &mut self.0 else { return Ok(()) };

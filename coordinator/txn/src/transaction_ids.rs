@@ -16,7 +16,7 @@ const RUN: u32 = 16_384;
 /// age.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
-/// The run in hand, and when it was asked for, by the monotonic clock.
+/// The reserved run, and when it was asked for, by the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct TransactionIds(Mutex<(Range<u64>, Duration)>);
 

@@ -21,7 +21,7 @@ fn id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderIdOf::<Types> { term, node_id: 1 }, index)
 }
 
-/// It tells whose entry it is.
+/// It identifies its replica and entry.
 fn payload(key: ReplicaKey, id: LogId) -> Payload {
     let mut bytes = format!("{key} {id}").into_bytes();
     bytes.resize(if key == KEYS[0] { PAYLOAD_BYTES } else { 64 }, 0);
@@ -48,7 +48,10 @@ async fn read_all(log: &mut LogStore) -> Vec<LogId> {
     let entries = log.try_get_log_entries(..).await.unwrap();
     for entry in &entries {
         assert!(
-            matches!(&entry.payload, EntryPayload::Normal(found) if found.0 == payload(log.key, entry.log_id).0),
+            matches!(
+                &entry.payload,
+                EntryPayload::Normal(found) if found.0 == payload(log.key, entry.log_id).0
+            ),
             "{}",
             entry.log_id
         );

@@ -1,4 +1,4 @@
-//! What a leader does with the membership of its group: it shows it, changes it, and hands the
+//! Group membership: a leader shows it, changes it, and hands the
 //! leadership over.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -187,7 +187,7 @@ impl Replica {
     }
 
     /// Takes a member's new address, and answers so, if it does not answer at the known one. A copy
-    /// of its directory must not take its place.
+    /// of its directory must not replace it.
     pub(super) async fn note_moved(&self, id: u64, peer: Peer) -> bool {
         let known = self.metrics(|now| now.membership_config.membership().get_node(&id).cloned());
         let Some(known) =

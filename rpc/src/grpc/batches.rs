@@ -1,4 +1,4 @@
-//! Batches as an Arrow IPC stream, cut into messages.
+//! Batches as an Arrow IPC stream, split into messages.
 //!
 //! A stream is: one empty message once the fragment runs (so that a fragment that does not start is
 //! an error of the call, as inside one process), then the IPC stream's bytes (schema with the first

@@ -1,4 +1,4 @@
-//! What can be asked of a node, as it is serialised.
+//! The serialised requests to a node.
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, WorkerId};

@@ -1,4 +1,4 @@
-//! The connections to one node: one for each [`Lane`], so that batches stand before no small
+//! The connections to one node: one for each [`Lane`], so that batches delay no small
 //! answer, and nothing before a heartbeat.
 
 use std::sync::Arc;

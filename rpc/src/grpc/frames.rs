@@ -13,8 +13,8 @@
 //! Fields 2, 4 and 5 are those of an envelope, so a node of an older version can read why it is
 //! refused.
 //!
-//! A request or an answer is a *message*. One of more than [`PART_MAX`] bytes is cut into parts. A
-//! packet has the small messages that are ready and one part of a large one, so a small message
+//! A request or an answer is a *message*. One of more than [`PART_MAX`] bytes is split into parts.
+//! A packet has the small messages that are ready and one part of a large one, so a small message
 //! waits for no more than what the connection has buffered.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};

@@ -154,18 +154,18 @@ impl Node {
     }
 }
 
-/// The stream, cut off by an error when the token is cancelled.
+/// The stream, ended by an error when the token is cancelled.
 fn until(
     stream: impl Stream<Item = Envelope> + Send + 'static,
     token: CancellationToken,
 ) -> EnvelopeStream {
-    let cut = token.clone();
-    let told = futures::stream::once(async move {
-        cut.is_cancelled().then(|| Envelope::error(&RpcError::Stopping.into()))
+    let stopped = token.clone();
+    let failure = futures::stream::once(async move {
+        stopped.is_cancelled().then(|| Envelope::error(&RpcError::Stopping.into()))
     });
     stream
         .take_until(token.cancelled_owned())
-        .chain(told.filter_map(std::future::ready))
+        .chain(failure.filter_map(std::future::ready))
         .map(Ok)
         .boxed()
 }

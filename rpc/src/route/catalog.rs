@@ -95,7 +95,7 @@ impl Path {
 
 fn effect_of(call: &CatalogCall) -> Effect {
     match call {
-        // Somebody else may have taken the values that follow meanwhile, and they would be handed
+        // Another caller may have taken the values that follow meanwhile, and they would be handed
         // out again.
         CatalogCall::Sequence {
             call: SequenceCall::GiveBack { .. } | SequenceCall::Set { .. },

@@ -59,7 +59,7 @@ struct Candidates {
 }
 
 impl Candidates {
-    /// The seeds stand in for the replicas as long as none is known.
+    /// The seeds are used instead of the replicas as long as none is known.
     fn replicas(&self) -> &[Arc<Target>] {
         if self.replicas == 0 { &self.targets } else { &self.targets[..self.replicas] }
     }

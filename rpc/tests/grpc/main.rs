@@ -10,6 +10,7 @@ mod routes;
 mod scripted;
 mod strangers;
 mod versions;
+mod worker_calls;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +22,7 @@ use common::ids::{
     ReplicaId, ShardId, Timestamp, TransactionId, WorkerId,
 };
 use common::sqlstate::SqlState;
-use fakes::{FakeCatalog, FakeCoordinator, FakeWorker, batch, failure, lock_waiter};
+use fakes::{FakeCatalog, FakeCoordinator, FakeWorker, batch, failure};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use host::{FakeHost, catalog_client, worker_client};
@@ -32,14 +33,11 @@ use rpc::directory::{ClusterDirectory, Placement, WorkerDirectory};
 use rpc::grpc::{CoordinatorClient, GrpcTransport, Membership, Served, serve};
 use rpc::host_api::{HostApi, Members, ReplicaMessage, Transport};
 use rpc::identity::{NodeId, RunId};
-use rpc::locks::{AdvisoryKey, EndOfWait};
+use rpc::locks::AdvisoryKey;
 use rpc::route::{GroupRoute, Member};
 use rpc::worker_api::{
-    Answer, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest,
-    IndexFeedChange, IndexFeedRequest, LocalPlan, LockMode, LockRequest, LockTableRequest,
-    LockWait, LockedRow, Outcome, PartitionRef, PartitionWrites, Precondition, PrepareOutcome,
-    PrepareRequest, PrepareResponse, RangeRequest, ReadAt, ReadContext, RowWrite, UndoRequest,
-    WaitLimit, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, FragmentPlan, FragmentRequest, LocalPlan, LockWait, PartitionRef, PartitionWrites,
+    Precondition, ReadAt, ReadContext, RowWrite, WorkerApi,
 };
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -135,217 +133,6 @@ fn writes() -> Vec<PartitionWrites> {
 }
 
 #[tokio::test]
-async fn reads_cross_the_network() {
-    let worker = Arc::new(FakeWorker::default());
-    let node = Node::start(Some(Arc::clone(&worker)), None).await;
-    let client = node.worker();
-    let keys = vec![Bytes::from_static(b"k1"), Bytes::from_static(b"none")];
-    let get = GetRequest {
-        context: CONTEXT,
-        relation: RelationId(8),
-        partition: PARTITION,
-        keys: keys.clone(),
-    };
-    let found = client.get(get.clone()).await.unwrap();
-    assert_eq!(
-        found,
-        vec![
-            Some(FoundRow { version: Timestamp(11), row: Bytes::from_static(b"row of k1") }),
-            None
-        ]
-    );
-    worker.assert_last(&get);
-
-    let range = RangeRequest {
-        context: CONTEXT,
-        relation: RelationId(8),
-        partition: PARTITION,
-        lo: Bytes::new(),
-        hi: Some(Bytes::from_static(&[0xff; 3])),
-        reverse: true,
-        limit: 9,
-    };
-    let response = client.range(range.clone()).await.unwrap();
-    assert!(response.more);
-    assert_eq!(response.rows[0].0, Bytes::from_static(b"k"));
-    worker.assert_last(&range);
-
-    let sizes = client
-        .sizes(vec![(RelationId(8), PartitionId(7)), (RelationId(9), PartitionId(1))])
-        .await
-        .unwrap();
-    assert_eq!(sizes.iter().map(|s| (s.rows, s.bytes)).collect::<Vec<_>>(), [(8, 7), (9, 1)]);
-    assert_eq!(client.index_lag().await.unwrap(), vec![fakes::index_lag()]);
-    assert!(
-        client
-            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500, None)
-            .await
-            .unwrap()
-    );
-    assert!(
-        !client
-            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0, None)
-            .await
-            .unwrap()
-    );
-    node.stop().await;
-}
-
-#[tokio::test]
-async fn locks_cross_the_network() {
-    let worker = Arc::new(FakeWorker::default());
-    let node = Node::start(Some(Arc::clone(&worker)), None).await;
-    let client = node.worker();
-    let (catalog_version, transaction) = (CatalogVersion(5), TransactionId(77));
-
-    let keys = vec![Bytes::from_static(b"k")];
-    let (wait, mode) = (LockWait::new(WaitLimit::Millis(5)), LockMode::ForShare);
-    let lock = LockRequest {
-        catalog_version,
-        transaction,
-        relation: RelationId(8),
-        partition: PARTITION,
-        keys,
-        mode,
-        wait,
-        rows_max: Some(1),
-        is_known: false,
-        stage: 1,
-    };
-    assert_eq!(
-        client.lock(lock.clone()).await.unwrap(),
-        vec![LockedRow::Missing, LockedRow::Skipped]
-    );
-    worker.assert_last(&lock);
-    let table = LockTableRequest {
-        catalog_version,
-        transaction,
-        relation: RelationId(8),
-        mode: LockMode::Exclusive,
-        stops_readers: true,
-        wait,
-        is_known: true,
-        stage: 3,
-    };
-    client.lock_table(table).await.unwrap();
-    worker.assert_last(&table);
-
-    let key = AdvisoryKey::One(Oid(5), i64::MIN);
-    assert!(client.advisory_lock(key, LockMode::Share, wait).await.unwrap());
-    worker.assert_last(&(key, LockMode::Share, wait));
-    client.advisory_unlock(9, key, Some(LockMode::Share)).await.unwrap();
-    worker.assert_last(&(9, key, Some(LockMode::Share)));
-    client.keep_sessions(vec![9, 10]).await.unwrap();
-    worker.assert_last(&vec![9, 10]);
-    client.end_session(9).await.unwrap();
-    worker.assert_last(&9);
-    assert_eq!(client.lock_waits().await.unwrap(), vec![lock_waiter()]);
-    assert_eq!(client.held_locks().await.unwrap()[0].mode, LockMode::Exclusive);
-    client.end_wait(7, EndOfWait::Deadlock("x".to_owned())).await.unwrap();
-    worker.assert_last(&(7, EndOfWait::Deadlock("x".to_owned())));
-    client.cancel_waits(8).await.unwrap();
-    worker.assert_last(&8);
-    node.stop().await;
-}
-
-#[tokio::test]
-async fn writes_cross_the_network() {
-    let worker = Arc::new(FakeWorker::default());
-    let node = Node::start(Some(Arc::clone(&worker)), None).await;
-    let client = node.worker();
-    let (catalog_version, transaction) = (CatalogVersion(5), TransactionId(77));
-
-    let write = WriteRequest {
-        catalog_version,
-        transaction,
-        partitions: writes(),
-        wait: LockWait::NO,
-        is_known: true,
-        stage: 1,
-        is_serializable: false,
-        is_admitted: false,
-    };
-    let duplicate = WriteOutcome::Duplicate {
-        at: (0, 1),
-        constraint: Some(Oid(17000)),
-        existing: Bytes::from_static(b"there"),
-    };
-    assert_eq!(
-        client.write(write.clone()).await.unwrap(),
-        WriteResponse::Refused(duplicate.clone())
-    );
-    worker.assert_last(&write);
-
-    let undo = UndoRequest { transaction, after: Timestamp(12), to: 1, stage: 2, is_known: true };
-    assert_eq!(client.undo(undo).await.unwrap(), Timestamp(12));
-    worker.assert_last(&undo);
-
-    let commit = CommitRequest {
-        catalog_version,
-        transaction: None,
-        writes: writes(),
-        wait: LockWait::FOREVER,
-        is_known: true,
-        validation: None,
-        is_admitted: false,
-    };
-    assert_eq!(
-        client.commit(commit.clone()).await.unwrap(),
-        CommitResponse::Committed(Timestamp(u64::MAX - 1))
-    );
-    worker.assert_last(&commit);
-
-    let participants = vec![GroupId(3), GroupId(4)];
-    let prepare = PrepareRequest {
-        catalog_version,
-        transaction,
-        participants,
-        writes: Vec::new(),
-        wait: LockWait::FOREVER,
-        is_known: true,
-        validation: None,
-        is_admitted: false,
-    };
-    let refused = PrepareResponse::Refused(WriteOutcome::Changed { at: (1, 2) });
-    assert_eq!(client.prepare(prepare.clone()).await.unwrap(), refused);
-    worker.assert_last(&prepare);
-
-    client.decide(transaction, Outcome::Committed(Timestamp(8))).await.unwrap();
-    worker.assert_last(&(transaction, Outcome::Committed(Timestamp(8))));
-    assert_eq!(
-        client.prepare_outcome_of(transaction).await.unwrap(),
-        PrepareOutcome::Decided(Outcome::Aborted)
-    );
-    client.keep_alive(vec![transaction, TransactionId(78)]).await.unwrap();
-    worker.assert_last(&vec![transaction, TransactionId(78)]);
-
-    let change = IndexFeedChange {
-        partition: PARTITION,
-        at: Timestamp(6),
-        key: Bytes::from_static(b"k"),
-        value: None,
-    };
-    let source = (GroupId(1), ShardId(2));
-    let (after, up_to) = (Timestamp(5), Timestamp(6));
-    let feed = IndexFeedRequest {
-        catalog_version,
-        index: Oid(20000),
-        storage: RelationId(9),
-        source,
-        after,
-        up_to,
-        changes: vec![change],
-        ends_rebuild: true,
-    };
-    assert_eq!(client.index_feed(feed.clone()).await.unwrap(), Timestamp(6));
-    worker.assert_last(&feed);
-
-    assert_eq!(client.build_index(catalog_version, Oid(1)).await.unwrap(), Ok(12));
-    assert_eq!(client.build_index(catalog_version, Oid(2)).await.unwrap(), Err(duplicate));
-    node.stop().await;
-}
-
-#[tokio::test]
 async fn the_catalog_answers_over_the_network() {
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start(None, Some(Arc::clone(&catalog))).await;
@@ -412,7 +199,7 @@ async fn the_catalog_answers_over_the_network() {
         "seen 8",
         "calls name the state that the watch has delivered"
     );
-    // A watch would never end by itself: it is told that the node stops.
+    // A watch would never end by itself: it is notified that the node stops.
     node.stop().await;
     let end = timeout(SOON, states.next()).await.unwrap().unwrap().unwrap_err();
     assert_eq!(end.sqlstate, SqlState::ADMIN_SHUTDOWN);
@@ -457,7 +244,7 @@ async fn fragments_stream_their_batches() {
         .collect()
         .await;
     assert_eq!(counts, [5, 0, 7]);
-    // A batch larger than a message is cut and put together again.
+    // A batch larger than a message is split and put together again.
     let large: Vec<_> =
         client.fragment(scan("large")).await.unwrap().map(Result::unwrap).collect().await;
     assert_eq!(large, [fakes::large_batch()]);
@@ -563,8 +350,8 @@ async fn a_dead_server_is_an_error_of_class_08() {
     });
     worker.wait_for_waiting(1).await;
     node.stop().await;
-    let told = timeout(SOON, waiting).await.expect("a call in flight ends").unwrap().unwrap_err();
-    assert!(rpc::error::is_lost_answer(&told), "{told:?}");
+    let error = timeout(SOON, waiting).await.expect("a call in flight ends").unwrap().unwrap_err();
+    assert!(rpc::error::is_lost_answer(&error), "{error:?}");
 
     let refused =
         timeout(SOON, client.prepare_outcome_of(TransactionId(1))).await.unwrap().unwrap_err();
@@ -576,7 +363,7 @@ async fn a_dead_server_is_an_error_of_class_08() {
         SqlState::CONNECTION_FAILURE
     );
 
-    // The same client works again once somebody listens there.
+    // The same client works again once a server listens there.
     let listener = TcpListener::bind(&address).await.unwrap();
     let stop = CancellationToken::new();
     let again = Served {
@@ -590,7 +377,7 @@ async fn a_dead_server_is_an_error_of_class_08() {
 }
 
 #[tokio::test]
-async fn hosts_tell_of_their_replicas_and_pass_messages_on() {
+async fn hosts_report_their_replicas_and_pass_messages_on() {
     let node = Node::start(Some(Arc::default()), None).await;
     let host = GrpcTransport::new(member()).host(&node.address).unwrap();
     assert!(host.await_leader(GroupId(3)).await.unwrap().is_leader);
@@ -660,7 +447,7 @@ async fn the_directory_follows_the_catalog() {
 }
 
 #[tokio::test]
-async fn coordinators_tell_of_their_sessions_and_end_them() {
+async fn coordinators_list_their_sessions_and_end_them() {
     let node = Node::start(None, None).await;
     let client = CoordinatorClient::new("a coordinator", &node.address, &member()).unwrap();
     assert_eq!(client.sessions().await.unwrap(), [fakes::session()]);

@@ -33,7 +33,7 @@ fn call_of(kind: &str) -> WorkerCall {
     let (writes, validation) = (Vec::new(), None);
     match kind {
         "read" => WorkerCall::Get { request: read(false) },
-        "vote" => WorkerCall::PrepareOutcomeOf { transaction },
+        "outcome" => WorkerCall::PrepareOutcomeOf { transaction },
         "write" => WorkerCall::Write {
             request: WriteRequest {
                 catalog_version,
@@ -73,7 +73,7 @@ fn call_of(kind: &str) -> WorkerCall {
 }
 
 /// What the caller of a call must conclude.
-fn verdict<T>(answer: &Result<T, Report>) -> &'static str {
+fn result_kind<T>(answer: &Result<T, Report>) -> &'static str {
     match answer {
         Ok(_) => "done",
         Err(error) if is_lost_answer(error) => "in doubt",
@@ -83,7 +83,7 @@ fn verdict<T>(answer: &Result<T, Report>) -> &'static str {
     }
 }
 
-/// The kinds of call, their fates, the hosts that get each, and the verdict.
+/// The kinds of call, their fates, the hosts that get each, and the result.
 type Case<'a> = (&'a str, &'a [(Fate, Option<char>)], &'a str, &'a str);
 
 /// Runs all cases at once; returns their errors.
@@ -106,7 +106,7 @@ async fn check(replicas: &str, cases: &[Case<'_>]) -> Vec<Report> {
             _ => script.group(replicas).0.call(call_of(kind)).await.map(drop),
         };
         assert_eq!(
-            (script.called().as_str(), verdict(&answer)),
+            (script.called().as_str(), result_kind(&answer)),
             (called, expected),
             "{kind} after {fates:?}: {answer:?}"
         );
@@ -117,7 +117,7 @@ async fn check(replicas: &str, cases: &[Case<'_>]) -> Vec<Report> {
 
 #[tokio::test]
 async fn a_call_that_was_not_carried_out_follows_the_leader() {
-    let all = "read vote write commit prepare propose timestamps";
+    let all = "read outcome write commit prepare propose timestamps";
     check(
         "abc",
         &[
@@ -131,9 +131,9 @@ async fn a_call_that_was_not_carried_out_follows_the_leader() {
 #[tokio::test]
 async fn a_lost_answer_repeats_only_what_is_harmless() {
     let cases: &[Case<'_>] = &[
-        ("read vote propose timestamps", &[(Lost, A)], "aa", "done"),
-        ("read vote write propose timestamps", &[(Lost, B)], "ab", "done"),
-        ("read vote write propose timestamps", &[(Silent, B)], "ab", "done"),
+        ("read outcome propose timestamps", &[(Lost, A)], "aa", "done"),
+        ("read outcome write propose timestamps", &[(Lost, B)], "ab", "done"),
+        ("read outcome write propose timestamps", &[(Silent, B)], "ab", "done"),
         ("write", &[(Lost, A)], "a", "failover"),
         ("write", &[(Lost, B), (Refused, A)], "ab", "failover"),
         ("commit prepare setval giveback", &[(Lost, A)], "a", "in doubt"),
@@ -148,10 +148,10 @@ async fn a_lost_answer_repeats_only_what_is_harmless() {
 async fn without_a_leader_the_error_names_the_cause_and_keeps_any_doubt() {
     let cases: &[Case<'_>] = &[
         ("read write commit prepare timestamps", &[(Refused, None)], "a", "not done"),
-        ("vote write commit prepare propose", &[(Unreachable, None)], "a", "not done"),
+        ("outcome write commit prepare propose", &[(Unreachable, None)], "a", "not done"),
         ("read timestamps", &[(Lost, None)], "a", "not done"),
-        ("vote write propose", &[(Lost, None)], "a", "in doubt"),
-        ("vote write propose", &[(Lost, B), (Unreachable, None)], "ab", "in doubt"),
+        ("outcome write propose", &[(Lost, None)], "a", "in doubt"),
+        ("outcome write propose", &[(Lost, B), (Unreachable, None)], "ab", "in doubt"),
         // A leader that is deposed before it has committed a proposal refuses it, and its successor
         // may commit it.
         ("propose", &[(Refused, None)], "a", "in doubt"),
@@ -174,7 +174,7 @@ async fn without_a_leader_the_error_names_the_cause_and_keeps_any_doubt() {
 }
 
 #[tokio::test]
-async fn a_leader_that_fails_every_call_is_asked_a_few_times_and_its_error_is_told() {
+async fn a_leader_that_fails_every_call_is_asked_a_few_times_and_its_error_is_returned() {
     let script = Script::new(&[(Unreachable, A); 1_000]);
     let error = script.group("abc").0.call(call_of("commit")).await.unwrap_err();
     assert_eq!(
@@ -188,7 +188,7 @@ async fn a_leader_that_fails_every_call_is_asked_a_few_times_and_its_error_is_to
 async fn a_slow_call_goes_on_for_as_long_as_its_replica_leads() {
     let script = Script::new(&[(Refused, B), (Held, B), (Refused, C)]);
     let route = script.group("abc");
-    let mut call = route.0.call(call_of("vote"));
+    let mut call = route.0.call(call_of("outcome"));
     assert!(timeout(rpc::route::LEADER_WAIT * 11 / 10, &mut call).await.is_err());
     assert_eq!(script.called(), "ab");
     // The time of the first failover does not count against the second.
@@ -201,7 +201,7 @@ async fn a_slow_call_goes_on_for_as_long_as_its_replica_leads() {
 async fn a_commit_is_not_sent_to_a_leader_that_is_known_to_be_silent() {
     let script = Script::new(&[(Silent, None)]);
     let route = script.group("abc");
-    assert_eq!(verdict(&route.get(read(false)).await), "not done");
+    assert_eq!(result_kind(&route.get(read(false)).await), "not done");
     script.state.lock().leader = B;
     route.0.call(call_of("commit")).await.unwrap();
     assert_eq!(script.called(), "ab");
@@ -216,7 +216,7 @@ fn a_group_that_is_not_replicated_fails_at_once() {
         for kind in kinds.split(' ') {
             let script = Script::new(&[(fate, A)]);
             assert_eq!(
-                verdict(&script.group("a").0.call(call_of(kind)).now_or_never().unwrap()),
+                result_kind(&script.group("a").0.call(call_of(kind)).now_or_never().unwrap()),
                 expected
             );
             assert_eq!(script.called(), "a");
@@ -229,7 +229,7 @@ fn a_read_that_meets_a_closed_connection_to_the_only_replica_is_sent_again() {
     for (losses, called, expected) in [(1, "aa", "done"), (10, "aaa", "in doubt")] {
         let script = Script::new(&vec![(Lost, A); losses]);
         assert_eq!(
-            verdict(&script.group("a").0.call(call_of("read")).now_or_never().unwrap()),
+            result_kind(&script.group("a").0.call(call_of("read")).now_or_never().unwrap()),
             expected
         );
         assert_eq!(script.called(), called);
@@ -257,7 +257,7 @@ async fn a_fragment_opens_at_the_new_leader_and_fails_when_that_is_superseded() 
     batches.next().await.unwrap().unwrap();
     assert_eq!(script.called(), "ab");
     script.state.lock().leader = C;
-    assert_eq!(verdict(&timeout(SOON, batches.next()).await.unwrap().unwrap()), "failover");
+    assert_eq!(result_kind(&timeout(SOON, batches.next()).await.unwrap().unwrap()), "failover");
 }
 
 #[tokio::test]
@@ -304,7 +304,7 @@ async fn follower_reads_go_to_the_nearest_replica_that_answers() {
         }
         assert_eq!(script.called(), called);
     }
-    let behind = Script::new(&[(Refused, C); 3]);
-    behind.group("abc").get(read(true)).await.unwrap();
-    assert_eq!(behind.called(), "bacc", "the leader answers when no replica has the snapshot");
+    let lagging = Script::new(&[(Refused, C); 3]);
+    lagging.group("abc").get(read(true)).await.unwrap();
+    assert_eq!(lagging.called(), "bacc", "the leader answers when no replica has the snapshot");
 }

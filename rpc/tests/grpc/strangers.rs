@@ -137,7 +137,11 @@ async fn with_tls_only_holders_of_the_clusters_certificate_get_in() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 2_000,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn no_envelope_panics(
@@ -145,9 +149,16 @@ proptest! {
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
         rpc::grpc::fuzzing::envelope(&noise);
-        let request = rpc::worker_api::GetRequest { context: crate::CONTEXT, relation: common::ids::RelationId(8), partition: crate::PARTITION, keys: vec![noise.into()] };
-        let call = worker_request(Addressee { worker: WorkerId(3), group: GroupId(3) }, rpc::calls::WorkerCall::Get { request });
-        let frames = (0..6).map(|kind| Frame { id: 1, kind: (kind + 3) % 6, data: call.clone() }).collect();
+        let request = rpc::worker_api::GetRequest {
+            context: crate::CONTEXT,
+            relation: common::ids::RelationId(8),
+            partition: crate::PARTITION,
+            keys: vec![noise.into()],
+        };
+        let addressee = Addressee { worker: WorkerId(3), group: GroupId(3) };
+        let call = worker_request(addressee, rpc::calls::WorkerCall::Get { request });
+        let frame = |kind| Frame { id: 1, kind, data: call.clone() };
+        let frames = (0..6).map(|kind| frame((kind + 3) % 6)).collect();
         let packet = prost::Message::encode_to_vec(&Packet { frames, ..Packet::greeting(3) });
         for mut bytes in [call.to_vec(), packet] {
             for (at, byte) in &changes {

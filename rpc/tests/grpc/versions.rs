@@ -118,7 +118,7 @@ async fn callers_of_this_version_and_the_next_are_served() {
 }
 
 #[tokio::test]
-async fn callers_of_other_versions_are_told_why_they_are_refused() {
+async fn callers_of_other_versions_get_the_reason_for_the_refusal() {
     // Version 1 does not state its number.
     for (stated, version) in [(0, 1), (2, 2), (PROTOCOL + 2, PROTOCOL + 2)] {
         for path in [CALLS, "/partita.Node/Call", "/partita.Node/Stream"] {
@@ -174,7 +174,7 @@ async fn an_unreadable_request_fails_alone_and_an_unknown_frame_ends_the_stream(
     );
 }
 
-/// A node of that version, which answers every call with a vote.
+/// A node of that version, which answers every call with a prepare outcome.
 #[derive(Clone)]
 struct OtherNode(u32);
 
@@ -184,7 +184,7 @@ impl tonic::server::StreamingService<Packet> for OtherNode {
     type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Packet>>) -> Self::Future {
-        let (version, vote) = (
+        let (version, reply) = (
             self.0,
             Bytes::from(
                 rmp_serde::to_vec_named(&WorkerReply::PrepareOutcomeOf(PrepareOutcome::Forbidden))
@@ -195,7 +195,7 @@ impl tonic::server::StreamingService<Packet> for OtherNode {
             packet
                 .frames
                 .first()
-                .map_or(Packet::greeting(version), |call| Packet::of(call.id, 0, vote.clone()))
+                .map_or(Packet::greeting(version), |call| Packet::of(call.id, 0, reply.clone()))
         };
         let answers = request.into_inner().map_ok(answer).boxed();
         std::future::ready(if version < 3 {

@@ -36,7 +36,7 @@ const REDB_MAGIC: [u8; 4] = *b"redb";
 /// No length or sequence number gets this high, so computing with one cannot overflow.
 const NUMBER_MAX: u64 = 1 << 60;
 
-/// The place that a base file was written for.
+/// The position that a base file was written for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Owner {
     pub(crate) directory: u64,

@@ -11,7 +11,7 @@
 //! | … | the same for each further 1,024 pages |
 //!
 //! A checksum is the CRC-32 of directory identity (8 bytes), shard (4), page number (8) and page,
-//! so a page in the wrong place fails too.
+//! so a page at the wrong offset fails too.
 //!
 //! # Crashes
 //!
@@ -62,7 +62,7 @@ pub(super) struct PageFile {
     /// Held by whoever changes the file. Readers take only `state`, which is never held during I/O.
     writing: Mutex<Extents>,
     state: RwLock<State>,
-    /// Which pages were read, if somebody wants to know.
+    /// Which pages were read, if the caller wants to know.
     visited: Option<Mutex<Vec<bool>>>,
 }
 
@@ -98,7 +98,7 @@ fn page_offset(page: u64) -> u64 {
 }
 
 /// Where a page's checksum is in its block.
-fn checksum_place(page: u64) -> usize {
+fn checksum_offset(page: u64) -> usize {
     (page % STRIPE) as usize * CHECKSUM_BYTES
 }
 
@@ -319,7 +319,7 @@ impl PageFile {
     /// Reads and verifies pages of one stripe; of a detached file, one page.
     fn read_run(&self, first: u64, out: &mut [u8]) -> Result<(), StorageError> {
         let mut block = [0; PAGE_BYTES];
-        let (position, pages) = (checksum_place(first), out.len() / PAGE_BYTES);
+        let (position, pages) = (checksum_offset(first), out.len() / PAGE_BYTES);
         let expected = &mut block[..pages * CHECKSUM_BYTES];
         let state = self.state.read();
         if let Some(written) =
@@ -409,7 +409,7 @@ impl PageFile {
                 .flat_map(|(page, bytes)| checksum(owner, page, bytes))
                 .collect();
             if let Some(block) = self.state.write().checksums.get_mut(&stripe) {
-                block[checksum_place(first)..][..sums.len()].copy_from_slice(&sums);
+                block[checksum_offset(first)..][..sums.len()].copy_from_slice(&sums);
             }
             (first, bytes) = (first + (run.len() / PAGE_BYTES) as u64, rest);
             extents.dirty += run.len() as u64;
@@ -461,7 +461,8 @@ impl PageFile {
         Ok(())
     }
 
-    /// The real file grows only by writes. It is cut after a header that allows this is durable.
+    /// The real file grows only by writes. It is truncated after a header that allows this is
+    /// durable.
     fn set_len(&self, len: u64) {
         let shrinks = {
             let mut state = self.state.write();

@@ -11,7 +11,7 @@ pub(crate) const RUN_BYTES: usize = 1 << 20;
 /// Fewer new versions than this are written one by one.
 const RUN_MIN: usize = 4;
 
-/// New versions between two stored ones, in order: keys and contents, one behind the other, with
+/// New versions between two stored ones, in order: keys and contents, one after the other, with
 /// their ends.
 #[derive(Default)]
 pub(crate) struct Run {
@@ -43,10 +43,10 @@ impl Run {
             .map(|(begin, &(middle, end))| (&self.bytes[begin..middle], &self.bytes[middle..end]))
             .collect();
         let mut rest = pairs.as_slice();
-        while let Some((&(position, content), behind)) = rest.split_first() {
+        while let Some((&(position, content), tail)) = rest.split_first() {
             if rest.len() < RUN_MIN {
                 versions.insert(position, content)?;
-                rest = behind;
+                rest = tail;
                 continue;
             }
             let mut cursor = versions.lower_bound_mut(Bound::Included(position))?;
@@ -60,11 +60,11 @@ impl Run {
             }
             cursor.close()?;
             rest = &rest[written..];
-            // A stored version stands here after all, that of the same place or one that the next
-            // go behind.
-            if let Some((&(position, content), behind)) = rest.split_first() {
+            // A stored version is here after all, that of the same position or one that the next
+            // go after.
+            if let Some((&(position, content), tail)) = rest.split_first() {
                 versions.insert(position, content)?;
-                rest = behind;
+                rest = tail;
             }
         }
         self.bytes.clear();

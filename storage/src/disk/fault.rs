@@ -255,8 +255,8 @@ impl DiskFile for FaultFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.state.lock();
         state.step()?;
-        // A cut is taken as durable: undoing it would need the bytes of the whole tail, and the
-        // engine cuts only files that it syncs at once.
+        // A truncation is taken as durable: undoing it would need the bytes of the whole tail, and
+        // the engine truncates only files that it syncs at once.
         state.unsynced.retain(|undo| undo.inode != self.inode || undo.end() <= len);
         self.file.set_len(len)
     }

@@ -1,4 +1,4 @@
-//! When checkpoints run, and what appends do while they are behind or fail.
+//! Checkpoint scheduling, and backpressure on appends while checkpoints lag or fail.
 //!
 //! The checkpoint thread sleeps until it is asked for something. It wakes by itself, once a second,
 //! while work is unfinished or disk space is tight.

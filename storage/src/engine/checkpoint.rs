@@ -2,8 +2,8 @@
 //!
 //! A checkpoint freezes all shards at one log position (everything before it is durable), flushes
 //! them one after the other, and then writes the [file](crate::checkpoint_file) CHECKPOINT.
-//! Recovery begins there. A shard whose base is already further (the checkpoint was cut off between
-//! shards) skips what it has.
+//! Recovery begins there. A shard whose base is already further (the checkpoint was interrupted
+//! between shards) skips what it has.
 //!
 //! A checkpoint that fails leaves its frozen memtables. The next one adds the active memtables to
 //! them and has a later position, so that rows which were dropped, deleted or aborted meanwhile

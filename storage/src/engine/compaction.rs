@@ -1,7 +1,7 @@
 //! Giving disk space back, and going on with a base whose file has failed.
 //!
 //! redb reuses the pages of removed versions, but its file hardly shrinks. So a base is
-//! *rewritten*: copied to a new file, which takes the place of the old one while readers finish on
+//! *rewritten*: copied to a new file, which replaces the old one while readers finish on
 //! that. Appends go on meanwhile, and checkpoints wait for one base at a time. A base is rewritten
 //! when a good part of it was dropped, when space is tight and anything much was removed, and on
 //! request. If the disk has no room for the copy, holes are punched in the file where its free

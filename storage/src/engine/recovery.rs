@@ -106,14 +106,19 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         _lock: lock,
     };
     replay(&shared, state.position, &opened.applied)?;
+    mark_recovered(&shared, state.number)?;
+    shared.files.remove_leftovers()?;
+    Ok(shared)
+}
+
+/// Records the recovered end of the log in the sync marker. A full disk does not prevent the start.
+fn mark_recovered(shared: &Shared, checkpoint: u64) -> Result<(), StorageError> {
     let end = shared.files.end().0;
     let marked = shared.sync_marker.advance(|mark| {
         (mark.checkpoint, mark.last_segment, mark.synced_end) =
-            (mark.checkpoint.max(state.number), shared.files.last_segment(), end);
+            (mark.checkpoint.max(checkpoint), shared.files.last_segment(), end);
     });
-    marked.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })?;
-    shared.files.remove_leftovers()?;
-    Ok(shared)
+    marked.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })
 }
 
 fn open_bases(

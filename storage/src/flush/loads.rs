@@ -73,7 +73,7 @@ fn parts(note: &[u8]) -> Option<(TransactionId, RelationId, &[u8])> {
 }
 
 /// Removes the notes of decided transactions, and adds some keys that have void versions to `keys`,
-/// each behind its relation. Answers whether there is more to search; `None` if nothing has
+/// each after its relation. Answers whether there is more to search; `None` if nothing has
 /// changed.
 pub(super) fn settle(
     base: &Base,

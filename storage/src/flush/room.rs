@@ -1,4 +1,4 @@
-//! How a flush gets along with little disk space.
+//! Flushing when disk space is low.
 //!
 //! A transaction of the base keeps the old copy of each page that it changes until it commits, so
 //! the less space is free, the smaller transactions are. A flush that will not fit is not begun: it

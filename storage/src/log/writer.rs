@@ -75,7 +75,7 @@ impl Sync {
 impl LogWriter {
     /// A writer that can be used after [`Self::resume`].
     pub(crate) fn new(files: Arc<LogFiles>, space: Arc<Space>, segment_bytes: u64) -> Self {
-        let (segment, _) = files.segment(u64::MAX).expect("the witness names a segment");
+        let (segment, _) = files.segment(u64::MAX).expect("the sync marker names a segment");
         Self {
             files,
             space,
@@ -89,7 +89,7 @@ impl LogWriter {
         }
     }
 
-    /// Goes on where replay has ended, and cuts a torn tail.
+    /// Goes on where replay has ended, and truncates a torn tail.
     pub(crate) fn resume(&mut self, tail: Tail) -> Result<(), StorageError> {
         let (segment, end) = (&self.segment, tail.end.0);
         if tail.is_torn {
@@ -99,7 +99,11 @@ impl LogWriter {
                 .set_len(end - segment.first)
                 .map_err(StorageError::io("truncate", &segment.path))?;
             segment.sync()?;
-            tracing::warn!(path = %segment.path.display(), offset = end - segment.first, "cut a torn tail of the log");
+            tracing::warn!(
+                path = %segment.path.display(),
+                offset = end - segment.first,
+                "cut a torn tail of the log"
+            );
         }
         self.allocated = segment.file_end()?;
         self.end = end;

@@ -17,8 +17,8 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// Whether a version is a change after the snapshot. A vote counts: the snapshot has waited for
-    /// those at or below it, so this one is above.
+    /// Whether a version is a change after the snapshot. A prepare counts: the snapshot has waited
+    /// for those at or below it, so this one is above.
     fn is_change(&mut self, written: Timestamp, tag: Option<TransactionId>) -> bool {
         let Some(transaction) = tag else { return written > self.since };
         if transaction == self.own {

@@ -1,13 +1,13 @@
-//! Scans of columns: stretches of the base come as columns, out of the cache
+//! Scans of columns: blocks of the base come as columns, out of the cache
 //! ([`crate::column_cache`]) or into it, with the memtables' rows merged in; what cannot come so
 //! comes row by row, as [`super::scan`] gives it.
 //!
-//! A scan goes from stretch to stretch. For each it takes the block that is there, or makes one of
+//! A scan goes from key range to key range. For each it takes the cached block, or makes one of
 //! the next rows ([`crate::EngineOptions::column_block_rows`]). It reads rows instead where the
 //! reader's snapshot is older than the block, where the base has undecided or aborted versions,
 //! where a memtable decides a key with a version that is not newer than the block (rows copied with
 //! their old timestamps), where more than [`OVERLAY_ROWS_MAX`] rows or [`BLOCK_BYTES`] of memtables
-//! are in the stretch, while a fold is under way, and where a reader must wait. A short scan does
+//! are in the block, while a flush is under way, and where a reader must wait. A short scan does
 //! not make blocks: it may never be repeated.
 
 use std::ops::{Bound, ControlFlow};
@@ -77,7 +77,7 @@ impl Progress {
     }
 }
 
-/// The end of a stretch.
+/// The end of a block.
 #[derive(Clone, PartialEq, Debug)]
 enum Until {
     Key(Box<[u8]>),
@@ -97,7 +97,7 @@ impl Until {
     }
 }
 
-/// A stretch of the base in columns.
+/// A block of the base in columns.
 struct ScannedBlock {
     lo: Box<[u8]>,
     end: Until,
@@ -201,7 +201,7 @@ impl ColumnScan<'_> {
         Step::At(Until::Key(Box::from(position)))
     }
 
-    /// The scan's end, or that of a stretch.
+    /// The scan's end, or that of a block.
     fn earlier(&self, end: Until) -> Until {
         match (self.hi, &end) {
             (Some(hi), Until::Key(key)) if hi < &**key => Until::of(Some(hi)),
@@ -225,25 +225,25 @@ impl ColumnScan<'_> {
             ScanRange { relation: self.relation, lo: position, hi: self.hi, reverse: false };
         let mut rows = 0;
         // Where it goes on when it has enough.
-        let mut behind: Option<Box<[u8]>> = None;
+        let mut after: Option<Box<[u8]>> = None;
         let ended =
             scan::scan(&self.view.layers, range, self.reader(), &mut |key, version, value| {
                 rows += 1;
                 let flow = visit(Piece::Row { key, version, value });
                 if flow.is_continue() && rows >= rows_max {
-                    behind = Some(successor(key));
+                    after = Some(successor(key));
                     return ControlFlow::Break(());
                 }
                 flow
             })?;
         self.progress.rows += rows;
-        Ok(match (behind, ended) {
-            (Some(behind), _) => Step::At(Until::Key(behind)),
+        Ok(match (after, ended) {
+            (Some(after), _) => Step::At(Until::Key(after)),
             (None, ended) => Step::Ended(ended),
         })
     }
 
-    /// The stretch of the base that a key is in, with the wanted columns; `None` where the base has
+    /// The block of the base that a key is in, with the wanted columns; `None` where the base has
     /// what columns cannot show.
     fn scanned(
         &self,
@@ -252,7 +252,7 @@ impl ColumnScan<'_> {
     ) -> Result<Option<ScannedBlock>, StorageError> {
         let block = match base.blocks.find(self.relation, position) {
             Found::Block(block) => block,
-            // A fold is about to write in new ones.
+            // A flush is about to write in new ones.
             Found::Gap(_) if self.view.layers.frozen.is_some() => return Ok(None),
             Found::Gap(next) => return self.new_block(base, position, next.as_deref()),
         };
@@ -311,7 +311,7 @@ impl ColumnScan<'_> {
         Ok(Some(ScannedBlock { lo: Box::from(position), end, contents }))
     }
 
-    /// The wanted columns of a part of a stretch, with the memtables' rows, and how many rows there
+    /// The wanted columns of a part of a block, with the memtables' rows, and how many rows there
     /// are; `None` when they must be read as rows.
     fn merged(
         &self,
@@ -360,7 +360,7 @@ impl ColumnScan<'_> {
     }
 }
 
-/// The smallest key behind a key.
+/// The smallest key after a key.
 fn successor(key: &[u8]) -> Box<[u8]> {
     let mut next = Vec::with_capacity(key.len() + 1);
     next.extend_from_slice(key);
@@ -368,7 +368,7 @@ fn successor(key: &[u8]) -> Box<[u8]> {
     next.into_boxed_slice()
 }
 
-/// Puts rows of memtables in their places among a block's.
+/// Puts rows of memtables at their positions among a block's.
 struct Overlay<'a> {
     contents: &'a Contents,
     /// The rows of the memtables.
@@ -520,7 +520,7 @@ fn shrunk(mut values: ArrayRef) -> ArrayRef {
     values
 }
 
-/// A stretch of the base while it is read.
+/// A block of the base while it is read.
 struct Reading<'a> {
     base: &'a BaseView,
     rows: RowColumns,

@@ -316,8 +316,8 @@ fn backward(
             (Some(_), None) => true,
             (None, _) => false,
         };
-        if ended && let Some((version, verdict)) = candidate.take() {
-            match verdict {
+        if ended && let Some((version, visibility)) = candidate.take() {
+            match visibility {
                 Visibility::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
                 Visibility::Visible(at) if lend(&version, at, visit).is_break() => {
                     return Ok(ScanEnd::Stopped);
@@ -326,9 +326,9 @@ fn backward(
             }
         }
         let Some((version, base)) = next else { return Ok(ScanEnd::Done) };
-        let verdict = judge(&version, base, &mut reader)?;
-        if verdict != Visibility::Skip {
-            candidate = Some((version, verdict));
+        let visibility = judge(&version, base, &mut reader)?;
+        if visibility != Visibility::Skip {
+            candidate = Some((version, visibility));
         }
         if let Some(index) = index.filter(|index| streams[*index].head.is_none()) {
             streams.remove(index);

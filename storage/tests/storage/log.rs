@@ -20,8 +20,8 @@ fn options(dir: &Path) -> EngineOptions {
     EngineOptions { shards: 2, segment_bytes: 4096, ..EngineOptions::new(dir) }
 }
 
-/// A frame that writes the key `at` in both shards. Its last byte is no zero, so that any cut is
-/// one.
+/// A frame that writes the key `at` in both shards. Its last byte is no zero, so that any
+/// truncation is one.
 fn frame(at: u64) -> Frame {
     let change = Change {
         relation: TABLE,
@@ -64,8 +64,8 @@ fn five_frames() -> (tempfile::TempDir, Vec<u64>) {
     (dir, ends)
 }
 
-/// As [`five_frames`], but the power failed during the last sync: the witness knows of four frames.
-/// Also returns the witness.
+/// As [`five_frames`], but the power failed during the last sync: the sync marker knows of four
+/// frames. Also returns the sync marker.
 fn five_frames_of_which_four_are_synced() -> (tempfile::TempDir, Vec<u64>, Vec<u8>) {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::open(options(dir.path())).unwrap();
@@ -87,13 +87,13 @@ fn check_and_go_on(dir: &Path, expected: &[u64]) {
 }
 
 #[test]
-fn a_tail_cut_at_any_byte_loses_only_its_frame() {
+fn a_tail_truncated_at_any_byte_loses_only_its_frame() {
     let (dir, ends, sync_marker) = five_frames_of_which_four_are_synced();
     let path = segments(dir.path()).remove(0);
     let whole = fs::read(&path).unwrap();
-    for cut in ends[3]..ends[4] {
+    for length in ends[3]..ends[4] {
         for zeros in [false, true] {
-            let mut bytes = whole[..cut as usize].to_vec();
+            let mut bytes = whole[..length as usize].to_vec();
             if zeros {
                 bytes.resize(whole.len(), 0);
             }
@@ -130,7 +130,7 @@ fn a_damaged_frame_that_was_acknowledged_is_an_error_even_if_it_is_the_last() {
 }
 
 #[test]
-fn a_witness_that_is_behind_leaves_it_to_later_frames_to_show_damage() {
+fn a_lagging_sync_marker_leaves_it_to_later_frames_to_show_damage() {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::open(options(dir.path())).unwrap();
     let sync_marker = fs::read(dir.path().join("SYNCED")).unwrap();
@@ -230,9 +230,10 @@ fn a_log_that_ends_before_the_checkpoint_is_an_error() {
     fs::write(&path, b"").unwrap();
     assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Corrupt { .. })));
     fs::remove_file(&path).unwrap();
-    assert!(
-        matches!(Engine::open(options(dir.path())), Err(StorageError::Missing { path: missing }) if missing == path)
-    );
+    assert!(matches!(
+        Engine::open(options(dir.path())),
+        Err(StorageError::Missing { path: missing }) if missing == path
+    ));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod basics;
 mod disk_faults;
+mod lifecycle;
 mod log;
 mod random;
 mod snapshot;

@@ -183,7 +183,12 @@ fn hiccup(steps: &[Step], at: u64) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 60, max_shrink_iters: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 60,
+        max_shrink_iters: 400,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn histories_read_as_in_the_model(steps in proptest::collection::vec(step(), 1..60)) {
@@ -191,12 +196,18 @@ proptest! {
     }
 
     #[test]
-    fn histories_read_as_in_the_model_while_checkpoints_run(steps in proptest::collection::vec(step(), 1..60), memory in 500usize..3000) {
+    fn histories_read_as_in_the_model_while_checkpoints_run(
+        steps in proptest::collection::vec(step(), 1..60),
+        memory in 500usize..3000,
+    ) {
         run(&steps, memory)?;
     }
 
     #[test]
-    fn a_passing_lack_of_space_needs_no_restart(steps in proptest::collection::vec(step(), 20..40), at in 0u64..250) {
+    fn a_passing_lack_of_space_needs_no_restart(
+        steps in proptest::collection::vec(step(), 20..40),
+        at in 0u64..250,
+    ) {
         hiccup(&steps, at)?;
     }
 

@@ -24,8 +24,8 @@ impl Core {
     }
 }
 
-/// Tells how far the votes of this worker have their decisions, and learns the same of the others:
-/// what was committed below that may be forgotten.
+/// Reports how far the prepares of this worker have their decisions, and learns the same of the
+/// others: what was committed below that may be forgotten.
 async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
     let up_to = core.decided_up_to().await?;
     let all = core.catalog.prepares_decided(core.id, up_to).await?;

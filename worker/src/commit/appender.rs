@@ -88,7 +88,7 @@ impl Appender {
         self.end(jobs, frames.iter().map(newest_in).zip(results).collect(), flights);
     }
 
-    /// Proposes batches behind the deferred decisions, and ends their jobs.
+    /// Proposes batches after the deferred decisions, and ends their jobs.
     async fn propose(&self, log: &dyn ReplicatedLog, batches: Vec<Batch>) {
         let (frames, jobs, flights) = take_apart(batches);
         let has_room = self.engine.has_room(&frames);

@@ -3,8 +3,8 @@
 //!
 //! Such a frame is not applied, but recovery may find it, and the storage takes no further frames
 //! until then. So until the restart the commit is neither committed nor aborted: it keeps its
-//! locks, nobody is told that it has no prepare here, and the relations that it writes are refused
-//! to readers who would have to see it. Other relations can be read.
+//! locks, it is never reported that it has no prepare here, and the relations that it writes are
+//! refused to readers who would have to see it. Other relations can be read.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

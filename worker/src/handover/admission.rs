@@ -1,4 +1,4 @@
-//! What requests do at a [seal](super::fence): they wait until its attempt has ended, and then find
+//! Admission at a [seal](super::fence): requests wait until its attempt has ended, and then find
 //! out whether the partition is still here.
 //!
 //! A transaction notes each partition that it locks, writes or validates *before* it looks for a

@@ -1,4 +1,4 @@
-//! What keeps a group from serving partitions that may be another group's already.
+//! The fence, which keeps a group from serving partitions that may be another group's already.
 //!
 //! The catalog decides who owns a partition, but a group hears of that late. So before the catalog
 //! may switch, the source stores a [`Seal`], which is in force until the group's own catalog state
@@ -97,7 +97,7 @@ pub(crate) struct Fence {
     pub(crate) opened: watch::Sender<()>,
     /// Held from the choice of a catalog state until what follows from it is in the log.
     pub(crate) writing: Arc<tokio::sync::Mutex<()>>,
-    /// Rows that snapshots below it could see were removed with their former partition.
+    /// Rows that snapshots below it could see were removed with their retired partition.
     cleaned: AtomicU64,
 }
 

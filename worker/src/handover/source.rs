@@ -284,7 +284,10 @@ impl Core {
             .filter_map(|id| self.participants.get(id))
             .filter(|user| user.phase() == Phase::Open);
         let aborts = open.map(|user| {
-            tracing::warn!(id = %user.id, "a transaction is aborted: it has held up a drain beyond its deadline");
+            tracing::warn!(
+                id = %user.id,
+                "a transaction is aborted: it has held up a drain beyond its deadline"
+            );
             let core = Arc::clone(self);
             common::tasks::spawn("abort", async move { core.abort_unless_prepared(&user).await })
         });
@@ -327,18 +330,18 @@ struct Round {
     is_complete: bool,
 }
 
-/// Lets go of the log behind a copy, and of the copy when its handover has ended or it holds too
-/// much.
+/// Lets go of the log that a copy has read, and of the copy when its handover has ended or it holds
+/// too much.
 async fn tend(core: Weak<Core>, id: CatalogVersion) {
     loop {
         sleep(TEND).await;
         let Some(core) = core.upgrade().filter(|core| !core.pipeline.is_closed()) else { return };
-        let behind =
+        let lag =
             core.copies.0.lock().get(&id).map_or(u64::MAX, |(position, _)| {
                 core.engine.log_end().0.saturating_sub(position.0)
             });
         let is_wanted = core.cache.current().handover(id).is_some()
-            && behind <= core.feeds.backlog_bytes_max.max(LOG_BYTES_MAX);
+            && lag <= core.feeds.backlog_bytes_max.max(LOG_BYTES_MAX);
         if !is_wanted {
             core.copies.0.lock().remove(&id);
         }

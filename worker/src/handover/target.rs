@@ -1,5 +1,5 @@
 //! The target of a handover, and what follows a handover: imports versions, and removes the rows of
-//! former partitions.
+//! retired partitions.
 //!
 //! Both are decided on a catalog state that is at the [floor](super::fence) or above, and raise it.
 //! So a call that comes late, also to a later leader, neither writes into a range that was cleaned
@@ -124,7 +124,7 @@ impl Core {
         Ok(HandoverReply::Done)
     }
 
-    /// The records that remove a former partition's index entries, and those of its rows that
+    /// The records that remove a retired partition's index entries, and those of its rows that
     /// nothing else in the shard has.
     fn drops(&self, state: &CatalogState, retired: &RetiredPartition) -> Frame {
         self.fence.note_cleaning(retired.until);

@@ -7,9 +7,9 @@
 //! The entries are written in chunks. While the table has had no writer since the run was read,
 //! they are written as they are, and a writer that comes waits for the chunk. Otherwise each row is
 //! locked (and its entry, in a unique index) and read again, so the entry follows the newest
-//! committed state. Locks are only tried: a row that somebody else has is taken later, so that a
-//! build never takes part in a deadlock. An entry gets its row's version, which makes the build
-//! idempotent.
+//! committed state. Locks are only tried: a row that another transaction has locked is taken later,
+//! so that a build never takes part in a deadlock. An entry gets its row's version, which makes the
+//! build idempotent.
 //!
 //! The index has the rows as they are when it is complete, and as they are later. A snapshot from
 //! before that may see older versions of rows that the index never had: as in PostgreSQL, such a
@@ -88,7 +88,7 @@ enum Source {
 struct Chunk {
     /// With the versions of their rows.
     entries: Vec<(Timestamp, Entry)>,
-    /// The keys of rows that somebody else has.
+    /// The keys of rows that another transaction has locked.
     later: Vec<Bytes>,
 }
 

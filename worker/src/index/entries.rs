@@ -47,12 +47,12 @@ pub(crate) struct EntryMaker {
     indexed: IndexedValues,
     /// Of an inverted index: those of its columns that have tokens.
     searched: Option<Vec<(usize, SqlType)>>,
-    /// Places in the stored row.
+    /// Positions in the stored row.
     include: Vec<usize>,
     value_types: Vec<SqlType>,
     row_types: Vec<SqlType>,
     missing: Vec<Datum>,
-    /// For each place of the stored row up to the last one that is read: whether it is read, and
+    /// For each position of the stored row up to the last one that is read: whether it is read, and
     /// its width.
     read: Vec<(bool, Option<u8>)>,
 }

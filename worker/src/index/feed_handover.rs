@@ -25,8 +25,8 @@ use crate::index::feed_target::{SOURCE_SHARD, mark_records};
 use crate::index::watermarks::{Gap, Mark};
 
 const SHARD: ShardId = ShardId(0);
-/// An undecided vote holds a feed back however often it steps, so it is not hurried more often than
-/// this.
+/// An undecided prepare holds a feed back however often it steps, so it is not hurried more often
+/// than this.
 const HURRY_PAUSE: Duration = Duration::from_millis(2);
 
 fn delivered_key(index: RelationId) -> Bytes {

@@ -13,7 +13,7 @@ use crate::index::feed_source::READ_BYTES;
 use crate::read::read;
 
 /// Changes are counted in so much of the log; the lag of an index that is further behind is larger
-/// than what is told.
+/// than what is reported.
 const COUNTED_BYTES_MAX: u64 = 64 << 20;
 
 impl Core {

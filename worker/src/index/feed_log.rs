@@ -1,4 +1,4 @@
-//! What the log says to an asynchronous index: committed changes, in the order in which they were
+//! Reads the log for an asynchronous index: committed changes, in the order in which they were
 //! decided.
 
 use std::collections::HashMap;
@@ -8,7 +8,7 @@ use storage::{Change, Frame, Record};
 
 use crate::error::Result;
 
-/// Who is told of a committed change, with its commit's timestamp.
+/// The listener that is notified of a committed change, with its commit's timestamp.
 pub(crate) type Listener<'a> = dyn FnMut(Timestamp, &Change) -> Result<()> + Send + 'a;
 
 /// Changes of open transactions that are kept in memory; more are read from the log again when they
@@ -33,7 +33,7 @@ struct Open {
     bytes: usize,
     /// Its changes are not kept.
     spilled: bool,
-    vote: Option<Timestamp>,
+    prepared_at: Option<Timestamp>,
 }
 
 /// A committed transaction whose changes must be read from the log again.
@@ -59,14 +59,14 @@ impl Reread {
                 && transaction == self.transaction
                 && !self.undone.iter().any(|(after, before)| *after < at && at < *before)
             {
-                tell(table, self.at, &changes, listener)?;
+                notify(table, self.at, &changes, listener)?;
             }
         }
         Ok(())
     }
 }
 
-/// A place in the log, and what is undecided there.
+/// A position in the log, and what is undecided there.
 #[derive(Debug)]
 pub(crate) struct LogReader {
     position: LogPosition,
@@ -91,18 +91,18 @@ impl LogReader {
         self.open.values().map(|open| open.first).min().unwrap_or(self.position).min(self.position)
     }
 
-    /// Whether a vote waits for its decision.
-    pub(crate) fn has_votes(&self) -> bool {
-        self.open.values().any(|open| open.vote.is_some())
+    /// Whether a prepare waits for its decision.
+    pub(crate) fn has_prepares(&self) -> bool {
+        self.open.values().any(|open| open.prepared_at.is_some())
     }
 
     /// The highest timestamp that no undecided transaction can commit at or below.
-    pub(crate) fn below_votes(&self) -> Timestamp {
-        let lowest = self.open.values().filter_map(|open| open.vote).min();
-        lowest.map_or(Timestamp::MAX, |vote| Timestamp(vote.0.saturating_sub(1)))
+    pub(crate) fn below_prepares(&self) -> Timestamp {
+        let lowest = self.open.values().filter_map(|open| open.prepared_at).min();
+        lowest.map_or(Timestamp::MAX, |prepared_at| Timestamp(prepared_at.0.saturating_sub(1)))
     }
 
-    /// Takes the frames at its position, and tells what they commit of a table's rows.
+    /// Takes the frames at its position, and reports what they commit of a table's rows.
     pub(crate) fn take(
         &mut self,
         table: RelationId,
@@ -134,7 +134,7 @@ impl LogReader {
     ) -> Result<()> {
         match record {
             Record::Write { at, changes } if at > self.snapshot => {
-                tell(table, at, &changes, listener)?
+                notify(table, at, &changes, listener)?
             }
             Record::Provisional { transaction, at, changes } => {
                 self.keep(table, transaction, at, changes)
@@ -147,7 +147,7 @@ impl LogReader {
             }
             Record::Prepare { transaction, at, .. } => {
                 if let Some(open) = self.open.get_mut(&transaction) {
-                    open.vote = Some(at);
+                    open.prepared_at = Some(at);
                 }
             }
             Record::Decide { transaction, outcome } => {
@@ -166,7 +166,7 @@ impl LogReader {
                     Some(at) => open
                         .writes
                         .iter()
-                        .try_for_each(|(_, changes)| tell(table, at, changes, listener))?,
+                        .try_for_each(|(_, changes)| notify(table, at, changes, listener))?,
                     None => {}
                 }
             }
@@ -196,7 +196,7 @@ impl LogReader {
             undone: Vec::new(),
             bytes: 0,
             spilled: false,
-            vote: None,
+            prepared_at: None,
         };
         let open = self.open.entry(transaction).or_insert_with(new);
         if open.spilled {
@@ -220,7 +220,7 @@ impl LogReader {
     }
 }
 
-fn tell(
+fn notify(
     table: RelationId,
     at: Timestamp,
     changes: &[Change],

@@ -92,6 +92,6 @@ impl Core {
                 return Ok(true);
             }
         }
-        Ok(is_touched || log.below_votes() < probe.at)
+        Ok(is_touched || log.below_prepares() < probe.at)
     }
 }

@@ -31,14 +31,14 @@ pub(super) struct Saved {
 }
 
 impl Saved {
-    /// Without a snapshot and without a place in the log: it holds nothing.
+    /// Without a snapshot and without a position in the log: it holds nothing.
     pub(super) const fn idle(is_rebuild: bool) -> Self {
         Self { snapshot: NOT_CHOSEN, built: true, position: LogPosition(u64::MAX), is_rebuild }
     }
 }
 
 /// What the feeds of this worker need to be kept, by the index's key space: an index that gets a
-/// new one is built anew.
+/// new one is built again.
 #[derive(Debug)]
 pub(crate) struct Feeds {
     pub(crate) backlog_bytes_max: u64,
@@ -104,6 +104,6 @@ impl Feeds {
 pub(crate) struct Reached {
     /// All owners of entries have every commit at or below it.
     pub(crate) watermark: Timestamp,
-    /// Every commit above it stands behind this place of the log.
+    /// Every commit above it is after this position of the log.
     pub(crate) position: LogPosition,
 }

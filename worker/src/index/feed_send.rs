@@ -170,7 +170,7 @@ impl Sender {
         let (taken, this): (Vec<_>, _) = (taken.collect(), &*self);
         let sent = taken.into_iter().map(|(owner, mut watermark, mut rest)| async move {
             while !rest.is_empty() {
-                let message = cut(&mut rest);
+                let message = take_message(&mut rest);
                 let reached = up_to
                     .filter(|_| rest.is_empty())
                     .map_or(watermark, |up_to| up_to.max(watermark));
@@ -194,12 +194,13 @@ impl Sender {
         Ok(())
     }
 
-    /// Tells the owners that they have been sent all entries of the snapshot, which becomes their
-    /// watermark.
+    /// Notifies the owners that they have been sent all entries of the snapshot, which becomes
+    /// their watermark.
     pub(crate) async fn end_rebuild(&mut self, snapshot: Timestamp) -> Result<()> {
-        let behind = self.receivers.iter().filter(|(_, receiver)| receiver.watermark < snapshot);
-        let behind: Vec<_> = behind.map(|(owner, receiver)| (*owner, receiver.watermark)).collect();
-        for (owner, watermark) in behind {
+        let lagging = self.receivers.iter().filter(|(_, receiver)| receiver.watermark < snapshot);
+        let lagging: Vec<_> =
+            lagging.map(|(owner, receiver)| (*owner, receiver.watermark)).collect();
+        for (owner, watermark) in lagging {
             let watermark = self
                 .deliver(
                     owner,
@@ -214,14 +215,14 @@ impl Sender {
     /// Sends until the receiver has taken it: a receiver that was restarted may have fallen back to
     /// an older watermark, between which and the newer one there is nothing that it does not have.
     async fn deliver(&self, owner: GroupId, mut request: IndexFeedRequest) -> Result<Timestamp> {
-        let keep_place = request.up_to == request.after;
+        let keep_position = request.up_to == request.after;
         for _ in 0..ATTEMPTS {
             let answer = self.call(owner, request.clone()).await?;
             if answer == request.up_to {
                 return Ok(answer);
             }
             request.after = answer;
-            if keep_place {
+            if keep_position {
                 request.up_to = answer;
             }
         }
@@ -270,7 +271,7 @@ impl Sender {
 }
 
 /// The first changes, as many as a message may have.
-fn cut(rest: &mut Vec<IndexFeedChange>) -> Vec<IndexFeedChange> {
+fn take_message(rest: &mut Vec<IndexFeedChange>) -> Vec<IndexFeedChange> {
     let mut bytes = 0;
     let fits = rest.iter().take(MESSAGE_CHANGES).take_while(|change| {
         let fits = bytes < MESSAGE_BYTES;

@@ -6,15 +6,15 @@
 //! One task for each index reads the log from where it was. Committed changes go to the owners of
 //! the entries as they are read, and count as sent when they are durable there. A transaction's
 //! changes wait in memory until the log has its decision. Then the *closed timestamp* goes out: a
-//! timestamp from the oracle, lowered below every vote that the log has no decision for, once the
-//! log has been read as far as it was when the timestamp's commits were all applied. Every commit
-//! at or below it has been sent, so it is the receivers' new watermark.
+//! timestamp from the oracle, lowered below every prepare that the log has no decision for, once
+//! the log has been read as far as it was when the timestamp's commits were all applied. Every
+//! commit at or below it has been sent, so it is the receivers' new watermark.
 //!
 //! # A new index
 //!
 //! First every writer that does not know the index must end (only then do all changes in the log
-//! tell what a row was before), and every transaction that is open. Then a snapshot is taken, made
-//! durable, and scanned; the log is read from before the snapshot on. While that goes on the
+//! record what a row was before), and every transaction that is open. Then a snapshot is taken,
+//! made durable, and scanned; the log is read from before the snapshot on. While that goes on the
 //! snapshot is pinned: a worker that dies half-way scans the same snapshot again, so that it never
 //! sends an entry that the log's changes would not take back.
 //!
@@ -95,7 +95,7 @@ pub(crate) fn hold(core: &Core) {
 
 /// Keeps a task for each index whose table has rows here, until `stop`.
 pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
-    // By key space and index: a table that is written anew hands its key spaces on, with what their
+    // By key space and index: a table that is rewritten hands its key spaces on, with what their
     // feeds have reached.
     let mut running: HashMap<(RelationId, Oid), (CancellationToken, tokio::task::JoinHandle<()>)> =
         HashMap::new();
@@ -159,7 +159,12 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
 async fn follow(feed: Feed, stop: CancellationToken) {
     loop {
         let Some(Err(error)) = stop.run_until_cancelled(feed.run()).await else { return };
-        tracing::debug!(index = %feed.index, %error, state = %error.sqlstate(), "an index feed starts again");
+        tracing::debug!(
+            index = %feed.index,
+            %error,
+            state = %error.sqlstate(),
+            "an index feed starts again"
+        );
         if error.sqlstate() == SqlState::SNAPSHOT_TOO_OLD
             || feed.core.feeds.is_far_behind(feed.storage, feed.core.engine.log_end())
         {
@@ -210,11 +215,19 @@ impl Feed {
 
     /// Lets go of the log and of the snapshot, for a rebuild.
     async fn give_up_log(&self, cause: &WorkerError) {
-        tracing::warn!(index = %self.index, %cause, "an asynchronous index is too far behind; its entries from this worker will be rebuilt");
+        tracing::warn!(
+            index = %self.index,
+            %cause,
+            "an asynchronous index is too far behind; its entries from this worker will be rebuilt"
+        );
         // The disk may be full because of this very log. After a restart the missing log says the
         // same.
         if let Err(error) = self.save(Saved::idle(true)).await {
-            tracing::debug!(index = %self.index, %error, "the need for a rebuild could not be saved");
+            tracing::debug!(
+                index = %self.index,
+                %error,
+                "the need for a rebuild could not be saved"
+            );
             self.core.feeds.kept.lock().insert(self.storage, Saved::idle(true));
         }
         hold(&self.core);
@@ -298,7 +311,10 @@ impl Feed {
         }
         let built = Saved { built: true, is_rebuild: false, ..saved };
         self.save(built).await?;
-        tracing::info!(index = %self.index, "an asynchronous index is built from this worker's rows");
+        tracing::info!(
+            index = %self.index,
+            "an asynchronous index is built from this worker's rows"
+        );
         Ok(built)
     }
 
@@ -314,7 +330,7 @@ impl Feed {
         core.pipeline.confirm().await?;
         // A commit in doubt may yet appear in the log, below the closed timestamp.
         core.refuse_in_doubt(self.storage, closing)?;
-        if log.has_votes() {
+        if log.has_prepares() {
             // A decision may be in the log without having been synced; only what is durable can be
             // read.
             core.pipeline.sync().await?;
@@ -339,7 +355,7 @@ impl Feed {
                 sender.send(None).await?;
             }
         }
-        sender.send(Some(closing.min(log.below_votes()))).await?;
+        sender.send(Some(closing.min(log.below_prepares()))).await?;
         self.note_reached(log, sender);
         Ok(())
     }

@@ -7,7 +7,7 @@ use common::ids::RelationId;
 
 use crate::locks::LockTable;
 
-/// Somebody locks a table, or is about to.
+/// An owner locks a table, or is about to.
 #[derive(Debug)]
 pub(crate) struct AnnouncedTable {
     locks: Arc<LockTable>,

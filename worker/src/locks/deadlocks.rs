@@ -167,7 +167,7 @@ fn way_back(reached_by: &HashMap<Session, &Wait>, start: Session) -> Vec<Wait> {
     cycle
 }
 
-/// Whether each wait of a cycle still waits for the session behind the next one.
+/// Whether each wait of a cycle still waits for the session of the next one.
 fn is_still_there(cycle: &[Wait], waits: &[Wait]) -> bool {
     (0..cycle.len()).all(|at| {
         let (group, wait) = &cycle[at];
@@ -206,7 +206,7 @@ impl Core {
     /// Everybody who waits here.
     pub(crate) fn lock_waits(&self) -> Vec<LockWaiter> {
         let seen = self.locks.seen_waits().into_iter();
-        let told = seen.map(|wait| LockWaiter {
+        let waiters = seen.map(|wait| LockWaiter {
             ticket: wait.ticket,
             owner: self.lock_owner(wait.owner),
             target: wait.target,
@@ -214,10 +214,10 @@ impl Core {
             waited_ms: u64::try_from(wait.waited.as_millis()).unwrap_or(u64::MAX),
             blockers: wait.blockers.into_iter().map(|owner| self.lock_owner(owner)).collect(),
         });
-        told.collect()
+        waiters.collect()
     }
 
-    /// The session behind an owner.
+    /// The session of an owner.
     pub(crate) fn lock_owner(&self, owner: Owner) -> LockOwner {
         match owner {
             Owner::Transaction(id) => {

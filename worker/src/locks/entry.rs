@@ -1,9 +1,9 @@
-//! One lock: who holds it, who waits for it. Pure: what happens is told by the answers.
+//! One lock's holders and wait queue. Methods have no side effects, and return what has happened.
 //!
 //! - A request is granted when its mode conflicts with no other holder's and, for tables and
 //!   advisory keys, with nobody's who waits already: nobody overtakes a queue that is in his way.
 //!   Rows can be shared past those who wait, as in PostgreSQL: a transaction that references a row
-//!   which somebody else waits to delete would be in a deadlock otherwise, as soon as it has
+//!   which another transaction waits to delete would be in a deadlock otherwise, as soon as it has
 //!   another row that the first holder wants.
 //! - Who holds the lock and wants a stronger mode waits before those who hold nothing: they wait
 //!   for him anyway.
@@ -54,10 +54,10 @@ fn packed(owner: Owner) -> (OwnerKind, u64) {
     }
 }
 
-/// How somebody who waits learns what became of it.
+/// How a waiter learns what became of it.
 pub(crate) type Wake = oneshot::Sender<Result<(), EndOfWait>>;
 
-/// Somebody in the queue.
+/// A waiter in the queue.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     pub(crate) owner: Owner,
@@ -72,7 +72,7 @@ struct Holder {
     modes: ModeSet,
 }
 
-/// Granted to somebody who waited and has not yet taken note.
+/// Granted to an owner that waited and has not yet taken note.
 #[derive(Clone, Copy, Debug)]
 struct Granted {
     ticket: WaitTicket,
@@ -89,7 +89,7 @@ struct More {
     granted: Vec<Granted>,
 }
 
-/// A lock that somebody holds.
+/// A lock that an owner holds.
 #[derive(Debug)]
 pub(crate) struct Entry {
     id: u64,
@@ -107,7 +107,7 @@ pub(crate) enum Request {
     Already,
     /// The owner has held the lock before, in these weaker modes.
     Raised(ModeSet),
-    /// Somebody is in its way.
+    /// Another owner is in its way.
     Busy,
 }
 
@@ -254,7 +254,7 @@ impl Entry {
             };
             if (queues(mode) && before.conflicts_with(mode)) || !self.is_free_for(owner, mode) {
                 before = before.with(mode);
-                // Beside or behind one that conflicts with everything nobody is granted.
+                // Beside or after one that conflicts with everything nobody is granted.
                 if mode == LockMode::AccessExclusive
                     || self.holders().any(|holder| holder.modes.contains(LockMode::ForUpdate))
                 {
@@ -288,7 +288,7 @@ impl Entry {
         });
     }
 
-    /// Takes somebody out of the queue, or takes back what was granted meanwhile. Answers whether
+    /// Takes a waiter out of the queue, or takes back what was granted meanwhile. Answers whether
     /// nobody holds the lock any more.
     pub(crate) fn leave(&mut self, ticket: WaitTicket) -> bool {
         let Some(more) = &mut self.more else { return false };
@@ -302,7 +302,7 @@ impl Entry {
         self.wake()
     }
 
-    /// Ends somebody's wait, unless it has been granted. Who waited finds itself out of the queue.
+    /// Ends an owner's wait, unless it has been granted. Who waited finds itself out of the queue.
     pub(crate) fn refuse(&mut self, ticket: WaitTicket, why: EndOfWait) {
         let Some(more) = &mut self.more else { return };
         let Some(at) = more.waiters.iter().position(|waiter| waiter.ticket == ticket) else {
@@ -314,7 +314,7 @@ impl Entry {
         self.wake();
     }
 
-    /// Who is in the way of somebody in the queue: holders, and those who come before, in a mode
+    /// Who is in the way of a waiter in the queue: holders, and those who come before, in a mode
     /// that conflicts. Of these, nobody before one who waits for all of them itself.
     pub(crate) fn blockers(&self, ticket: WaitTicket) -> Vec<Owner> {
         let Some(more) = &self.more else { return Vec::new() };

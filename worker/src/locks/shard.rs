@@ -1,8 +1,8 @@
 //! One part of the table of locks.
 //!
 //! A lock takes 33 bytes. A transaction that changes ten million rows holds as many locks, nearly
-//! all of them alone and in one mode: these are kept as a set of ids, a crowd, of 9 bytes each. A
-//! lock leaves its crowd as soon as somebody else asks for it.
+//! all of them alone and in one mode: these are kept as a set of ids, a lock group, of 9 bytes
+//! each. A lock leaves its lock group as soon as another owner asks for it.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -11,7 +11,7 @@ use rpc::locks::{LockMode, ModeSet, WaitTicket};
 
 use super::entry::{Entry, Owner, Request};
 
-/// Owners whose locks are crowds, at most: each lock that is asked for is looked for in all of
+/// Owners whose locks are lock groups, at most: each lock that is asked for is looked for in all of
 /// them.
 const LOCK_GROUPS_MAX: usize = 8;
 
@@ -53,7 +53,7 @@ struct LockGroup {
     ids: HashSet<LockId, BuildHasherDefault<IdHasher>>,
 }
 
-/// A part of the table: a lock is among the entries or in one crowd.
+/// A part of the table: a lock is among the entries or in one lock group.
 #[derive(Debug, Default)]
 pub(super) struct Shard {
     entries: HashMap<LockId, Entry, BuildHasherDefault<IdHasher>>,
@@ -79,7 +79,7 @@ impl Shard {
         }
     }
 
-    /// The lock, if somebody holds it.
+    /// The lock, if an owner holds it.
     pub(super) fn entry(&mut self, id: LockId) -> Option<&mut Entry> {
         if let Some(at) = self.lock_group_of(id) {
             let entry = Entry::held_by(self.lock_groups[at].owner, self.lock_groups[at].modes);
@@ -140,12 +140,12 @@ impl Shard {
         }
     }
 
-    /// Who is in the way of somebody in the lock's queue.
+    /// Who is in the way of a waiter in the lock's queue.
     pub(super) fn blockers(&self, id: LockId, ticket: WaitTicket) -> Vec<Owner> {
         self.entries.get(&id).map(|entry| entry.blockers(ticket)).unwrap_or_default()
     }
 
-    /// Puts a lock in its owner's crowd, if nobody else has to do with it.
+    /// Puts a lock in its owner's lock group, if nobody else has to do with it.
     pub(super) fn lock_group(&mut self, id: LockId, owner: Owner) {
         let Some(modes) = self.entries.get(&id).and_then(|entry| entry.held_alone_by(owner)) else {
             return;

@@ -1,8 +1,8 @@
 //! LOCK TABLE. Ordinary statements pay nothing for it while nobody uses it.
 //!
 //! A table is locked at each worker that has partitions of it, one worker after the other. Only the
-//! modes that LOCK TABLE asks for are in the lock table; that somebody writes the table is known
-//! from [`crate::locks::writers`] already. So at one worker:
+//! modes that LOCK TABLE asks for are in the lock table; that a transaction writes the table is
+//! known from [`crate::locks::writers`] already. So at one worker:
 //!
 //! 1. Who locks the table announces it ([`super::LockTable::announce_table`]). From now on every
 //!    writer, and everybody who locks rows, takes ROW EXCLUSIVE or ROW SHARE on the table too
@@ -125,7 +125,7 @@ impl Core {
         }
     }
 
-    /// Takes what a statement holds of the tables that it writes or locks rows of, where somebody
+    /// Takes what a statement holds of the tables that it writes or locks rows of, where an owner
     /// has announced to lock them.
     pub(crate) async fn enter_table(
         &self,
@@ -177,7 +177,7 @@ impl Core {
     }
 
     /// Enters a writer of these partitions, if they are this worker's, and into the queues of
-    /// tables that somebody locks.
+    /// tables that an owner locks.
     pub(crate) async fn admit_writes(
         &self,
         version: CatalogVersion,

@@ -4,8 +4,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use common::ids::TransactionId;
 use proptest::prelude::*;
+use rpc::locks::WaitLimit;
 
 use super::*;
+use crate::error::WorkerError;
 
 fn key(n: u8) -> LockKey {
     LockKey::row(RelationId(1), Bytes::copy_from_slice(&[n]))
@@ -66,19 +68,30 @@ async fn run(table: Arc<LockTable>, holders: Arc<Vec<AtomicUsize>>, me: u64, wor
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
-    /// No two holders that conflict, nobody is forgotten in a queue, nothing is left behind.
+    /// No two holders that conflict, nobody is forgotten in a queue, no lock remains.
     #[test]
-    fn many_take_and_leave(tasks in proptest::collection::vec(proptest::collection::vec(work(), 1..6), 2..7)) {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
+    fn many_take_and_leave(
+        tasks in proptest::collection::vec(proptest::collection::vec(work(), 1..6), 2..7),
+    ) {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_time()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             let table = LockTable::new();
-            let holders: Arc<Vec<AtomicUsize>> = Arc::new((0..4).map(|_| AtomicUsize::new(0)).collect());
+            let holders: Arc<Vec<AtomicUsize>> =
+                Arc::new((0..4).map(|_| AtomicUsize::new(0)).collect());
             let running: Vec<_> = (1..)
                 .zip(tasks)
-                .map(|(me, work)| common::tasks::spawn("work", run(Arc::clone(&table), Arc::clone(&holders), me, work)))
+                .map(|(me, work)| {
+                    let running = run(Arc::clone(&table), Arc::clone(&holders), me, work);
+                    common::tasks::spawn("work", running)
+                })
                 .collect();
             for task in running {
-                tokio::time::timeout(Duration::from_secs(10), task).await.expect("nobody waits for ever").unwrap();
+                let ended = tokio::time::timeout(Duration::from_secs(10), task).await;
+                ended.expect("nobody waits for ever").unwrap();
             }
             assert_eq!(table.len(), 0);
             assert!(table.waits.lock().is_empty());
@@ -146,9 +159,9 @@ async fn who_stops_waiting_leaves_the_queue_or_passes_the_lock_on() {
         let abandoned = second.take(key(0), UPDATE, LockWait::FOREVER);
         tokio::pin!(abandoned);
         assert!(futures::poll!(abandoned.as_mut()).is_pending());
-        let behind = third.take(key(0), UPDATE, LockWait::FOREVER);
-        tokio::pin!(behind);
-        assert!(futures::poll!(behind.as_mut()).is_pending());
+        let queued = third.take(key(0), UPDATE, LockWait::FOREVER);
+        tokio::pin!(queued);
+        assert!(futures::poll!(queued.as_mut()).is_pending());
         // The lock is granted to the second, which never looks at it.
         drop(first);
     }
@@ -165,20 +178,20 @@ async fn an_upgrade_goes_before_those_who_hold_nothing_and_is_given_back_alone()
     }
     let (second, mut first) = (sharing.pop().unwrap(), sharing.pop().unwrap());
     let mut third = Held::new(&table, owner(2));
-    let behind = third.take(key(0), UPDATE, LockWait::FOREVER);
-    tokio::pin!(behind);
-    assert!(futures::poll!(behind.as_mut()).is_pending());
+    let queued = third.take(key(0), UPDATE, LockWait::FOREVER);
+    tokio::pin!(queued);
+    assert!(futures::poll!(queued.as_mut()).is_pending());
     {
         let upgrade = first.take(key(0), UPDATE, LockWait::FOREVER);
         tokio::pin!(upgrade);
         assert!(futures::poll!(upgrade.as_mut()).is_pending());
         drop(second);
-        assert!(futures::poll!(behind.as_mut()).is_pending(), "the upgrade comes first");
+        assert!(futures::poll!(queued.as_mut()).is_pending(), "the upgrade comes first");
         // Granted, and never looked at: the shared lock stays.
     }
-    assert!(futures::poll!(behind.as_mut()).is_pending(), "the shared lock is still held");
+    assert!(futures::poll!(queued.as_mut()).is_pending(), "the shared lock is still held");
     drop(first);
-    behind.await.unwrap();
+    queued.await.unwrap();
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ struct Active {
     version: CatalogVersion,
     owner: Owner,
     relations: Vec<RelationId>,
-    /// How many [`Writing`]s stand for it.
+    /// How many [`Writing`]s refer to it.
     guards: u32,
     work: Work,
 }
@@ -48,7 +48,7 @@ struct Entered {
     unlocked: usize,
 }
 
-/// Tells whether a relation's rows may have changed since the watch began.
+/// Reports whether a relation's rows may have changed since the watch began.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch(Arc<AtomicBool>);
 
@@ -71,7 +71,7 @@ pub(crate) struct Writing {
     writers: Arc<Writers>,
     number: u64,
     relations: Vec<RelationId>,
-    /// When it entered, somebody wrote [`Work::UnlockedEntries`].
+    /// When it entered, a writer wrote [`Work::UnlockedEntries`].
     may_wait: bool,
 }
 
@@ -143,8 +143,8 @@ impl Writers {
         (state, writing)
     }
 
-    /// Enters somebody who writes only index entries of a table. Answers true if the watch has seen
-    /// nobody: writers then wait, and no row needs a lock.
+    /// Enters a writer that writes only index entries of a table. Answers true if the watch has
+    /// seen nobody: writers then wait, and no row needs a lock.
     pub(crate) fn enter_to_index(
         self: &Arc<Self>,
         cache: &CatalogCache,
@@ -241,7 +241,7 @@ impl Writers {
         self.entered.lock().active.range(..next).any(|(_, active)| is_it(active))
     }
 
-    /// Whether somebody writes `relation` already.
+    /// Whether an owner writes `relation` already.
     pub(crate) fn is_present(&self, relation: RelationId, owner: Owner) -> bool {
         self.entered
             .lock()

@@ -121,7 +121,7 @@ impl Activity {
         self.count(clock, Use { relation: ids.0, partition: ids.1, keys, is_write: false }, key);
     }
 
-    /// Counts a request; `key` gives one of its rows or ranges by its place.
+    /// Counts a request; `key` gives one of its rows or ranges by its index.
     pub(crate) fn count<'a>(
         &self,
         clock: &dyn Clock,

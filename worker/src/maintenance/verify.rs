@@ -54,10 +54,10 @@ impl Core {
             wait,
             may_follow: false,
         };
-        let cut_by = if is_local { table.storage } else { relation };
-        self.admit_reads(&context, cut_by, partition).await?;
-        self.settle(cut_by, context.at).await?;
-        let range = match relation == cut_by {
+        let partitioned_by = if is_local { table.storage } else { relation };
+        self.admit_reads(&context, partitioned_by, partition).await?;
+        self.settle(partitioned_by, context.at).await?;
+        let range = match relation == partitioned_by {
             true => state.range_of(relation, partition.id).ok_or(WorkerError::StaleMap)?,
             false => KeyRange::prefix(&partition_prefix(partition.id)),
         };
@@ -185,5 +185,5 @@ impl Check<'_> {
     }
 }
 
-/// The places of some keys, by their partitions.
+/// The indexes of some keys, by their partitions.
 type Owners = BTreeMap<(GroupId, PartitionId), (PartitionRef, Vec<usize>)>;

@@ -9,16 +9,17 @@
 //! A batch ends at [`BATCH_ROWS`] rows or with the row that reaches [`BATCH_BYTES`], and so does
 //! reading ahead. A scan whose versions may have been removed while it ran fails with 72000.
 
+mod columns;
+mod visit;
+
 use std::collections::VecDeque;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
-use common::error::{Report, SqlError};
-use common::ids::{GroupId, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
-use common::row::encode_row;
+use common::error::SqlError;
+use common::ids::{GroupId, RelationId, ShardId, Timestamp, TransactionId};
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -28,15 +29,15 @@ use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::TryStreamExt;
 use partition::range::{KeyRange, successor};
-use query::scan::{AccessPath, ScanColumn, ScanPiece, ScanSource, ScanSpec};
+use query::scan::{AccessPath, ScanPiece, ScanSource, ScanSpec};
 use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext};
-use storage::{
-    Piece, Progress, ReadOutcome, RowColumn, RowColumns, RowLayout, ScanEnd, ScanRange, View,
-};
+use storage::{Progress, ScanEnd, ScanRange, View};
 
+use self::columns::Columns;
+use self::visit::Visit;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::index::entries::{partition_prefix, stored_key, with_prefix};
+use crate::index::entries::{partition_prefix, with_prefix};
 use crate::maintenance::activity::Touched;
 use crate::read::{after, read};
 
@@ -92,8 +93,7 @@ impl StorageScan {
                 bounds.overlapping(&range).all(|at| bounds.range(at) == range)
             })
         };
-        let (mut positions, mut is_whole) =
-            (VecDeque::with_capacity(pieces.len()), index.is_none());
+        let (mut cursors, mut is_whole) = (VecDeque::with_capacity(pieces.len()), index.is_none());
         for piece in pieces {
             self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
             let partition = piece.partition.id;
@@ -110,24 +110,11 @@ impl StorageScan {
                 1,
                 touched,
             );
-            let (lo, hi) = match index {
-                None => (piece.lo.clone(), piece.hi.clone()),
-                Some(_) => {
-                    let end = || successor(&partition_prefix(partition));
-                    (
-                        with_prefix(partition, &piece.lo),
-                        piece.hi.as_ref().map_or_else(end, |hi| Some(with_prefix(partition, hi))),
-                    )
-                }
-            };
+            let (lo, hi) = stored_bounds(piece, index.is_some());
             let progress = Progress::new(whole(&lo, &hi));
             is_whole &= whole(&lo, &hi);
-            let position = Place { shard: piece.partition.shard, lo, hi, progress };
-            if spec.reverse {
-                positions.push_front(position)
-            } else {
-                positions.push_back(position)
-            }
+            let cursor = PieceCursor { shard: piece.partition.shard, lo, hi, progress };
+            if spec.reverse { cursors.push_front(cursor) } else { cursors.push_back(cursor) }
         }
         let columns = Columns::new(spec, schema)?;
         Ok(Scan {
@@ -135,7 +122,7 @@ impl StorageScan {
             table: spec.storage,
             index,
             is_whole,
-            positions,
+            cursors,
             view: None,
             context,
             settled: None,
@@ -235,6 +222,19 @@ impl ScanSource for StorageScan {
     }
 }
 
+/// The bounds of a piece as stored keys. The keys of a local index begin with their partition.
+fn stored_bounds(piece: &ScanPiece, is_index: bool) -> (Bytes, Option<Bytes>) {
+    if !is_index {
+        return (piece.lo.clone(), piece.hi.clone());
+    }
+    let partition = piece.partition.id;
+    let end = || successor(&partition_prefix(partition));
+    (
+        with_prefix(partition, &piece.lo),
+        piece.hi.as_ref().map_or_else(end, |hi| Some(with_prefix(partition, hi))),
+    )
+}
+
 /// Reads the first rows of pieces that are to be merged. Answers the streams of those that have
 /// rows, and the greatest mean width of their rows: a merge limits its batches by rows only.
 async fn begin_merged(
@@ -267,7 +267,7 @@ fn to_datafusion(error: WorkerError) -> DataFusionError {
 }
 
 /// What remains to be read of one piece.
-struct Place {
+struct PieceCursor {
     shard: ShardId,
     lo: Bytes,
     hi: Option<Bytes>,
@@ -289,8 +289,8 @@ struct Scan {
     index: Option<RelationId>,
     /// Whether it reads partitions from end to end.
     is_whole: bool,
-    positions: VecDeque<Place>,
-    /// Of the first place's shard: one state for the whole piece, whatever it reads at.
+    cursors: VecDeque<PieceCursor>,
+    /// Of the first cursor's shard: one state for the whole piece, whatever it reads at.
     view: Option<View>,
     context: ReadContext,
     /// Where it reads, once all that it must see is there.
@@ -329,7 +329,7 @@ impl Scan {
             if let Some(batch) = self.ready.pop_front() {
                 return Ok(Some((batch, self)));
             }
-            if self.positions.is_empty() || self.remaining == 0 {
+            if self.cursors.is_empty() || self.remaining == 0 {
                 return Ok(None);
             }
             let is_short = self.remaining.min(self.batch_rows) <= INLINE_ROWS;
@@ -377,7 +377,7 @@ impl Scan {
 
     /// Collects rows until the batch is full.
     fn fill(&mut self) -> Result<Filled> {
-        while !self.positions.is_empty() {
+        while !self.cursors.is_empty() {
             if self.columns.rows() >= self.batch_rows
                 || self.columns.bytes > self.batch_bytes
                 || is_enough(&self.ready, self.batch_bytes)
@@ -388,10 +388,8 @@ impl Scan {
                 ScanEnd::Undecided(transaction) => return Ok(Filled::Undecided(transaction)),
                 ScanEnd::Stopped => return Ok(Filled::Full),
                 ScanEnd::Done => {
-                    let single_rows = self
-                        .positions
-                        .pop_front()
-                        .map_or(0, |position| position.progress.single_rows());
+                    let single_rows =
+                        self.cursors.pop_front().map_or(0, |cursor| cursor.progress.single_rows());
                     if self.single_rows < SINGLE_ROWS_MANY
                         && self.single_rows + single_rows >= SINGLE_ROWS_MANY
                     {
@@ -405,12 +403,12 @@ impl Scan {
         Ok(Filled::Ended)
     }
 
-    /// Collects rows of the first place.
+    /// Collects rows of the first cursor.
     fn fill_from_first(&mut self) -> Result<ScanEnd> {
         let at = self.at();
-        let Some(position) = self.positions.front_mut() else { return Ok(ScanEnd::Done) };
+        let Some(cursor) = self.cursors.front_mut() else { return Ok(ScanEnd::Done) };
         let is_new = self.view.is_none();
-        let view = self.view.get_or_insert_with(|| self.core.engine.view(position.shard));
+        let view = self.view.get_or_insert_with(|| self.core.engine.view(cursor.shard));
         if is_new {
             self.core.refuse_old(at)?;
         }
@@ -432,8 +430,8 @@ impl Scan {
         };
         let range = ScanRange {
             relation: self.index.unwrap_or(self.table),
-            lo: &position.lo,
-            hi: position.hi.as_deref(),
+            lo: &cursor.lo,
+            hi: cursor.hi.as_deref(),
             reverse: self.reverse,
         };
         let end = if self.by_columns {
@@ -442,7 +440,7 @@ impl Scan {
                 range,
                 (at, self.context.own),
                 &layout,
-                &mut position.progress,
+                &mut cursor.progress,
                 &mut |piece| visit.piece(piece),
             )?
         } else if self.index.is_some() {
@@ -458,198 +456,12 @@ impl Scan {
         }
         self.remaining = self.remaining.saturating_sub(taken);
         if let Some(next) = next {
-            position.lo = next;
+            cursor.lo = next;
         } else if visited > 0 && self.reverse {
-            position.hi = Some(Bytes::copy_from_slice(&self.last));
+            cursor.hi = Some(Bytes::copy_from_slice(&self.last));
         } else if visited > 0 {
-            position.lo = after(&self.last);
+            cursor.lo = after(&self.last);
         }
         Ok(undecided.map_or(end, ScanEnd::Undecided))
-    }
-}
-
-/// Takes the rows of one call of [`View::scan`].
-struct Visit<'a> {
-    view: &'a View,
-    table: RelationId,
-    at: Timestamp,
-    own: Option<OwnWrites>,
-    limit: usize,
-    columns: &'a mut Columns,
-    ready: &'a mut VecDeque<RecordBatch>,
-    last: &'a mut Vec<u8>,
-    /// Where the scan goes on, when the last that came were columns.
-    next: Option<Bytes>,
-    bytes_max: usize,
-    visited: usize,
-    taken: usize,
-    undecided: Option<TransactionId>,
-    failure: Option<WorkerError>,
-}
-
-impl Visit<'_> {
-    #[inline]
-    fn piece(&mut self, piece: Piece<'_>) -> ControlFlow<()> {
-        match piece {
-            Piece::Row { key, version, value } => {
-                self.next = None;
-                self.row(key, version, value)
-            }
-            Piece::Columns { columns, rows, next } => match self.batches(columns, rows) {
-                Ok(()) => {
-                    self.taken += rows;
-                    self.next = Some(Bytes::copy_from_slice(next));
-                    // The rows before are a batch of their own now.
-                    self.limit = self.taken + BATCH_ROWS;
-                    if is_enough(self.ready, self.bytes_max) {
-                        ControlFlow::Break(())
-                    } else {
-                        ControlFlow::Continue(())
-                    }
-                }
-                Err(error) => {
-                    self.failure = Some(error);
-                    ControlFlow::Break(())
-                }
-            },
-        }
-    }
-
-    /// Takes columns behind the rows that were collected.
-    fn batches(&mut self, columns: Vec<ArrayRef>, rows: usize) -> Result<()> {
-        if self.columns.rows() > 0 {
-            let batch = self.columns.finish()?;
-            self.ready.push_back(batch);
-        }
-        let batch = self.columns.batch(columns, rows)?;
-        self.ready.push_back(batch);
-        Ok(())
-    }
-
-    #[inline]
-    fn row(&mut self, key: &[u8], version: Timestamp, row: &[u8]) -> ControlFlow<()> {
-        if let Err(error) = self.columns.append(key, version, row) {
-            self.failure = Some(error);
-            return ControlFlow::Break(());
-        }
-        self.taken += 1;
-        self.pass(key)
-    }
-
-    fn pass(&mut self, key: &[u8]) -> ControlFlow<()> {
-        self.visited += 1;
-        self.last.clear();
-        self.last.extend_from_slice(key);
-        if self.taken < self.limit && self.columns.bytes <= self.bytes_max {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    }
-
-    /// An index entry: the row is read beside it.
-    fn entry(&mut self, entry_key: &[u8], entry: &[u8]) -> ControlFlow<()> {
-        let found = stored_key(entry)
-            .and_then(|key| Ok((key, self.view.get(self.table, key, self.at, self.own)?)));
-        match found {
-            Err(error) => {
-                self.failure = Some(error);
-                ControlFlow::Break(())
-            }
-            Ok((_, ReadOutcome::Undecided(transaction))) => {
-                self.undecided = Some(transaction);
-                ControlFlow::Break(())
-            }
-            Ok((_, ReadOutcome::Missing)) => self.pass(entry_key),
-            Ok((key, ReadOutcome::Row { version, value })) => {
-                if let Err(error) = self.columns.append(key, version, &value) {
-                    self.failure = Some(error);
-                    return ControlFlow::Break(());
-                }
-                self.taken += 1;
-                self.pass(entry_key)
-            }
-        }
-    }
-}
-
-/// The output columns while a batch is collected.
-struct Columns {
-    schema: SchemaRef,
-    layout: Arc<RowLayout>,
-    rows: RowColumns,
-    /// What a row may take beside its stored bytes: the defaults of columns that were added after
-    /// it was written.
-    padding: usize,
-    /// Of the rows that are collected.
-    bytes: usize,
-    /// The mean of the last batch that was collected.
-    row_bytes: usize,
-}
-
-impl Columns {
-    fn new(spec: &ScanSpec, schema: &SchemaRef) -> Result<Self> {
-        if schema.fields().len() != spec.columns.len() {
-            return Err(Report::internal("a scan's schema does not have its columns").into());
-        }
-        let column = |column: &ScanColumn| match *column {
-            ScanColumn::RowKey => Ok(RowColumn::Key),
-            ScanColumn::RowVersion => Ok(RowColumn::Version),
-            ScanColumn::RowXmin => Ok(RowColumn::Xmin),
-            ScanColumn::Stored(position) if position < spec.row_types.len() => {
-                Ok(RowColumn::Stored(position))
-            }
-            ScanColumn::Stored(_) => {
-                Err(Report::internal("a scan wants a column that rows do not have"))
-            }
-        };
-        let columns = spec.columns.iter().map(column).collect::<std::result::Result<_, _>>()?;
-        let layout =
-            RowLayout { types: spec.row_types.clone(), missing: spec.missing.clone(), columns };
-        let rows = RowColumns::new(&layout);
-        let mut defaults = Vec::new();
-        for column in &layout.columns {
-            if let RowColumn::Stored(position) = *column
-                && let Some(default) =
-                    layout.missing.get(position).filter(|default| !default.is_null())
-            {
-                encode_row(
-                    &layout.types[position..=position],
-                    std::slice::from_ref(default),
-                    &mut defaults,
-                )?;
-            }
-        }
-        Ok(Self {
-            schema: Arc::clone(schema),
-            layout: Arc::new(layout),
-            rows,
-            padding: defaults.len(),
-            bytes: 0,
-            row_bytes: 0,
-        })
-    }
-
-    fn rows(&self) -> usize {
-        self.rows.rows()
-    }
-
-    #[inline]
-    fn append(&mut self, key: &[u8], version: Timestamp, row: &[u8]) -> Result<()> {
-        self.bytes += key.len() + row.len() + self.padding;
-        Ok(self.rows.append(key, version, row)?)
-    }
-
-    fn finish(&mut self) -> Result<RecordBatch> {
-        let (columns, rows) = self.rows.finish()?;
-        self.row_bytes = std::mem::take(&mut self.bytes) / rows.max(1);
-        self.batch(columns, rows)
-    }
-
-    fn batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options).map_err(
-            |error| Report::internal(format!("a scan's batch is not valid: {error}")).into(),
-        )
     }
 }

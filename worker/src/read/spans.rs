@@ -2,7 +2,7 @@
 //!
 //! All spans are scanned first, and rows are fetched for index entries only when these have turned
 //! out to be few enough: a request that is too large costs little. With a limit, a span is left as
-//! soon as its keys are behind the last of the rows that are wanted so far.
+//! soon as its keys are after the last of the rows that are wanted so far.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

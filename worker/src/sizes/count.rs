@@ -62,7 +62,11 @@ fn count(core: &Core, relation: RelationId, partition: &OwnedPartition) {
         let (chunk, next) = match count_chunk(core, relation, partition, &from) {
             Ok(counted) => counted,
             Err(error) => {
-                tracing::warn!(%error, partition = %partition.id, "a partition could not be counted");
+                tracing::warn!(
+                    %error,
+                    partition = %partition.id,
+                    "a partition could not be counted"
+                );
                 core.sizes.known.lock().entry(partition.id).or_default().counting = false;
                 return;
             }

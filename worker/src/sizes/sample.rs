@@ -1,8 +1,8 @@
 //! Takes a sample of a table's rows without reading all of it.
 //!
-//! A partition is cut in two somewhere between its first and its last key, then each piece
+//! A partition is split in two somewhere between its first and its last key, then each piece
 //! likewise, until there are enough pieces; each gives one row. So the cost is three seeks for a
-//! row, and gaps between keys take no part of the sample. Dense stretches of keys get less than
+//! row, and gaps between keys take no part of the sample. Dense ranges of keys get less than
 //! their share.
 
 use std::collections::VecDeque;
@@ -104,9 +104,9 @@ impl Sampler {
                 single.push((first, last));
                 continue;
             }
-            let cut = between(&first, &last);
-            open.extend(self.edge(&first, Some(&cut), true)?.map(|end| (first, end)));
-            open.extend(self.edge(&cut, Some(&after(&last)), false)?.map(|start| (start, last)));
+            let split = between(&first, &last);
+            open.extend(self.edge(&first, Some(&split), true)?.map(|end| (first, end)));
+            open.extend(self.edge(&split, Some(&after(&last)), false)?.map(|start| (start, last)));
         }
         single.extend(open);
         Ok(single)
@@ -121,10 +121,10 @@ fn between(first: &[u8], last: &[u8]) -> Vec<u8> {
         u64::from_be_bytes(std::array::from_fn(|at| key.get(shared + at).copied().unwrap_or(0)))
     };
     let (low, span) = (number(first), number(last) - number(first));
-    let cut =
+    let split =
         [&last[..shared], &(low + 1 + span / 4 + xxh3_64(first) % (span / 2).max(1)).to_be_bytes()]
             .concat();
-    cut.min(last.to_vec())
+    split.min(last.to_vec())
 }
 
 #[cfg(test)]
@@ -133,10 +133,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cut_parts_two_keys(keys in proptest::collection::btree_set(proptest::collection::vec(prop_oneof![Just(0u8), Just(1), Just(0xff)], 0..12), 2)) {
+        fn a_split_key_separates_two_keys(
+            keys in proptest::collection::btree_set(
+                proptest::collection::vec(prop_oneof![Just(0u8), Just(1), Just(0xff)], 0..12),
+                2,
+            ),
+        ) {
             let (first, last) = (keys.first().unwrap(), keys.last().unwrap());
-            let cut = super::between(first, last);
-            prop_assert!(*first < cut && cut <= *last);
+            let split = super::between(first, last);
+            prop_assert!(*first < split && split <= *last);
         }
     }
 }

@@ -153,7 +153,10 @@ impl ExplicitLocks {
             }
         }
         if !has_all {
-            tracing::error!(owner = ?held.owner(), "two prepared transactions hold conflicting locks");
+            tracing::error!(
+                owner = ?held.owner(),
+                "two prepared transactions hold conflicting locks"
+            );
         }
         tables
     }

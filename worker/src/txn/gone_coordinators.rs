@@ -1,13 +1,13 @@
 //! Sessions whose coordinator has gone: what they hold here is free within seconds.
 //!
 //! A coordinator says every second that its transactions and sessions live. One that is silent may
-//! only stand still and go on later, so that nothing is taken from it for a long while
+//! only pause and go on later, so that nothing is taken from it for a long while
 //! ([`crate::txn::participants::IDLE_LIMIT`]), unless it is certain that nobody speaks for the
 //! session any more: each coordinator that the catalog knows either says that the session is none
 //! of its own, or there is nobody left where it listened.
 //!
 //! A replicated group promises that others go on within a second when a node fails. So it does not
-//! wait that long with a transaction whose locks somebody waits for: unless a coordinator claims
+//! wait that long with a transaction whose locks another one waits for: unless a coordinator claims
 //! its session at once, an open one is aborted, and a prepared one is resolved.
 
 use std::collections::{HashMap, HashSet};
@@ -65,7 +65,11 @@ impl Core {
                     _ = claimed.insert(participant.id, self.clock.monotonic())
                 }
                 Phase::Open if participant.session() != 0 => {
-                    tracing::info!(id = %participant.id, "a transaction is aborted: it blocks others, and its coordinator does not answer");
+                    tracing::info!(
+                        id = %participant.id,
+                        "a transaction is aborted: it blocks others, and its coordinator does \
+                         not answer"
+                    );
                     common::tasks::spawn("abort", async move {
                         core.abort_unless_prepared(&participant).await
                     });

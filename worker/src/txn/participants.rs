@@ -5,9 +5,9 @@
 //! - A participant is here from the first call of its transaction until its end is applied, or
 //!   deferred because the log is full; its locks are released then, and not before.
 //! - Calls of one transaction run one after another; an abort ends the one that waits for a lock.
-//! - A vote once made stays until the outcome is known: from the coordinator, or from all other
-//!   participants. A participant without a vote whose coordinator is silent for [`IDLE_LIMIT`] is
-//!   aborted.
+//! - A prepare once made stays until the outcome is known: from the coordinator, or from all other
+//!   participants. A participant without a prepare whose coordinator is silent for [`IDLE_LIMIT`]
+//!   is aborted.
 //! - The outcome is final when the log says so; the log takes the first decision.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
@@ -31,7 +31,7 @@ use crate::txn::explicit_locks::ExplicitLocks;
 use crate::txn::plan::Plan;
 use crate::txn::validator::{Entered, KeySets};
 
-/// A participant that has not voted and is not heard of for this long is aborted.
+/// A participant that has not prepared and is not heard of for this long is aborted.
 pub(crate) const IDLE_LIMIT: Duration = Duration::from_secs(10);
 /// After this much silence about a session, the worker asks the coordinators whether it still
 /// exists.
@@ -46,7 +46,7 @@ pub(crate) enum Phase {
     Open,
     /// A write or an undo of its, which goes on, is on the way to the log.
     Writing,
-    /// Its commit, vote or end is on the way to the log.
+    /// Its commit, prepare or end is on the way to the log.
     Busy,
     /// Its commit or prepare may or may not be in the log, whose sync has failed. Only recovery can
     /// end it.
@@ -88,7 +88,7 @@ pub(crate) struct Participant {
     pub(crate) asking: tokio::sync::Mutex<()>,
     /// Cancelled when it shall be aborted, for the call that waits for a lock.
     pub(crate) aborting: CancellationToken,
-    /// The number of the client's session that it belongs to; 0 as long as no call has told it.
+    /// The number of the client's session that it belongs to; 0 as long as no call has named it.
     session: AtomicI32,
     phase: watch::Sender<Phase>,
     resources: Mutex<TransactionResources>,
@@ -125,7 +125,7 @@ impl Participant {
         self.session.load(Ordering::Relaxed)
     }
 
-    /// Notes the session, where a call tells it.
+    /// Notes the session, where a call names it.
     pub(crate) fn set_session(&self, session: i32) {
         if session != 0 {
             self.session.store(session, Ordering::Relaxed);
@@ -166,8 +166,8 @@ impl Participant {
         self.resources.lock().heard
     }
 
-    /// Keeps locks until the end, or until the transaction goes back behind that stage; as all that
-    /// is kept.
+    /// Keeps locks until the end, or until the transaction rolls back before that stage; as all
+    /// that is kept.
     pub(crate) fn keep(&self, stage: u32, held: Held) {
         self.resources.lock().held.absorb_in(stage, held);
     }

@@ -1,16 +1,14 @@
-//! The protocol of [`rpc::worker_api`] at this worker: provisional writes, commit, votes and
+//! The protocol of [`rpc::worker_api`] at this worker: provisional writes, commit, prepares and
 //! decisions.
 
-use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::fail_point;
 use common::ids::{CatalogVersion, ShardId, Timestamp, TransactionId};
 use rpc::locks::LockWait;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareOutcome, PrepareRequest,
-    PrepareResponse, UndoRequest, Validation, WriteRequest, WriteResponse,
+    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareRequest, PrepareResponse,
+    UndoRequest, Validation, WriteRequest, WriteResponse,
 };
 use storage::{Frame, Record, TransactionState};
 use tokio::sync::OwnedMutexGuard;
@@ -19,25 +17,14 @@ use crate::commit::{Job, STAMP};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::locks::{Held, Owner};
-use crate::txn::participants::{DOUBTFUL, IDLE_LIMIT, Participant, Phase, unless_aborted};
+use crate::txn::participants::{Participant, Phase, unless_aborted};
 use crate::txn::plan::Plan;
-use crate::txn::recovery::NEVER_HEARD;
 use crate::txn::writes::{Planned, plan};
 
 /// Where the log says what is about a transaction as a whole.
 const TRANSACTIONS_SHARD: ShardId = ShardId(0);
-/// How long a reader waits for the coordinator's decision before it asks the participants.
-const READER_PATIENCE: Duration = Duration::from_millis(500);
-/// How long a vote waits for its decision before this worker asks the other participants.
-const VOTE_PATIENCE: Duration = Duration::from_secs(3);
-/// How long somebody who asks for a vote waits for the call that may be making it.
-const VOTE_WAIT: Duration = Duration::from_secs(5);
-/// How long a reader waits for an outcome altogether.
-const RESOLVE_LIMIT: Duration = Duration::from_secs(30);
-/// Between two rounds of asking.
-const RESOLVE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Of what a transaction's end takes: nobody goes back behind it.
+/// Of what a transaction's end takes: nobody rolls back before it.
 pub(crate) const LAST_STAGE: u32 = u32::MAX;
 
 pub(crate) type Turn = (Arc<Participant>, OwnedMutexGuard<()>);
@@ -76,15 +63,15 @@ impl Core {
         }
         let sizes = std::mem::take(&mut plan.sizes);
         let frame = provisional(&participant, plan);
-        let at = self.pipeline.submit(going_on(&participant, frame)).await?;
+        let at = self.pipeline.submit(intermediate_job(&participant, frame)).await?;
         participant.add_sizes(at, sizes);
         Ok(WriteResponse::Written(at))
     }
 
     /// See [`rpc::worker_api::WorkerApi::undo`].
     ///
-    /// The record is not synced: what it voids is not either, and a vote or commit, which comes
-    /// behind it in the log, syncs both.
+    /// The record is not synced: what it voids is not either, and a prepare or commit, which comes
+    /// after it in the log, syncs both.
     pub(crate) async fn undo(self: &Arc<Self>, request: UndoRequest) -> Result<Timestamp> {
         let UndoRequest { transaction, after, to, stage, is_known } = request;
         let (participant, _turn) = self.turn(transaction, 0, is_known).await?;
@@ -93,7 +80,7 @@ impl Core {
         let mut at = after;
         if participant.has_written() {
             let frame = vec![(TRANSACTIONS_SHARD, Record::Undo { transaction, after, at: STAMP })];
-            at = self.pipeline.submit(going_on(&participant, frame)).await?;
+            at = self.pipeline.submit(intermediate_job(&participant, frame)).await?;
         }
         // Not before: others may write these rows now.
         participant.go_back(to);
@@ -256,168 +243,7 @@ impl Core {
         }
     }
 
-    /// See [`rpc::worker_api::WorkerApi::prepare_outcome_of`].
-    pub(crate) async fn prepare_outcome_of(
-        self: &Arc<Self>,
-        id: TransactionId,
-    ) -> Result<PrepareOutcome> {
-        let may_be_forgotten = self.pipeline.is_replicated()
-            && self.engine.transaction_state(id) == TransactionState::Unknown
-            && id.0 < self.engine.oldest_snapshot().0
-            && self.participants.get(id).is_none();
-        let vote = self.vote_or_forbid(id).await?;
-        Ok(if may_be_forgotten && vote == PrepareOutcome::Forbidden {
-            PrepareOutcome::Forgotten
-        } else {
-            vote
-        })
-    }
-
-    async fn vote_or_forbid(self: &Arc<Self>, id: TransactionId) -> Result<PrepareOutcome> {
-        let Ok(participant) =
-            self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id))
-        else {
-            return Ok(match self.engine.transaction_state(id) {
-                TransactionState::Committed(at) => PrepareOutcome::Decided(Outcome::Committed(at)),
-                TransactionState::Prepared { at, .. } => PrepareOutcome::Prepared(at),
-                TransactionState::Aborted => PrepareOutcome::Decided(Outcome::Aborted),
-                // It ended without a trace in the log: make the trace.
-                TransactionState::Open | TransactionState::Unknown => {
-                    self.pipeline.submit(Job::plain(abort_frame(id))).await?;
-                    PrepareOutcome::Forbidden
-                }
-            });
-        };
-        // The call that runs may be making the vote: wait for it, within limits.
-        let _late = tokio::time::timeout(VOTE_WAIT, async {
-            drop(participant.turn.lock().await);
-            participant.not_busy().await
-        })
-        .await;
-        if let Some(vote) = vote_in(participant.phase())? {
-            return Ok(vote);
-        }
-        participant.aborting.cancel();
-        let _turn = participant.turn.lock().await;
-        if let Some(vote) = vote_in(participant.not_busy().await)? {
-            return Ok(vote);
-        }
-        self.put_end(&participant, Outcome::Aborted, true).await?;
-        Ok(PrepareOutcome::Forbidden)
-    }
-
-    /// Waits until the outcome of a transaction that has voted here is applied, so that a read that
-    /// met it can be made again.
-    pub(crate) async fn resolve(self: &Arc<Self>, id: TransactionId) -> Result<()> {
-        let Some(participant) = self.participants.get(id) else {
-            // Its end was applied meanwhile; anything else is a vote without a voter, which must
-            // not become a busy loop.
-            if matches!(self.engine.transaction_state(id), TransactionState::Prepared { .. }) {
-                tokio::time::sleep(RESOLVE_PAUSE).await;
-            }
-            return Ok(());
-        };
-        let resolved = tokio::time::timeout(RESOLVE_LIMIT, async {
-            if tokio::time::timeout(READER_PATIENCE, participant.ended()).await.is_ok() {
-                return;
-            }
-            while let Err(error) = self.ask(&participant).await {
-                tracing::debug!(%id, %error, "the outcome cannot be learnt yet");
-                if tokio::time::timeout(RESOLVE_PAUSE, participant.ended()).await.is_ok() {
-                    return;
-                }
-            }
-        });
-        resolved.await.map_err(|_| WorkerError::Undecided(id))
-    }
-
-    /// Learns the outcome from the other participants, and applies it here.
-    pub(crate) async fn ask(self: &Arc<Self>, participant: &Arc<Participant>) -> Result<()> {
-        let _asking = participant.asking.lock().await;
-        let Phase::Prepared(own) = participant.phase() else { return Ok(()) };
-        let others = participant.others(self.id);
-        let votes = futures::future::join_all(others.into_iter().map(|group| {
-            let found = self.directory.leader(group);
-            async move { found?.prepare_outcome_of(participant.id).await }
-        }))
-        .await;
-        let (mut at, mut missing, mut outcome) = (own, None, None);
-        for vote in votes {
-            match vote {
-                Ok(PrepareOutcome::Prepared(other)) => at = at.max(other),
-                Ok(PrepareOutcome::Decided(decided)) => outcome = Some(decided),
-                Ok(PrepareOutcome::Forbidden | PrepareOutcome::Forgotten) => {
-                    outcome = Some(Outcome::Aborted)
-                }
-                Err(error) => missing = Some(error),
-            }
-        }
-        let outcome = match (outcome, missing) {
-            (Some(outcome), _) => outcome,
-            (None, Some(error)) => return Err(error.into()),
-            (None, None) => Outcome::Committed(at),
-        };
-        tracing::info!(id = %participant.id, ?outcome, "an outcome was learnt from the other participants");
-        self.decide(participant.id, outcome).await
-    }
-
-    /// Lets go of what nobody cares for, and finds out about votes whose decision does not come.
-    /// Called about every second.
-    pub(crate) async fn tend_transactions(self: &Arc<Self>) {
-        let gone = self.gone_sessions(self.silent_sessions()).await;
-        let now = self.clock.monotonic();
-        let silent =
-            |participant: &Participant, limit| now.saturating_sub(participant.heard()) > limit;
-        self.advisory.forget_silent(now, &gone);
-        for participant in self.participants.all() {
-            let is_gone = silent(&participant, DOUBTFUL) && gone.contains(&participant.session());
-            match participant.phase() {
-                Phase::Open if is_gone || silent(&participant, IDLE_LIMIT) => {
-                    tracing::info!(id = %participant.id, "a transaction is aborted: its coordinator is silent");
-                    if let Err(error) = self.abort_unless_prepared(&participant).await {
-                        tracing::warn!(id = %participant.id, %error, "a transaction could not be aborted");
-                    }
-                }
-                Phase::Prepared(_)
-                    if (participant.heard() == NEVER_HEARD
-                        || silent(&participant, VOTE_PATIENCE))
-                        && participant.asking.try_lock().is_ok() =>
-                {
-                    let core = Arc::clone(self);
-                    common::tasks::spawn("learn_outcome", async move {
-                        if let Err(error) = core.ask(&participant).await {
-                            tracing::debug!(id = %participant.id, %error, "the outcome cannot be learnt yet");
-                        }
-                    });
-                }
-                Phase::Open
-                | Phase::Writing
-                | Phase::Busy
-                | Phase::InDoubt
-                | Phase::Prepared(_)
-                | Phase::Ended(_) => {}
-            }
-        }
-    }
-
-    /// The sessions that hold something here and whose coordinators have said nothing for a while.
-    fn silent_sessions(&self) -> HashSet<i32> {
-        let now = self.clock.monotonic();
-        let is_silent = |participant: &Arc<Participant>| {
-            participant.phase() == Phase::Open
-                && participant.session() != 0
-                && now.saturating_sub(participant.heard()) > DOUBTFUL
-        };
-        let transactions = self
-            .participants
-            .all()
-            .into_iter()
-            .filter(is_silent)
-            .map(|participant| participant.session());
-        transactions.chain(self.advisory.silent(now, DOUBTFUL)).collect()
-    }
-
-    fn is_undecided(&self, id: TransactionId) -> bool {
+    pub(super) fn is_undecided(&self, id: TransactionId) -> bool {
         !matches!(
             self.engine.transaction_state(id),
             TransactionState::Committed(_) | TransactionState::Aborted
@@ -425,7 +251,7 @@ impl Core {
     }
 
     /// The participant of a call, which runs alone until the guard goes; `session` is 0 where the
-    /// call does not tell it. A transaction `is_known` to have been here and is not here any more
+    /// call does not name it. A transaction `is_known` to have been here and is not here any more
     /// has lost its locks, and maybe writes: it can only be aborted.
     pub(crate) async fn turn(
         &self,
@@ -484,7 +310,8 @@ impl Core {
         planned
     }
 
-    /// Validates the commit or vote of a serializable transaction; see [`crate::txn::validation`].
+    /// Validates the commit or prepare of a serializable transaction; see
+    /// [`crate::txn::validation`].
     async fn validate_for(
         self: &Arc<Self>,
         participant: &Participant,
@@ -500,7 +327,7 @@ impl Core {
 
     /// Puts the end of a participant into the log, and lets go of it once it is applied. The caller
     /// has its turn. An end that need not be `durable` takes effect even if the log refuses it.
-    async fn put_end(
+    pub(super) async fn put_end(
         self: &Arc<Self>,
         participant: &Arc<Participant>,
         outcome: Outcome,
@@ -559,7 +386,7 @@ impl Core {
 
 /// A frame of a transaction that goes on. Its end waits for it, even when the call is given up
 /// meanwhile: the log must not have them the other way round.
-fn going_on(participant: &Arc<Participant>, frame: Frame) -> Job {
+fn intermediate_job(participant: &Arc<Participant>, frame: Frame) -> Job {
     participant.set_phase(Phase::Writing);
     let participant = Arc::clone(participant);
     Job::stamped(frame).buffered().then(Box::new(move |_| participant.set_phase(Phase::Open)))
@@ -588,14 +415,5 @@ fn commit_timestamp(outcome: Outcome) -> Option<Timestamp> {
     match outcome {
         Outcome::Committed(at) => Some(at),
         Outcome::Aborted => None,
-    }
-}
-
-fn vote_in(phase: Phase) -> Result<Option<PrepareOutcome>> {
-    match phase {
-        Phase::Prepared(at) => Ok(Some(PrepareOutcome::Prepared(at))),
-        Phase::Ended(outcome) => Ok(Some(PrepareOutcome::Decided(outcome))),
-        Phase::InDoubt => Err(WorkerError::InDoubt),
-        Phase::Open | Phase::Writing | Phase::Busy => Ok(None),
     }
 }

@@ -1,4 +1,4 @@
-//! What the worker does about transactions that its log has left undecided, after a restart or a
+//! Recovery of transactions that its log has left undecided, after a restart or a
 //! failover.
 
 use crate::read::read;

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::locks::{Held, LockKey, Owner};
 use crate::txn::participants::{Participant, Phase, unless_aborted};
 
-/// How long somebody who does not wait for locks waits for the outcome of a commit that is under
+/// How long a request that does not wait for locks waits for the outcome of a commit that is under
 /// way.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(200);
 /// How often a lock that is not waited for is tried again after the outcome of one that had it.
@@ -95,7 +95,7 @@ impl Core {
         Ok(())
     }
 
-    /// Locks the rows of a request; tells which ones it has.
+    /// Locks the rows of a request; returns which ones it has.
     async fn take_rows(
         self: &Arc<Self>,
         request: &LockRequest,
@@ -126,7 +126,7 @@ impl Core {
         Ok(vec![true; request.keys.len()])
     }
 
-    /// Takes a lock without waiting for its holder; but one that has voted to commit may have
+    /// Takes a lock without waiting for its holder; but one that has prepared may have
     /// committed already, for all that its client knows, and its outcome is on the way.
     pub(crate) async fn take_now(
         &self,
@@ -146,16 +146,17 @@ impl Core {
         Ok(false)
     }
 
-    /// Waits, not for long, for the outcomes of those that have voted; tells whether one of them
-    /// has ended.
+    /// Waits, not for long, for the outcomes of those that have prepared; returns whether one of
+    /// them has ended.
     pub(crate) async fn await_outcomes(&self, owners: impl Iterator<Item = Owner>) -> bool {
         let ids = owners
             .filter_map(|owner| if let Owner::Transaction(id) = owner { Some(id) } else { None });
-        let voted: Vec<_> = ids
+        let prepared: Vec<_> = ids
             .filter_map(|id| self.participants.get(id))
             .filter(|p| !matches!(p.phase(), Phase::Open | Phase::Writing))
             .collect();
-        let ended = futures::future::join_all(voted.iter().map(|participant| participant.ended()));
-        !voted.is_empty() && tokio::time::timeout(OUTCOME_PATIENCE, ended).await.is_ok()
+        let ended =
+            futures::future::join_all(prepared.iter().map(|participant| participant.ended()));
+        !prepared.is_empty() && tokio::time::timeout(OUTCOME_PATIENCE, ended).await.is_ok()
     }
 }

@@ -18,9 +18,9 @@
 //!    fails. So nobody waits in a circle, and whoever begins after another was acknowledged never
 //!    fails because of it: the decision may just not have arrived. A lock alone is no reason to
 //!    wait or fail: who has not begun to commit has not entered.
-//! 2. The rows themselves are asked whether anybody has committed, or has voted for, a change of
+//! 2. The rows themselves are asked whether anybody has committed, or has prepared, a change of
 //!    what X has read after sX.
-//! 3. The commit or the vote goes to the log, which gives it its timestamp.
+//! 3. The commit or the prepare goes to the log, which gives it its timestamp.
 //!
 //! # Why no Y is missed
 //!
@@ -33,15 +33,15 @@
 //! # Who only reads
 //!
 //! A transaction that has written nothing is put at its snapshot s: as everybody else is in the
-//! order of commit timestamps, what it sees (all commits at or below s, votes at or below s waited
-//! for) is exactly what is before it in that order. It commits without a word to anybody. Real time
-//! is kept too: a timestamp that the oracle gives is above those of all commits that were
+//! order of commit timestamps, what it sees (all commits at or below s, prepares at or below s
+//! waited for) is exactly what is before it in that order. It commits without a word to anybody.
+//! Real time is kept too: a timestamp that the oracle gives is above those of all commits that were
 //! acknowledged before.
 //!
 //! # After a crash
 //!
-//! A vote outlives a restart; what its transaction has read does not. Until such a vote is decided,
-//! which takes seconds, it counts as having read everything here.
+//! A prepare outlives a restart; what its transaction has read does not. Until such a prepare is
+//! decided, which takes seconds, it counts as having read everything here.
 
 use std::sync::Arc;
 
@@ -58,8 +58,8 @@ use crate::read::read;
 use crate::txn::validator::{Entered, Footprint, KeySets, Reads};
 
 impl Core {
-    /// Steps 1 and 2, for a transaction that is about to commit or to vote. Its keys stay protected
-    /// until the answer is dropped.
+    /// Steps 1 and 2, for a transaction that is about to commit or to prepare. Its keys stay
+    /// protected until the answer is dropped.
     pub(crate) async fn validate(
         self: &Arc<Self>,
         id: TransactionId,
@@ -82,7 +82,7 @@ impl Core {
         if unchanged { Ok(entered) } else { Err(WorkerError::Serialization) }
     }
 
-    /// What was read, as keys of the relations themselves. The rows behind the entries of a local
+    /// What was read, as keys of the relations themselves. The rows of the entries of a local
     /// index are those that the snapshot has: they do not change any more, so that they can be
     /// looked up late.
     fn read_keys(&self, validation: &Validation) -> Result<KeySets> {
@@ -94,7 +94,7 @@ impl Core {
                 .map_err(|_| WorkerError::Serialization)?;
             for (lo, hi) in positions(part) {
                 if let Some(table) = part.rows_of {
-                    self.rows_behind(
+                    self.rows_of_entries(
                         part,
                         table,
                         (&lo, hi.as_deref()),
@@ -108,7 +108,7 @@ impl Core {
         Ok(keys)
     }
 
-    fn rows_behind(
+    fn rows_of_entries(
         &self,
         part: &PartitionReads,
         table: RelationId,

@@ -120,7 +120,7 @@ impl Validator {
         }
     }
 
-    /// Enters a vote that was found in the log.
+    /// Enters a prepare that was found in the log.
     pub(crate) fn enter_recovered(self: &Arc<Self>, id: TransactionId) -> Entered {
         self.entered
             .lock()

@@ -43,7 +43,7 @@ enum Step<T> {
 /// What the catalog says about one relation that is written.
 struct Target {
     indexes: Vec<EntryMaker>,
-    /// Whether the log tells what a row was before.
+    /// Whether the log records what a row was before.
     is_fed: bool,
     is_table: bool,
 }
@@ -197,7 +197,7 @@ impl Planner {
         }
     }
 
-    /// What stands in this place while the planner is on another thread.
+    /// The placeholder while the planner is on another thread.
     fn empty(&self) -> Self {
         Self {
             engine: Arc::clone(&self.engine),

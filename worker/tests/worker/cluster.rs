@@ -118,7 +118,7 @@ impl Cluster {
         cluster
     }
 
-    /// Opens a worker, as soon as its former life has let go of the directory.
+    /// Opens a worker, as soon as its previous run has let go of the directory.
     pub(crate) async fn open(&self, number: u32) -> Arc<Worker> {
         let mut last = None;
         for _ in 0..200 {

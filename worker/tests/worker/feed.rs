@@ -71,7 +71,7 @@ async fn an_index_over_rows_that_are_there_is_built_and_follows() {
     let at = cluster.now().await;
     fresh(&cluster, &index, at, 2).await;
     assert_eq!(check(&cluster, &table, &index, at).await, 200);
-    // Each worker tells of the partitions that it has.
+    // Each worker reports the partitions that it has.
     let mut lags = cluster.worker(1).index_lag().await.unwrap();
     lags.extend(cluster.worker(2).index_lag().await.unwrap());
     assert_eq!(lags.len(), 2, "two sources: {lags:?}");
@@ -132,19 +132,26 @@ async fn transactions_are_fed_when_they_are_decided() {
             validation: None,
             is_admitted: false,
         };
-        let PrepareResponse::Prepared(vote) = worker.prepare(request).await.unwrap() else {
+        let PrepareResponse::Prepared(prepared) = worker.prepare(request).await.unwrap() else {
             panic!("refused")
         };
-        at = at.max(vote);
+        at = at.max(prepared);
     }
-    let voted = cluster.now().await;
+    let prepared_at = cluster.now().await;
     let held_up = first
-        .index_fresh(cluster.version(), index.oid, index.storage, voted, 300, None)
+        .index_fresh(cluster.version(), index.oid, index.storage, prepared_at, 300, None)
         .await
         .unwrap();
-    assert!(!held_up, "a vote without a decision holds the closed timestamp back");
+    assert!(!held_up, "a prepare without a decision holds the closed timestamp back");
     let held_up = first
-        .index_fresh(cluster.version(), index.oid, index.storage, voted, 300, Some(Vec::new()))
+        .index_fresh(
+            cluster.version(),
+            index.oid,
+            index.storage,
+            prepared_at,
+            300,
+            Some(Vec::new()),
+        )
         .await
         .unwrap();
     assert!(!held_up, "also for a reader of some entries");
@@ -152,8 +159,8 @@ async fn transactions_are_fed_when_they_are_decided() {
     for worker in [&first, &second] {
         worker.decide(open, Outcome::Committed(at)).await.unwrap();
     }
-    fresh(&cluster, &index, voted, 2).await;
-    assert_eq!(check(&cluster, &table, &index, voted).await, 3);
+    fresh(&cluster, &index, prepared_at, 2).await;
+    assert_eq!(check(&cluster, &table, &index, prepared_at).await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -189,7 +196,7 @@ async fn a_reader_of_some_entries_waits_for_their_changes() {
     }
 }
 
-/// As when ALTER TABLE writes a table anew: the index takes over the entries that another one was
+/// As when ALTER TABLE writes a table again: the index takes over the entries that another one was
 /// made for.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_that_takes_over_unfinished_entries_is_built() {

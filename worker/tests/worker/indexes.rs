@@ -217,6 +217,24 @@ async fn a_unique_index_is_not_built_over_duplicates() {
     assert_eq!(built, Err(duplicate));
 }
 
+/// The values in batches of version, value and key. No version may be above `at`.
+fn checked_values(batches: &[arrow::array::RecordBatch], at: Timestamp) -> Vec<i32> {
+    let column =
+        |b: &arrow::array::RecordBatch| b.column(1).as_primitive::<Int32Type>().values().to_vec();
+    for batch in batches {
+        assert!(
+            batch
+                .column(0)
+                .as_primitive::<UInt64Type>()
+                .values()
+                .iter()
+                .all(|v| Timestamp(*v) <= at)
+        );
+        assert_eq!(batch.column(2).as_binary::<i32>().len(), batch.num_rows());
+    }
+    batches.iter().flat_map(column).collect::<Vec<i32>>()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scans_give_the_columns_that_are_asked_for() {
     let cluster = Cluster::start(1).await;
@@ -262,21 +280,7 @@ async fn scans_give_the_columns_that_are_asked_for() {
             .unwrap();
         async move {
             let batches: Vec<_> = stream.try_collect().await.unwrap();
-            let column = |b: &arrow::array::RecordBatch| {
-                b.column(1).as_primitive::<Int32Type>().values().to_vec()
-            };
-            for batch in &batches {
-                assert!(
-                    batch
-                        .column(0)
-                        .as_primitive::<UInt64Type>()
-                        .values()
-                        .iter()
-                        .all(|v| Timestamp(*v) <= at)
-                );
-                assert_eq!(batch.column(2).as_binary::<i32>().len(), batch.num_rows());
-            }
-            batches.iter().flat_map(column).collect::<Vec<i32>>()
+            checked_values(&batches, at)
         }
     };
     let at = cluster.now().await;

@@ -374,7 +374,7 @@ async fn an_abort_ends_a_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn votes_of_two_workers_make_a_commit() {
+async fn prepares_of_two_workers_make_a_commit() {
     let cluster = Cluster::start(2).await;
     let table = cluster.table(2).await;
     let (a, b) = one_each(&cluster, &table);
@@ -386,13 +386,16 @@ async fn votes_of_two_workers_make_a_commit() {
             vec![cluster.write(&table, id, Some(row(id, Some(7), "")), Precondition::None)];
         match cluster.worker(number).prepare(prepare(&cluster, transaction, writes)).await.unwrap()
         {
-            PrepareResponse::Prepared(vote) => at = at.max(vote),
+            PrepareResponse::Prepared(prepared) => at = at.max(prepared),
             PrepareResponse::Refused(outcome) => panic!("{outcome:?}"),
         }
     }
     let before = Timestamp(at.0 - 1);
-    let vote = cluster.worker(1).prepare_outcome_of(transaction).await.unwrap();
-    assert!(matches!(vote, PrepareOutcome::Prepared(vote) if vote < at), "{vote:?}");
+    let prepared = cluster.worker(1).prepare_outcome_of(transaction).await.unwrap();
+    assert!(
+        matches!(prepared, PrepareOutcome::Prepared(prepared) if prepared < at),
+        "{prepared:?}"
+    );
     for number in [1, 2] {
         cluster.worker(number).decide(transaction, Outcome::Committed(at)).await.unwrap();
     }
@@ -412,26 +415,27 @@ async fn votes_of_two_workers_make_a_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vote_that_is_missing_is_forbidden_and_stays_so() {
+async fn a_missing_prepare_is_forbidden_and_stays_so() {
     let cluster = Cluster::start(2).await;
     let table = cluster.table(2).await;
     let (a, b) = one_each(&cluster, &table);
     let transaction = cluster.begin().await;
     let writes = vec![cluster.write(&table, a, Some(row(a, Some(7), "")), Precondition::None)];
     cluster.worker(1).prepare(prepare(&cluster, transaction, writes)).await.unwrap();
-    // The coordinator is gone. A reader meets the vote, and finds out that worker 2 has not voted.
+    // The coordinator is gone. A reader meets the prepare, and finds out that worker 2 has not
+    // prepared.
     assert_eq!(cluster.n(&table, a).await, None);
     let writes = vec![cluster.write(&table, b, Some(row(b, Some(7), "")), Precondition::None)];
     let late = cluster.worker(2).prepare(prepare(&cluster, transaction, writes)).await.unwrap_err();
     assert_eq!(late.sqlstate, SqlState::TRANSACTION_ROLLBACK);
     cluster.crash(2);
     cluster.open(2).await;
-    let vote = cluster.worker(2).prepare_outcome_of(transaction).await.unwrap();
-    assert_eq!(vote, PrepareOutcome::Decided(Outcome::Aborted));
+    let prepared = cluster.worker(2).prepare_outcome_of(transaction).await.unwrap();
+    assert_eq!(prepared, PrepareOutcome::Decided(Outcome::Aborted));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_voted_and_crashed_commits() {
+async fn both_prepared_and_crashed_commits() {
     let cluster = Cluster::start(2).await;
     let table = cluster.table(2).await;
     let (a, b) = one_each(&cluster, &table);
@@ -444,7 +448,7 @@ async fn both_voted_and_crashed_commits() {
     cluster.crash(1);
     cluster.crash(2);
     cluster.open(1).await;
-    // Worker 1 has its vote and its locks, and cannot know more while worker 2 is away.
+    // Worker 1 has its prepare and its locks, and cannot know more while worker 2 is away.
     let other = cluster.begin().await;
     let locked = lock(&cluster, &table, other, a, LockWait::NO).await.unwrap_err();
     assert_eq!(locked.sqlstate, SqlState::LOCK_NOT_AVAILABLE);
@@ -466,7 +470,7 @@ async fn an_open_transaction_does_not_survive_a_crash() {
     let table = cluster.table(1).await;
     let transaction = cluster.begin().await;
     write(&cluster, &table, transaction, 1, 1).await.unwrap();
-    // Something durable behind it, so that the provisional write is in the log.
+    // Something durable after it, so that the provisional write is in the log.
     cluster.insert(&table, 2, Some(2)).await;
     cluster.crash(1);
     cluster.open(1).await;
@@ -495,7 +499,7 @@ async fn an_open_transaction_does_not_survive_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vote_waits_for_the_call_that_makes_it() {
+async fn a_request_for_the_outcome_waits_for_a_running_prepare() {
     let cluster = Arc::new(Cluster::start(2).await);
     let table = Arc::new(cluster.table(2).await);
     let (a, _) = one_each(&cluster, &table);

@@ -1,5 +1,5 @@
 //! Compares indexes with their tables. The groups do the work, a piece at a time, and the catalog
-//! keeps the verdict for `partita.health`.
+//! keeps the result for `partita.health`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +56,7 @@ pub struct Findings {
 }
 
 impl Coordinator {
-    /// Checks an index and notes the verdict. One without entries has no faults.
+    /// Checks an index and notes the result. One without entries has no faults.
     pub async fn check_index(&self, oid: Oid, pace: Pace) -> Result<Findings, Report> {
         let mut attempts = 1..ATTEMPTS_MAX;
         loop {
@@ -77,7 +77,7 @@ impl Coordinator {
             }
             match self.compare(&state, &index, pace).await {
                 Ok(findings) => {
-                    return self.note_verdict(&index, &findings).await.map(|()| findings);
+                    return self.record_result(&index, &findings).await.map(|()| findings);
                 }
                 Err(error) if is_stale(&error) && attempts.next().is_some() => {}
                 Err(error) => return Err(error),
@@ -170,7 +170,7 @@ impl Coordinator {
         Ok(snapshot)
     }
 
-    async fn note_verdict(
+    async fn record_result(
         &self,
         checked: &Index,
         Findings { missing, surplus, .. }: &Findings,

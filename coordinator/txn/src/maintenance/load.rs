@@ -40,7 +40,7 @@ impl Load {
     }
 
     /// The hot spots of a relation, but for the keys that are salted.
-    pub fn hot_keys(&self, cut: &Partitioning, map: &PartitionMap) -> Vec<HotKey<'_>> {
+    pub fn hot_keys(&self, partitioning: &Partitioning, map: &PartitionMap) -> Vec<HotKey<'_>> {
         let positions: HashMap<PartitionId, usize> =
             map.partitions.iter().enumerate().map(|(at, partition)| (partition.id, at)).collect();
         let samples = self.of(map.relation).iter().filter_map(
@@ -53,10 +53,14 @@ impl Load {
                 })
             },
         );
-        let mut found = hot_keys::find(&cut.key, cut.columns.len(), &samples.collect::<Vec<_>>());
+        let mut found = hot_keys::find(
+            &partitioning.key,
+            partitioning.columns.len(),
+            &samples.collect::<Vec<_>>(),
+        );
         found.retain(|hot| {
             hot.kind == hot_keys::Kind::Row
-                || cut.key.salts.iter().all(|salt| salt.value != hot.value)
+                || partitioning.key.salts.iter().all(|salt| salt.value != hot.value)
         });
         found
     }

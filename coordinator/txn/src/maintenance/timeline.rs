@@ -103,10 +103,16 @@ fn busiest(state: &CatalogState, load: &Load, at: i64) -> Vec<LoadCell> {
 
 /// The samples with the partition columns of their keys alone, so that a hot value is one line
 /// however many rows it has. Scans have no key, and are left out.
-fn by_value(cut: &Partitioning, samples: &[LoadSample]) -> Vec<LoadSample> {
+fn by_value(partitioning: &Partitioning, samples: &[LoadSample]) -> Vec<LoadSample> {
     let leading = KeySchema {
-        columns: cut.key.columns.iter().copied().take(cut.columns.len()).collect(),
-        ..cut.key.clone()
+        columns: partitioning
+            .key
+            .columns
+            .iter()
+            .copied()
+            .take(partitioning.columns.len())
+            .collect(),
+        ..partitioning.key.clone()
     };
     let shortened = |sample: &LoadSample| {
         let (values, end) = leading.decode(&sample.key);

@@ -1,14 +1,15 @@
-//! The end of a transaction: one message to one group, or one round of votes.
+//! Commit: one message to a single group, or two-phase commit across several.
 //!
-//! A round of votes that has begun is brought to its end whether or not its client is still there.
-//! Once the last vote is durable the transaction is committed, and some of its participants may
-//! know; so nobody may abort it any more because of what happens at this side. What may still end
-//! it is a vote that is not made: a client that has gone ends the waits for locks.
+//! A round of prepares that has begun is brought to its end whether or not its client is still
+//! there. Once the last prepare is durable the transaction is committed, and some of its
+//! participants may know; so nobody may abort it any more because of what happens at this side.
+//! What may still end it is a prepare that does not happen: a client that has gone ends the waits
+//! for locks.
 //!
 //! When an answer is lost, the group is asked what it knows, within limits. After these the outcome
 //! is unknown to this node, and 40003 says so. In a replicated group every commit with an id is in
-//! the log, so the next leader can always tell; a transaction that it has not committed fails with
-//! a `retryable` 40001, after which a statement by itself is run again.
+//! the log, so the next leader can always determine the outcome; a transaction that it has not
+//! committed fails with a `retryable` 40001, after which a statement by itself is run again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,14 +39,14 @@ use crate::transaction::{Committed, Transaction};
 const ASK_LIMIT: Duration = Duration::from_secs(15);
 /// Between two attempts. The route to a replicated group waits for its leader by itself.
 const ASK_PAUSE: Duration = Duration::from_millis(50);
-/// Votes that took longer to gather are asked for again: meanwhile a participant may have forbidden
-/// one, and have forgotten that it did.
-const VOTES_TRUSTED: Duration = Duration::from_secs(3);
+/// Prepares that took longer to gather are asked for again: meanwhile a participant may have
+/// forbidden one, and have forgotten that it did.
+const PREPARES_TRUSTED: Duration = Duration::from_secs(3);
 /// How often the waits for locks of a commit are ended whose client has gone.
 const WAITS_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the participants are told of the commit.
-struct Last {
+/// What the coordinator sends to the participants with the commit.
+struct CommitPlan {
     version: CatalogVersion,
     writes: BTreeMap<GroupId, Vec<PartitionWrites>>,
     /// Whether the writes are the buffered ones.
@@ -85,7 +86,7 @@ impl Transaction {
         } else {
             (version, writes.take().into_iter().collect())
         };
-        let last = Last { version: version.max(planned), writes, is_admitted, wait, reads };
+        let last = CommitPlan { version: version.max(planned), writes, is_admitted, wait, reads };
         commit_phase::begin();
         if self.participants.len() == 1 {
             self.end_with(last).await
@@ -119,7 +120,7 @@ impl Transaction {
     }
 
     /// Commits in a task of its own, which goes on when the caller does not.
-    async fn end_in_background(self, last: Last) -> Result<Committed, Report> {
+    async fn end_in_background(self, last: CommitPlan) -> Result<Committed, Report> {
         let abandoned = CancellationToken::new();
         let is_waited_for = abandoned.clone().drop_guard();
         let (coordinator, session) = (Arc::clone(&self.coordinator), last.wait.session);
@@ -144,7 +145,7 @@ impl Transaction {
         committed.map_err(|error| Report::internal(format!("a commit failed: {error}")))?
     }
 
-    async fn end_with(mut self, last: Last) -> Result<Committed, Report> {
+    async fn end_with(mut self, last: CommitPlan) -> Result<Committed, Report> {
         let result = if self.participants.len() == 1 {
             self.commit_on_one(last).await
         } else {
@@ -193,8 +194,8 @@ impl Transaction {
         Ok((version.max(routed), Some(validations.collect())))
     }
 
-    async fn commit_on_one(&self, last: Last) -> Result<Committed, Report> {
-        let Last { version, writes, is_admitted, wait, mut reads } = last;
+    async fn commit_on_one(&self, last: CommitPlan) -> Result<Committed, Report> {
+        let CommitPlan { version, writes, is_admitted, wait, mut reads } = last;
         let (&group, participant) =
             self.participants.first_key_value().expect("the caller counted one participant");
         let request = CommitRequest {
@@ -217,12 +218,12 @@ impl Transaction {
         }
         match self.ask(group, &lost).await? {
             PrepareOutcome::Forgotten => Err(unknown_outcome(group, &lost)),
-            vote => self.voted_at(group, vote, &lost).map(Committed::At),
+            outcome => self.prepared_at(group, outcome, &lost).map(Committed::At),
         }
     }
 
-    async fn commit_on_several(&self, last: Last) -> Result<Committed, Report> {
-        let Last { version, mut writes, is_admitted, wait, mut reads } = last;
+    async fn commit_on_several(&self, last: CommitPlan) -> Result<Committed, Report> {
+        let CommitPlan { version, mut writes, is_admitted, wait, mut reads } = last;
         let names: Vec<GroupId> = self.participants.keys().copied().collect();
         fail_point::reached("coordinator.before_votes");
         let began = self.coordinator.clock.monotonic();
@@ -237,13 +238,13 @@ impl Transaction {
                 validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
                 is_admitted,
             };
-            self.vote(group, request)
+            self.prepare(group, request)
         });
         let mut at = Timestamp::MIN;
         let (mut refusal, mut failure, mut unknown) = (None, None, None);
         for answer in join_all(calls).await {
             match answer {
-                Ok(Ok(voted)) => at = at.max(voted),
+                Ok(Ok(prepared)) => at = at.max(prepared),
                 Ok(Err(refused)) => refusal = Some(refused),
                 Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
                     unknown = Some(error)
@@ -251,34 +252,34 @@ impl Transaction {
                 Err(error) => failure = Some(error),
             }
         }
-        // One vote that is known to be missing for ever decides, whatever the unanswered ones were.
+        // One prepare that is known to be missing for ever decides, whatever the unanswered ones
+        // were.
         if let Some(refused) = refusal {
             return Ok(Committed::Refused(refused));
         }
         if let Some(error) = failure.or(unknown) {
             return Err(error);
         }
-        if self.coordinator.clock.monotonic().saturating_sub(began) > VOTES_TRUSTED {
-            self.confirm_votes().await?;
+        if self.coordinator.clock.monotonic().saturating_sub(began) > PREPARES_TRUSTED {
+            self.confirm_prepares().await?;
         }
         fail_point::reached("coordinator.voted");
-        self.tell(Outcome::Committed(at));
+        self.send_decision(Outcome::Committed(at));
         METRICS.two_phase_commits.inc();
         Ok(Committed::At(at))
     }
 
-    /// Makes sure that all votes still stand.
-    async fn confirm_votes(&self) -> Result<(), Report> {
+    /// Makes sure that all prepares still hold.
+    async fn confirm_prepares(&self) -> Result<(), Report> {
         let late = &Report::new(SqlState::CONNECTION_FAILURE, "this coordinator was too slow");
-        let asked = self
-            .participants
-            .keys()
-            .map(|group| async move { self.voted_at(*group, self.ask(*group, late).await?, late) });
-        join_all(asked).await.into_iter().try_for_each(|vote| vote.map(drop))
+        let asked = self.participants.keys().map(|group| async move {
+            self.prepared_at(*group, self.ask(*group, late).await?, late)
+        });
+        join_all(asked).await.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 
-    /// One participant's vote; when its answer is lost, what it says when asked again.
-    async fn vote(
+    /// Prepares one participant. If the answer is lost, asks it for its prepare outcome.
+    async fn prepare(
         &self,
         group: GroupId,
         request: PrepareRequest,
@@ -295,20 +296,20 @@ impl Transaction {
                     .ok_or_else(|| Report::internal("a worker refused a vote without a reason"))
             }
             Err(lost) if is_lost_answer(&lost) => {
-                self.voted_at(group, self.ask(group, &lost).await?, &lost).map(Ok)
+                self.prepared_at(group, self.ask(group, &lost).await?, &lost).map(Ok)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// What a group whose answer was `lost` knows of the transaction; 40003 if it does not tell.
+    /// What a group whose answer was `lost` knows of the transaction; 40003 if it does not answer.
     async fn ask(&self, group: GroupId, lost: &Report) -> Result<PrepareOutcome, Report> {
         let asking = async {
             loop {
                 if let Ok(leader) = self.coordinator.leader(group)
-                    && let Ok(vote) = leader.prepare_outcome_of(self.id).await
+                    && let Ok(outcome) = leader.prepare_outcome_of(self.id).await
                 {
-                    return vote;
+                    return outcome;
                 }
                 tokio::time::sleep(ASK_PAUSE).await;
             }
@@ -317,15 +318,15 @@ impl Transaction {
         tokio::time::timeout(limit, asking).await.map_err(|_| unknown_outcome(group, lost))
     }
 
-    /// The commit timestamp (of several votes, the group's own), or the error because of which the
-    /// transaction has not committed and never will.
-    fn voted_at(
+    /// The commit timestamp (of several prepares, the group's own), or the error because of which
+    /// the transaction has not committed and never will.
+    fn prepared_at(
         &self,
         group: GroupId,
-        vote: PrepareOutcome,
+        outcome: PrepareOutcome,
         lost: &Report,
     ) -> Result<Timestamp, Report> {
-        match vote {
+        match outcome {
             PrepareOutcome::Prepared(at) | PrepareOutcome::Decided(Outcome::Committed(at)) => {
                 Ok(at)
             }
@@ -346,7 +347,8 @@ fn unknown_outcome(group: GroupId, lost: &Report) -> Report {
         ))
 }
 
-/// A client that hears of a lost connection cannot tell whether it has committed; this one has not.
+/// A client that hears of a lost connection cannot determine whether it has committed; this one has
+/// not.
 fn not_committed(lost: &Report) -> Report {
     Report::new(
         SqlState::SERIALIZATION_FAILURE,
@@ -376,7 +378,8 @@ async fn commit_at(
     }
 }
 
-/// Commits a statement by itself: one message when one group owns all of its rows, votes otherwise.
+/// Commits a statement by itself: one message when one group owns all of its rows, prepares
+/// otherwise.
 pub async fn commit_statement(
     coordinator: &Arc<Coordinator>,
     version: CatalogVersion,

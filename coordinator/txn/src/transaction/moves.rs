@@ -1,4 +1,4 @@
-//! What a transaction does about partitions that move, split or merge while it runs.
+//! How a transaction follows partitions that move, split or merge while it runs.
 //!
 //! A partition stays in its group as long as a transaction has used it there. So before it sends
 //! writes to a partition that is leaving, a transaction *claims* it by a request that locks no row.
@@ -207,7 +207,7 @@ impl Transaction {
                 return Ok((state.version(), by_group));
             };
             if attempts.next().is_none() || !self.has_missed_switch(&state, &error).await {
-                // The validation tells a change of the schema as a conflict.
+                // The validation reports a change of the schema as a conflict.
                 return if is_stale(&error) { Ok((state.version(), by_group)) } else { Err(error) };
             }
         }

@@ -107,10 +107,10 @@ fn a_missing_truncated_or_foreign_file_stops_the_start() {
         let mut without = files.clone();
         without.remove(path);
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-        let cuts =
+        let truncated =
             [0, used / 2, used].map(|len| changed(&files, path, |bytes| bytes.truncate(len)));
         let foreign = changed(&files, path, |bytes| bytes.clone_from(&other[path]));
-        for (case, files) in cuts.iter().chain([&without, &foreign]).enumerate() {
+        for (case, files) in truncated.iter().chain([&without, &foreign]).enumerate() {
             assert!(
                 open(directory_with(files).path()).is_err(),
                 "{} in case {case}",
@@ -134,9 +134,10 @@ fn an_old_copy_of_a_file_stops_the_start() {
     let (oldest, files) = (&history[0], &history[2]);
     for path in ["base/0.redb", "base/1.redb", "CHECKPOINT", "SYNCED"].map(Path::new) {
         let outdated = changed(files, path, |bytes| bytes.clone_from(&oldest[path]));
-        assert!(
-            matches!(open(directory_with(&outdated).path()), Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path))
-        );
+        assert!(matches!(
+            open(directory_with(&outdated).path()),
+            Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path)
+        ));
         assert!(is_noticed(&outdated, path));
     }
     // A segment as it was before its last frame: the frames are intact, and zeros follow them.
@@ -147,7 +148,7 @@ fn an_old_copy_of_a_file_stops_the_start() {
 }
 
 #[test]
-fn a_page_in_the_wrong_place_is_an_error() {
+fn a_page_at_the_wrong_offset_is_an_error() {
     let (files, path) = (history().pop().unwrap(), Path::new("base/0.redb"));
     let page_of = |row| {
         files[path].windows(VALUE_BYTES).position(|bytes| *bytes == value(row)).unwrap() / 4_096

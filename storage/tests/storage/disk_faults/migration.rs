@@ -94,9 +94,10 @@ fn assert_whole(dir: &Path, log_end: LogPosition) {
         (engine.log_end(), engine.metadata(SHARDS[0], b"id")),
         (log_end, Some(Bytes::from("1")))
     );
-    assert!(
-        matches!(&engine.recovered().unwrap()[..], [prepared] if prepared.keys == [(SHARDS[0], OTHER, Bytes::from("k"))])
-    );
+    assert!(matches!(
+        &engine.recovered().unwrap()[..],
+        [prepared] if prepared.keys == [(SHARDS[0], OTHER, Bytes::from("k"))]
+    ));
     insert(&engine, TABLE, ROWS..ROWS + 2).unwrap();
     drop(engine);
     let engine = reopen();
@@ -158,8 +159,9 @@ fn a_file_of_format_1_that_is_put_back_stops_the_start() {
     for path in ["FORMAT", "CHECKPOINT", "base/0.redb"].map(Path::new) {
         let mut files = read_files(dir.path());
         files.insert(path.to_path_buf(), old[path].clone());
-        assert!(
-            matches!(open(directory_with(&files).path()), Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path))
-        );
+        assert!(matches!(
+            open(directory_with(&files).path()),
+            Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path)
+        ));
     }
 }

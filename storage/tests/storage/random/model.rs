@@ -39,7 +39,7 @@ fn own_writes(id: u64, up_to: u64) -> OwnWrites {
     OwnWrites { transaction: TransactionId(id), up_to: Timestamp(up_to) }
 }
 
-type Place = (ShardId, RelationId, &'static [u8]);
+type RowKey = (ShardId, RelationId, &'static [u8]);
 
 #[derive(Clone, Debug)]
 struct Version {
@@ -61,7 +61,7 @@ enum Transaction {
 pub(crate) struct Model {
     clock: u64,
     oldest: u64,
-    rows: BTreeMap<Place, Vec<Version>>,
+    rows: BTreeMap<RowKey, Vec<Version>>,
     transactions: BTreeMap<u64, Transaction>,
     slots: [Option<u64>; SLOTS],
     metadata: BTreeMap<ShardId, u64>,
@@ -92,10 +92,12 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
     let slot = || 0..SLOTS;
     prop_oneof![
         6 => rows().prop_map(|rows| Step::Write { rows }),
-        8 => (slot(), rows(), any::<bool>()).prop_map(|(slot, rows, buffered)| Step::Provisional { slot, rows, buffered }),
+        8 => (slot(), rows(), any::<bool>())
+            .prop_map(|(slot, rows, buffered)| Step::Provisional { slot, rows, buffered }),
         3 => slot().prop_map(|slot| Step::Prepare { slot }),
         3 => (slot(), 0u64..12).prop_map(|(slot, back)| Step::Undo { slot, back }),
-        4 => (slot(), prop::bool::weighted(0.7)).prop_map(|(slot, commit)| Step::Decide { slot, commit }),
+        4 => (slot(), prop::bool::weighted(0.7))
+            .prop_map(|(slot, commit)| Step::Decide { slot, commit }),
         1 => Just(Step::Forbid),
         1 => (0..SHARDS).prop_map(|shard| Step::Metadata { shard }),
         1 => (0..SHARDS, 0..RELATIONS.len(), 0..KEYS.len(), proptest::option::of(0..KEYS.len()))
@@ -114,7 +116,7 @@ impl Model {
     }
 
     /// Who has written a key and is undecided.
-    fn lock(&self, position: Place) -> Option<u64> {
+    fn lock(&self, position: RowKey) -> Option<u64> {
         let undecided = |id: &u64| {
             matches!(self.transactions.get(id), Some(Transaction::Open | Transaction::Prepared(_)))
         };
@@ -165,110 +167,42 @@ impl Model {
                 Some((frame.collect(), true))
             }
             Step::Provisional { slot, rows, buffered } => {
-                let at = self.tick();
-                let id = *self.slots[*slot].get_or_insert(at);
-                if matches!(self.transactions.get(&id), Some(Transaction::Prepared(_))) {
-                    return None;
-                }
-                self.transactions.insert(id, Transaction::Open);
-                let mut changes = self.put(rows, at, Some(id));
-                changes.entry(ShardId(0)).or_default();
-                let record = |changes| Record::Provisional {
-                    transaction: TransactionId(id),
-                    at: Timestamp(at),
-                    changes,
-                };
-                Some((
-                    changes.into_iter().map(|(shard, changes)| (shard, record(changes))).collect(),
-                    !buffered,
-                ))
+                Some((self.write_provisional(*slot, rows)?, !buffered))
             }
             Step::Prepare { slot } => {
                 let id = self.slots[*slot]?;
                 let at = self.tick();
                 self.transactions.insert(id, Transaction::Prepared(at));
-                let participants = vec![GroupId(7)];
-                Some((
-                    vec![(
-                        ShardId(1),
-                        Record::Prepare {
-                            transaction: TransactionId(id),
-                            at: Timestamp(at),
-                            participants,
-                        },
-                    )],
-                    true,
-                ))
+                let (transaction, participants) = (TransactionId(id), vec![GroupId(7)]);
+                let record = Record::Prepare { transaction, at: Timestamp(at), participants };
+                Some((vec![(ShardId(1), record)], true))
             }
-            Step::Undo { slot, back } => {
-                let id = self.slots[*slot]?;
-                if self.transactions.get(&id) != Some(&Transaction::Open) {
-                    return None;
-                }
-                let after = self.clock.saturating_sub(*back);
-                let at = self.tick();
-                for versions in self.rows.values_mut() {
-                    versions.retain(|version| version.tag != Some(id) || version.written <= after);
-                }
-                let record = Record::Undo {
-                    transaction: TransactionId(id),
-                    after: Timestamp(after),
-                    at: Timestamp(at),
-                };
-                Some((vec![(ShardId(0), record)], false))
-            }
+            Step::Undo { slot, back } => Some((self.undo(*slot, *back)?, false)),
             Step::Decide { slot, commit } => {
                 let id = self.slots[*slot].take()?;
                 let at = self.tick();
-                self.transactions.insert(
-                    id,
-                    if *commit { Transaction::Committed(at) } else { Transaction::Aborted },
-                );
+                let state = if *commit { Transaction::Committed(at) } else { Transaction::Aborted };
+                self.transactions.insert(id, state);
                 let outcome = commit.then_some(Timestamp(at));
-                Some((
-                    vec![(ShardId(0), Record::Decide { transaction: TransactionId(id), outcome })],
-                    true,
-                ))
+                let record = Record::Decide { transaction: TransactionId(id), outcome };
+                Some((vec![(ShardId(0), record)], true))
             }
             Step::Forbid => {
                 let id = self.tick();
                 self.transactions.insert(id, Transaction::Aborted);
-                Some((
-                    vec![(
-                        ShardId(1),
-                        Record::Decide { transaction: TransactionId(id), outcome: None },
-                    )],
-                    true,
-                ))
+                let record = Record::Decide { transaction: TransactionId(id), outcome: None };
+                Some((vec![(ShardId(1), record)], true))
             }
             Step::Metadata { shard } => {
                 let at = self.tick();
                 self.metadata.insert(ShardId(*shard), at);
                 let value = Some(Bytes::from(at.to_string()));
-                Some((
-                    vec![(ShardId(*shard), Record::Metadata { key: Bytes::from("m"), value })],
-                    true,
-                ))
+                let record = Record::Metadata { key: Bytes::from("m"), value };
+                Some((vec![(ShardId(*shard), record)], true))
             }
             Step::DropRange { shard, relation, lo, hi } => {
-                let (shard, relation, lo, hi) =
-                    (ShardId(*shard), RELATIONS[*relation], KEYS[*lo], hi.map(|hi| KEYS[hi]));
-                self.rows.retain(|(at_shard, at_relation, key), _| {
-                    (*at_shard, *at_relation) != (shard, relation)
-                        || *key < lo
-                        || hi.is_some_and(|hi| *key >= hi)
-                });
-                Some((
-                    vec![(
-                        shard,
-                        Record::DropRange {
-                            relation,
-                            lo: Bytes::from(lo),
-                            hi: hi.map(Bytes::from),
-                        },
-                    )],
-                    true,
-                ))
+                let (lo, hi) = (KEYS[*lo], hi.map(|hi| KEYS[hi]));
+                Some((self.drop_range(ShardId(*shard), RELATIONS[*relation], lo, hi), true))
             }
             Step::Oldest { back } => {
                 self.oldest = self.oldest.max(self.clock.saturating_sub(*back));
@@ -278,8 +212,58 @@ impl Model {
         }
     }
 
+    fn write_provisional(&mut self, slot: usize, rows: &[(u8, u8, bool)]) -> Option<Frame> {
+        let at = self.tick();
+        let id = *self.slots[slot].get_or_insert(at);
+        if matches!(self.transactions.get(&id), Some(Transaction::Prepared(_))) {
+            return None;
+        }
+        self.transactions.insert(id, Transaction::Open);
+        let mut changes = self.put(rows, at, Some(id));
+        changes.entry(ShardId(0)).or_default();
+        let record = |changes| Record::Provisional {
+            transaction: TransactionId(id),
+            at: Timestamp(at),
+            changes,
+        };
+        Some(changes.into_iter().map(|(shard, changes)| (shard, record(changes))).collect())
+    }
+
+    fn undo(&mut self, slot: usize, back: u64) -> Option<Frame> {
+        let id = self.slots[slot]?;
+        if self.transactions.get(&id) != Some(&Transaction::Open) {
+            return None;
+        }
+        let after = self.clock.saturating_sub(back);
+        let at = self.tick();
+        for versions in self.rows.values_mut() {
+            versions.retain(|version| version.tag != Some(id) || version.written <= after);
+        }
+        let record = Record::Undo {
+            transaction: TransactionId(id),
+            after: Timestamp(after),
+            at: Timestamp(at),
+        };
+        Some(vec![(ShardId(0), record)])
+    }
+
+    fn drop_range(
+        &mut self,
+        shard: ShardId,
+        relation: RelationId,
+        lo: &'static [u8],
+        hi: Option<&'static [u8]>,
+    ) -> Frame {
+        self.rows.retain(|(at_shard, at_relation, key), _| {
+            (*at_shard, *at_relation) != (shard, relation)
+                || *key < lo
+                || hi.is_some_and(|hi| *key >= hi)
+        });
+        vec![(shard, Record::DropRange { relation, lo: Bytes::from(lo), hi: hi.map(Bytes::from) })]
+    }
+
     /// What a reader sees of a key.
-    fn read(&self, position: Place, at: u64, own: Option<u64>) -> ReadOutcome {
+    fn read(&self, position: RowKey, at: u64, own: Option<u64>) -> ReadOutcome {
         let Some(versions) = self.rows.get(&position) else { return ReadOutcome::Missing };
         let mut versions: Vec<_> =
             versions.iter().filter(|version| version.written <= at).collect();

@@ -10,7 +10,7 @@ use crate::index::entries::{Entry, PARTITION_PREFIX};
 const BATCHES_MAX: usize = 32;
 
 /// Where an entry is among the bytes of its run.
-struct Place {
+struct EntrySpan {
     /// The beginning of the key within its partition, which decides most comparisons.
     head: [u64; 2],
     start: usize,
@@ -23,7 +23,7 @@ struct Place {
 /// Entries that are being collected.
 pub(super) struct Collector {
     bytes: Vec<u8>,
-    positions: Vec<Place>,
+    positions: Vec<EntrySpan>,
     memory: Reservation,
     /// The first batch is always granted.
     granted: usize,
@@ -41,7 +41,7 @@ impl Collector {
 
     /// Whether the entries of another row may be added.
     pub(super) fn has_room(&mut self) -> bool {
-        while self.bytes.len() + self.positions.len() * size_of::<Place>() >= self.granted {
+        while self.bytes.len() + self.positions.len() * size_of::<EntrySpan>() >= self.granted {
             let more = batch_bytes();
             if self.granted >= BATCHES_MAX * more || self.memory.grow(more).is_err() {
                 return false;
@@ -55,7 +55,7 @@ impl Collector {
     pub(super) fn add(&mut self, version: Timestamp, entry: &Entry) {
         let (own, mut head) = (entry.key.get(PARTITION_PREFIX..).unwrap_or_default(), [[0; 8]; 2]);
         head.as_flattened_mut().iter_mut().zip(own).for_each(|(to, byte)| *to = *byte);
-        self.positions.push(Place {
+        self.positions.push(EntrySpan {
             head: head.map(u64::from_be_bytes),
             start: self.bytes.len(),
             key_len: entry.key.len(),
@@ -68,7 +68,8 @@ impl Collector {
     }
 
     pub(super) fn sorted(mut self) -> SortedRun {
-        let key = |position: &Place| &self.bytes[position.start..position.start + position.key_len];
+        let key =
+            |position: &EntrySpan| &self.bytes[position.start..position.start + position.key_len];
         self.positions.sort_unstable_by(|left, right| {
             left.head.cmp(&right.head).then_with(|| key(left).cmp(key(right)))
         });
@@ -79,7 +80,7 @@ impl Collector {
 /// See the module.
 pub(super) struct SortedRun {
     bytes: Vec<u8>,
-    positions: std::vec::IntoIter<Place>,
+    positions: std::vec::IntoIter<EntrySpan>,
     _memory: Reservation,
 }
 
@@ -103,7 +104,7 @@ impl SortedRun {
             positions.push(position);
         }
         let mut bytes = Bytes::from(bytes);
-        let entry = |position: Place| {
+        let entry = |position: EntrySpan| {
             let key = bytes.split_to(position.key_len);
             (
                 position.version,

@@ -49,6 +49,11 @@ impl Model {
         self.holders.iter().all(|(o, held)| *o == owner || !held.conflicts().contains(mode))
     }
 
+    fn is_waiting(&self, owner: u64) -> bool {
+        self.queue.iter().any(|q| q.owner == owner)
+            || self.granted.iter().any(|(q, _)| q.owner == owner)
+    }
+
     fn hold(&mut self, owner: u64, mode: Option<LockMode>) {
         self.holders.retain(|(o, _)| *o != owner);
         self.holders.extend(mode.map(|mode| (owner, mode)));
@@ -120,93 +125,126 @@ fn compare(entry: Option<&Entry>, model: &Model) {
     }
 }
 
+type Woken = oneshot::Receiver<Result<(), EndOfWait>>;
+
+/// Requests a lock from the entry and the model. If it is busy, the owner waits with `ticket`.
+fn request(
+    entry: &mut Option<Entry>,
+    model: &mut Model,
+    n: u64,
+    mode: LockMode,
+    ticket: WaitTicket,
+) -> Result<Option<Woken>, TestCaseError> {
+    let held = model.mode_of(n);
+    let must_queue = queues(mode)
+        && held.is_none()
+        && model.queue.iter().any(|q| q.mode.conflicts().contains(mode));
+    let expected = if held >= Some(mode) {
+        Request::Already
+    } else if !model.is_free(n, mode) || must_queue {
+        Request::Busy
+    } else {
+        held.map_or(Request::Granted, |held| Request::Raised(held_modes(entry.as_ref(), n, held)))
+    };
+    let answer = match entry {
+        Some(entry) => entry.request(owner(n), mode),
+        None => {
+            *entry = Some(Entry::new(owner(n), mode));
+            Request::Granted
+        }
+    };
+    prop_assert_eq!(answer, expected);
+    if expected != Request::Busy {
+        model.hold(n, held.max(Some(mode)));
+        return Ok(None);
+    }
+    let (wake, receiver) = oneshot::channel();
+    let at = if held.is_some() {
+        model.queue.iter().take_while(|q| model.mode_of(q.owner).is_some()).count()
+    } else {
+        model.queue.len()
+    };
+    model.queue.insert(at, Queued { owner: n, mode, ticket });
+    entry.as_mut().unwrap().wait(Waiter { owner: owner(n), mode, ticket, wake });
+    Ok(Some(receiver))
+}
+
+/// Applies the steps to an entry and to the model, and compares the two after each.
+fn run(steps: Vec<Step>, modes: [LockMode; 4]) -> Result<(), TestCaseError> {
+    let mut entry: Option<Entry> = None;
+    let mut model = Model::default();
+    // The receiving ends stay open: nobody is woken for nothing.
+    let mut woken = Vec::new();
+    let mut tickets = 1;
+    for step in steps {
+        let mut gone = false;
+        match step {
+            Step::Request { owner: n, mode } => {
+                // One that waits asks for nothing else.
+                if model.is_waiting(n) {
+                    continue;
+                }
+                if let Some(receiver) = request(&mut entry, &mut model, n, modes[mode], tickets)? {
+                    tickets += 1;
+                    woken.push(receiver);
+                }
+            }
+            Step::Release { owner: n } => {
+                if model.is_waiting(n) {
+                    continue;
+                }
+                model.hold(n, None);
+                model.grant();
+                gone = entry.as_mut().is_some_and(|entry| entry.release(owner(n)));
+            }
+            Step::Leave { nth } => {
+                let all: Vec<WaitTicket> = model
+                    .queue
+                    .iter()
+                    .map(|q| q.ticket)
+                    .chain(model.granted.iter().map(|(q, _)| q.ticket))
+                    .collect();
+                let Some(ticket) = all.get(nth).copied() else { continue };
+                model.queue.retain(|q| q.ticket != ticket);
+                if let Some(at) = model.granted.iter().position(|(q, _)| q.ticket == ticket) {
+                    let (queued, before) = model.granted.remove(at);
+                    model.hold(queued.owner, before);
+                }
+                model.grant();
+                gone = entry.as_mut().is_some_and(|entry| entry.leave(ticket));
+            }
+            Step::Refuse { nth } => {
+                let Some(queued) = model.queue.get(nth).cloned() else { continue };
+                model.queue.remove(nth);
+                model.grant();
+                entry.as_mut().unwrap().refuse(queued.ticket, EndOfWait::Canceled);
+            }
+            Step::Accept { nth } => {
+                if nth >= model.granted.len() {
+                    continue;
+                }
+                let (queued, _) = model.granted.remove(nth);
+                entry.as_mut().unwrap().accept(queued.ticket);
+            }
+        }
+        if gone {
+            entry = None;
+        }
+        compare(entry.as_ref(), &model);
+    }
+    Ok(())
+}
+
 proptest! {
-    /// Every holder, every place in the queue and every grant are the model's; nobody waits for
+    /// Every holder, every position in the queue and every grant are the model's; nobody waits for
     /// nothing.
     #[test]
-    fn an_entry_is_its_model(steps in proptest::collection::vec(step(), 1..80), of_table in any::<bool>()) {
+    fn an_entry_is_its_model(
+        steps in proptest::collection::vec(step(), 1..80),
+        of_table in any::<bool>(),
+    ) {
         let modes = if of_table { TABLES } else { ROWS };
-        let mut entry: Option<Entry> = None;
-        let mut model = Model::default();
-        // The receiving ends stay open: nobody is woken for nothing.
-        let mut woken = Vec::new();
-        let mut tickets = 1;
-        for step in steps {
-            let mut gone = false;
-            match step {
-                Step::Request { owner: n, mode } => {
-                    // One that waits asks for nothing else.
-                    if model.queue.iter().any(|q| q.owner == n) || model.granted.iter().any(|(q, _)| q.owner == n) {
-                        continue;
-                    }
-                    let mode = modes[mode];
-                    let held = model.mode_of(n);
-                    let expected = if held >= Some(mode) {
-                        Request::Already
-                    } else if !model.is_free(n, mode) || (queues(mode) && held.is_none() && model.queue.iter().any(|q| q.mode.conflicts().contains(mode))) {
-                        Request::Busy
-                    } else {
-                        held.map_or(Request::Granted, |held| Request::Raised(held_modes(entry.as_ref(), n, held)))
-                    };
-                    let answer = match &mut entry {
-                        Some(entry) => entry.request(owner(n), mode),
-                        None => {
-                            entry = Some(Entry::new(owner(n), mode));
-                            Request::Granted
-                        }
-                    };
-                    prop_assert_eq!(answer, expected);
-                    if expected == Request::Busy {
-                        let ticket = tickets;
-                        tickets += 1;
-                        let (wake, receiver) = oneshot::channel();
-                        woken.push(receiver);
-                        let at = if held.is_some() { model.queue.iter().take_while(|q| model.mode_of(q.owner).is_some()).count() } else { model.queue.len() };
-                        model.queue.insert(at, Queued { owner: n, mode, ticket });
-                        entry.as_mut().unwrap().wait(Waiter { owner: owner(n), mode, ticket, wake });
-                    } else {
-                        model.hold(n, held.max(Some(mode)));
-                    }
-                }
-                Step::Release { owner: n } => {
-                    if model.queue.iter().any(|q| q.owner == n) || model.granted.iter().any(|(q, _)| q.owner == n) {
-                        continue;
-                    }
-                    model.hold(n, None);
-                    model.grant();
-                    gone = entry.as_mut().is_some_and(|entry| entry.release(owner(n)));
-                }
-                Step::Leave { nth } => {
-                    let all: Vec<WaitTicket> =
-                        model.queue.iter().map(|q| q.ticket).chain(model.granted.iter().map(|(q, _)| q.ticket)).collect();
-                    let Some(ticket) = all.get(nth).copied() else { continue };
-                    model.queue.retain(|q| q.ticket != ticket);
-                    if let Some(at) = model.granted.iter().position(|(q, _)| q.ticket == ticket) {
-                        let (queued, before) = model.granted.remove(at);
-                        model.hold(queued.owner, before);
-                    }
-                    model.grant();
-                    gone = entry.as_mut().is_some_and(|entry| entry.leave(ticket));
-                }
-                Step::Refuse { nth } => {
-                    let Some(queued) = model.queue.get(nth).cloned() else { continue };
-                    model.queue.remove(nth);
-                    model.grant();
-                    entry.as_mut().unwrap().refuse(queued.ticket, EndOfWait::Canceled);
-                }
-                Step::Accept { nth } => {
-                    if nth >= model.granted.len() {
-                        continue;
-                    }
-                    let (queued, _) = model.granted.remove(nth);
-                    entry.as_mut().unwrap().accept(queued.ticket);
-                }
-            }
-            if gone {
-                entry = None;
-            }
-            compare(entry.as_ref(), &model);
-        }
+        run(steps, modes)?;
     }
 }
 

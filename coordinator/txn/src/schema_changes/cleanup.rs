@@ -1,0 +1,123 @@
+//! Cleanup of the schema changes and temporary objects that coordinators and sessions abandoned.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::state::pending::Step;
+use common::error::Report;
+use common::ids::{CatalogVersion, GroupId, TransactionId};
+use rpc::worker_api::{Outcome, PrepareOutcome};
+
+use super::conclude;
+use crate::coordinator::{CATALOG_WAIT, Coordinator};
+
+/// How long a transaction may stay prepared before others find out what became of it.
+const PREPARED_LIMIT: Duration = Duration::from_secs(5);
+/// The interval between checks for abandoned changes.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// Ends, until `stop`, what coordinators have abandoned: changes of transactions of this
+/// coordinator's previous run, and prepared ones whose outcome nobody has reported. Temporary
+/// objects of sessions that have ended go too.
+pub async fn tend_schema_changes(
+    coordinator: Arc<Coordinator>,
+    stop: tokio_util::sync::CancellationToken,
+) {
+    let mut prepared_since: HashMap<TransactionId, Duration> = HashMap::new();
+    while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
+        drop_abandoned(&coordinator).await;
+        let ids: Vec<TransactionId> =
+            coordinator.cache.current().shadows().map(|(id, _)| id).collect();
+        let now = coordinator.clock.monotonic();
+        prepared_since.retain(|id, _| ids.contains(id));
+        for id in ids {
+            if coordinator.schema_changes.lock().contains(&id) {
+                continue;
+            }
+            // Looked at again: a transaction that has ended since has made its changes, and what it
+            // had not prepared before must not be discarded now.
+            let raw = coordinator.cache.current();
+            let Some((_, shadow)) = raw.shadows().find(|(known, _)| *known == id) else { continue };
+            let decided = match &shadow.prepared {
+                None if shadow.node == coordinator.options.name => Some(Step::Discard),
+                None => None,
+                Some(_)
+                    if now.saturating_sub(*prepared_since.entry(id).or_insert(now))
+                        < PREPARED_LIMIT =>
+                {
+                    None
+                }
+                Some(prepared) => outcome(&coordinator, id, &prepared.participants).await,
+            };
+            if let Some(step) = decided
+                && let Err(error) = conclude(&coordinator, id, step).await
+            {
+                tracing::warn!(%id, %error, "left schema changes could not be ended yet");
+            }
+        }
+    }
+}
+
+/// What became of a prepared transaction, when its participants say so.
+async fn outcome(
+    coordinator: &Coordinator,
+    id: TransactionId,
+    participants: &[GroupId],
+) -> Option<Step> {
+    let outcomes = participants
+        .iter()
+        .map(|group| async move { coordinator.leader(*group)?.prepare_outcome_of(id).await });
+    let outcomes: Result<Vec<PrepareOutcome>, Report> =
+        futures::future::join_all(outcomes).await.into_iter().collect();
+    let outcomes = outcomes.ok()?;
+    let is_lost = |outcome: &PrepareOutcome| {
+        matches!(
+            outcome,
+            PrepareOutcome::Forbidden
+                | PrepareOutcome::Forgotten
+                | PrepareOutcome::Decided(Outcome::Aborted)
+        )
+    };
+    let is_committed = |outcome: &PrepareOutcome| {
+        matches!(outcome, PrepareOutcome::Decided(Outcome::Committed(_)))
+    };
+    // Prepares alone decide nothing: a group that is not named here, where a serializable
+    // transaction has only read, may have refused its own.
+    match (outcomes.iter().any(is_lost), outcomes.iter().any(is_committed)) {
+        (true, _) => Some(Step::Discard),
+        (false, true) => Some(Step::Finish),
+        (false, false) => None,
+    }
+}
+
+/// How often a cleanup is proposed again when the catalog changes under it.
+const CLEANUP_ATTEMPTS_MAX: usize = 50;
+
+/// Drops the temporary objects of this coordinator's sessions that have ended.
+pub async fn drop_abandoned(coordinator: &Coordinator) {
+    for _ in 0..CLEANUP_ATTEMPTS_MAX {
+        let state = coordinator.state();
+        let name = &coordinator.options.name;
+        let changes =
+            state.abandoned(|owner| owner.node != *name || coordinator.is_connected(owner.session));
+        if changes.is_empty() {
+            return;
+        }
+        match coordinator.propose(state.version(), &changes).await {
+            Ok(_) => return,
+            Err(error) if error.retryable => {}
+            Err(error) => {
+                tracing::warn!(
+                    %error,
+                    "temporary objects of sessions that have ended could not be dropped yet"
+                );
+                return;
+            }
+        }
+        let next = CatalogVersion(state.version().0 + 1);
+        if coordinator.cache.wait_for(next, CATALOG_WAIT).await.is_err() {
+            return;
+        }
+    }
+}
