@@ -2,9 +2,9 @@
 //! their transaction ends them.
 //!
 //! A cursor reads a query's rows as they are asked for ([`scroll::ScrollRows`]). It belongs to its
-//! block, and to the savepoint behind which it was made; one WITH HOLD has all its rows read when
-//! the block commits, and stays until the session ends. Portals of the protocol become cursors when
-//! a statement names them.
+//! block, and to the savepoint after which it was declared; one WITH HOLD has all its rows read
+//! when the block commits, and stays until the session ends. Portals of the protocol become cursors
+//! when a statement names them.
 
 pub(crate) mod scroll;
 mod spool;
@@ -36,7 +36,7 @@ pub struct CursorParts {
     pub name: String,
     /// The statement that made it.
     pub statement: Arc<str>,
-    /// The columns that it shows. Behind them its rows have [`KEY_COLUMNS`] for each of `keys`.
+    /// The columns that it shows. After them its rows have [`KEY_COLUMNS`] for each of `keys`.
     pub columns: Arc<[OutputColumn]>,
     pub keys: Vec<Oid>,
     pub is_binary: bool,
@@ -248,12 +248,12 @@ impl Cursors {
         });
     }
 
-    /// The savepoint of that place (from 0) is there again as it was made: later cursors are gone.
+    /// Rolls back to the savepoint at that index (from 0): later cursors are removed.
     pub(crate) fn roll_back_to(&self, savepoint: usize) {
         self.0.lock().retain(|_, entry| entry.level.is_none_or(|level| level <= savepoint));
     }
 
-    /// The savepoints from that place on are forgotten.
+    /// Forgets the savepoints from that index on.
     pub(crate) fn release(&self, savepoint: usize) {
         for level in self.0.lock().values_mut().filter_map(|entry| entry.level.as_mut()) {
             *level = (*level).min(savepoint);

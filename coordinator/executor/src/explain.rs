@@ -18,7 +18,7 @@ use crate::execute;
 use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::by_rows::{self, Answer, ByRows, Wanted};
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::read::select::{avoiding, statement_context};
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
@@ -110,7 +110,7 @@ async fn parts_lines(
     parameters: &[Datum],
 ) -> Result<Vec<String>, Report> {
     let context = statement_context(session, &prepared.view).await?;
-    let mut given = Given::new(context, prepared, parameters);
+    let mut given = PlanInputs::new(context, prepared, parameters);
     for part in &parts.parts {
         given.add(&part.rows, &part.types, &[])?;
     }
@@ -133,7 +133,7 @@ async fn parts_lines(
     Ok(text)
 }
 
-/// Changes rows, and tells how they were found and how many they were.
+/// Changes rows, and reports how they were found and how many there were.
 async fn analyze_change(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,

@@ -39,7 +39,8 @@ impl Footprint {
         }
         let (mut reads, mut writes) = (bound.calls_routines, false);
         let walked = query.plan.apply_with_subqueries(|node| {
-            reads |= matches!(node, LogicalPlan::TableScan(scan) if scan.source.table_type() != TableType::View);
+            reads |= matches!(node, LogicalPlan::TableScan(scan)
+                if scan.source.table_type() != TableType::View);
             node.apply_expressions(|expr| {
                 writes |= expr.exists(|part| Ok(is_writing_call(part)))?;
                 Ok(TreeNodeRecursion::Continue)
@@ -55,5 +56,6 @@ impl Footprint {
 }
 
 fn is_writing_call(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarFunction(call) if WRITING_FUNCTIONS.iter().any(|name| call.name().starts_with(name)))
+    matches!(expr, Expr::ScalarFunction(call)
+        if WRITING_FUNCTIONS.iter().any(|name| call.name().starts_with(name)))
 }

@@ -1,4 +1,4 @@
-//! What the executor needs of the crates above it.
+//! The interfaces through which the executor calls the crates above it.
 //!
 //! Statements nest: a trigger runs a function, the function runs DDL, the DDL runs a query. These
 //! three traits turn the dependencies around, so that the executor imports none of its callers.
@@ -67,7 +67,7 @@ pub trait StatementRunner: Send + Sync {
         parameters: &'a [Datum],
     ) -> Running<'a, StatementResult>;
 
-    /// Salts or unsalts a key, in a session of the server's own.
+    /// Salts or unsalts a key, in an internal session.
     fn salt(self: Arc<Self>, change: SaltChange) -> Running<'static, ()>;
 
     /// Runs the ON COMMIT actions of the session's temporary tables.

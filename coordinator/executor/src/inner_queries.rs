@@ -1,4 +1,4 @@
-//! Queries that the server itself asks while it carries out a statement.
+//! Internal queries, which the server runs while it executes a statement.
 
 use common::datum::Datum;
 use common::error::Report;

@@ -50,7 +50,7 @@ pub struct Binding {
     pub(crate) row_plans: Arc<RowPlanCache>,
     /// Whether it writes tables that have foreign keys or triggers, or are referenced.
     pub has_consequences: bool,
-    /// Whose rights it is bound with.
+    /// The role whose privileges it is bound with.
     pub role: Oid,
     /// Why that role may not run it.
     pub denied: Option<Box<Report>>,
@@ -228,7 +228,7 @@ impl Prepared {
     }
 }
 
-/// What RowDescription tells of a statement.
+/// The columns that RowDescription reports for a statement.
 pub(crate) fn result_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
     match statement {
         BoundStatement::Query { query, .. } => query.columns.clone(),

@@ -1,4 +1,4 @@
-//! What a read-only transaction refuses: everything that would change what others see.
+//! Read-only transactions, which refuse everything that would change what others see.
 
 use binder::bound::{Bound, BoundStatement};
 use common::error::Report;

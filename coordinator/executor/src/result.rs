@@ -1,4 +1,4 @@
-//! What executing a statement gives to the wire.
+//! The result of a statement, as the wire protocol receives it.
 //!
 //! [`stream`] has results that arrive in batches; `buffer` has those that are computed in full
 //! before the first row is sent.
@@ -36,7 +36,7 @@ pub struct StoredRows {
     pub types: Arc<[SqlType]>,
     /// What columns read as that a row is too short to have.
     pub missing: Arc<[Datum]>,
-    /// For each output column, its place in the stored row.
+    /// For each output column, its position in the stored row.
     pub outputs: Arc<[usize]>,
     pub rows: Vec<Bytes>,
 }

@@ -46,9 +46,9 @@ pub struct Request {
 #[derive(Clone)]
 pub struct Caller(mpsc::Sender<Request>);
 
-struct Waiting;
+struct WaitGuard;
 
-impl Drop for Waiting {
+impl Drop for WaitGuard {
     fn drop(&mut self) {
         WAITING.fetch_sub(1, Ordering::Relaxed);
     }
@@ -62,7 +62,7 @@ impl Caller {
         rows: Vec<Vec<Datum>>,
     ) -> Result<Vec<Datum>, Report> {
         let before = WAITING.fetch_add(1, Ordering::Relaxed);
-        let _waiting = Waiting;
+        let _waiting = WaitGuard;
         if before >= WAITING_MAX {
             return Err(Report::new(
                 SqlState::INSUFFICIENT_RESOURCES,
@@ -132,7 +132,9 @@ pub async fn serve(
                 let _ = answer.send(answers);
             }
             read = &mut reading => {
-                let batches = read.map_err(|error| Report::internal(format!("a plan with calls failed: {error}")))??;
+                let batches = read.map_err(|error| {
+                    Report::internal(format!("a plan with calls failed: {error}"))
+                })??;
                 return Ok(batches.into_stream());
             }
         }

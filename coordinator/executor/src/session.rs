@@ -1,4 +1,4 @@
-//! What one client has: settings, prepared statements, a transaction.
+//! A client's session: its settings, prepared statements and transaction.
 //!
 //! [`SessionState`] is state only: it knows nothing of messages, and does not dispatch statements.
 //! The files of this folder hold its parts, and its methods by subject.
@@ -43,7 +43,7 @@ use crate::session::prepared_statements::PreparedStatements;
 use crate::session::statement_state::StatementState;
 use crate::triggers::firing::TransitionTables;
 
-/// Where a plan that ran is left for whoever wants to tell of it.
+/// Receives the plan that ran, for a caller that reports it.
 pub type ObservedPlan = Arc<Mutex<Option<RunPlan>>>;
 
 /// A plan that has run.
@@ -191,7 +191,7 @@ impl SessionState {
         }
     }
 
-    /// What tells the names of objects, if the texts of these types may have some.
+    /// The lookup for object names, if the texts of these types may contain any.
     pub fn object_names(&self, of: &[SqlType]) -> Option<Arc<dyn ObjectNames>> {
         of.iter()
             .any(|ty| object_names::are_in(*ty))

@@ -58,7 +58,7 @@ impl StatementKind {
             | Statement::Discard { .. }
             | Statement::Prepare { .. }
             | Statement::Deallocate { .. }
-            // A snapshot that is taken behind it sees what it has waited for.
+            // A snapshot that is taken after it sees what it has waited for.
             | Statement::Lock(_)
             | Statement::LISTEN { .. }
             | Statement::UNLISTEN { .. }

@@ -8,7 +8,7 @@
 //! 2. for each row, before it is checked and written: [`insert_row`], [`update_row`] or
 //!    [`delete_row`], which may change it or leave it out;
 //! 3. what foreign keys demand;
-//! 4. [`after_rows`], for the rows that were written, as the table's [`RowEvent`]s tell;
+//! 4. [`after_rows`], for the rows that were written, as the table's [`RowEvent`]s record;
 //! 5. [`after_statement`].
 //!
 //! Rows that foreign keys change or delete fire the triggers AFTER, not those BEFORE.
@@ -122,51 +122,8 @@ fn written(
     settings: &SessionSettings,
 ) -> Result<Vec<(Written, Vec<usize>)>, Report> {
     let mut out = Vec::new();
-    let mut add = |table: Oid, events: &[(Event, Vec<usize>)]| -> Result<(), Report> {
-        let heirs = view
-            .state()
-            .children(table)
-            .next()
-            .map(|_| view.state().descendants(table))
-            .unwrap_or_default();
-        let Some(named) = view.state().table(table) else {
-            let found = view.state().view(table).filter(|found| !found.triggers.is_empty());
-            if let Some(found) = found {
-                let schema = view
-                    .state()
-                    .schema(found.schema)
-                    .map(|schema| schema.name.clone())
-                    .unwrap_or_default();
-                let owner = Owner::View(found, schema);
-                let written = |(event, assigned): &(Event, Vec<usize>)| {
-                    (
-                        Written { owner: owner.clone(), event: *event, is_named: true },
-                        assigned.clone(),
-                    )
-                };
-                out.extend(events.iter().map(written));
-            }
-            return Ok(());
-        };
-        for member in std::iter::once(&named).chain(&heirs) {
-            let target = view.target_table(member.oid, settings)?;
-            let runs_functions = |target: &Arc<TargetTable>| {
-                !member.triggers.is_empty() || target.is_watched || target.calls_routines
-            };
-            let Some(target) = target.filter(runs_functions) else { continue };
-            let position =
-                |name: &String| member.visible_columns().position(|column| column.name == *name);
-            let names: Vec<&String> = named.visible_columns().map(|column| &column.name).collect();
-            for (event, assigned) in events {
-                let assigned = assigned.iter().filter_map(|at| position(names.get(*at)?)).collect();
-                let owner = Owner::Table(Arc::clone(&target));
-                out.push((
-                    Written { owner, event: *event, is_named: member.oid == table },
-                    assigned,
-                ));
-            }
-        }
-        Ok(())
+    let mut add = |table: Oid, events: &[(Event, Vec<usize>)]| {
+        add_written(&mut out, table, events, view, settings)
     };
     match statement {
         BoundStatement::Insert(insert) => {
@@ -205,6 +162,55 @@ fn written(
         _ => {}
     }
     Ok(out)
+}
+
+/// Adds a relation and its descendants, where they run functions, once for each event. An event
+/// comes with the positions of the columns that it assigns.
+fn add_written(
+    out: &mut Vec<(Written, Vec<usize>)>,
+    table: Oid,
+    events: &[(Event, Vec<usize>)],
+    view: &SchemaView,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
+    let descendants = view
+        .state()
+        .children(table)
+        .next()
+        .map(|_| view.state().descendants(table))
+        .unwrap_or_default();
+    let Some(named) = view.state().table(table) else {
+        let found = view.state().view(table).filter(|found| !found.triggers.is_empty());
+        if let Some(found) = found {
+            let schema = view
+                .state()
+                .schema(found.schema)
+                .map(|schema| schema.name.clone())
+                .unwrap_or_default();
+            let owner = Owner::View(found, schema);
+            let written = |(event, assigned): &(Event, Vec<usize>)| {
+                (Written { owner: owner.clone(), event: *event, is_named: true }, assigned.clone())
+            };
+            out.extend(events.iter().map(written));
+        }
+        return Ok(());
+    };
+    for member in std::iter::once(&named).chain(&descendants) {
+        let target = view.target_table(member.oid, settings)?;
+        let runs_functions = |target: &Arc<TargetTable>| {
+            !member.triggers.is_empty() || target.is_watched || target.calls_routines
+        };
+        let Some(target) = target.filter(runs_functions) else { continue };
+        let position =
+            |name: &String| member.visible_columns().position(|column| column.name == *name);
+        let names: Vec<&String> = named.visible_columns().map(|column| &column.name).collect();
+        for (event, assigned) in events {
+            let assigned = assigned.iter().filter_map(|at| position(names.get(*at)?)).collect();
+            let owner = Owner::Table(Arc::clone(&target));
+            out.push((Written { owner, event: *event, is_named: member.oid == table }, assigned));
+        }
+    }
+    Ok(())
 }
 
 /// Begins a statement: the tables whose triggers it fires, after those BEFORE it.
@@ -263,7 +269,7 @@ pub async fn fire_for_statement(
     if is_before {
         session.statement.changed_rows.clear();
     }
-    // Those behind the statement end what those before it have begun.
+    // The AFTER triggers finish what the BEFORE triggers began.
     let in_order: Vec<&Written> =
         if is_before { written.iter().collect() } else { written.iter().rev().collect() };
     for Written { owner, event, .. } in in_order.into_iter().filter(|written| written.is_named) {
@@ -407,7 +413,7 @@ pub(crate) fn after_row_events(
     Ok(out)
 }
 
-/// Runs the triggers FOR EACH ROW behind the changes; those of constraints that are deferred wait
+/// Runs the triggers FOR EACH ROW after the changes; those of constraints that are deferred wait
 /// for the end of the transaction.
 pub(crate) async fn after_rows(
     session: &mut SessionState,

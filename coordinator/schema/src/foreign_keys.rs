@@ -35,7 +35,7 @@ pub struct CompiledKey {
     child_schema: String,
     child_name: String,
     parent_name: String,
-    /// For each of its columns, the place in the stored row and the name.
+    /// For each of its columns, the position in the stored row and the name.
     pub child_columns: Columns,
     pub parent_columns: Columns,
     pub child_types: Vec<SqlType>,
@@ -207,7 +207,7 @@ impl CompiledKey {
     }
 }
 
-/// Places in the stored row with names.
+/// Positions in the stored row, with names.
 type Columns = Vec<(usize, String)>;
 
 fn columns_of(table: &Table, attnums: &[i16]) -> Option<(Columns, Vec<SqlType>)> {

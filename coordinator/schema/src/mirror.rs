@@ -35,8 +35,9 @@ impl Mirror {
         let Some(table) = original.mirror().and_then(|mirror| state.table(mirror)) else {
             return Ok(None);
         };
-        let cut = state.partition_map(table.storage).zip(state.bounds(table.storage));
-        let (map, bounds) = cut.ok_or_else(|| Report::internal("a mirror has no partition map"))?;
+        let partitions = state.partition_map(table.storage).zip(state.bounds(table.storage));
+        let (map, bounds) =
+            partitions.ok_or_else(|| Report::internal("a mirror has no partition map"))?;
         Ok(Some(Self {
             sync_indexes: SyncIndex::all_of(state, &table, settings)?,
             table,

@@ -28,14 +28,14 @@ pub struct PartitionRouter {
 /// What takes the rows of one partition.
 enum Share {
     Table(Oid),
-    Divided(Box<PartitionRouter>),
+    Subpartitioned(Box<PartitionRouter>),
 }
 
 /// The key of a partitioned table, over rows with columns in some order.
 struct KeyOfRows {
     table: Arc<Table>,
     key: PartitionKey,
-    /// Places in the rows of the columns that the key is made of.
+    /// The positions of the key's columns in the rows.
     positions: Vec<usize>,
     /// For a key with expressions: the attnums of those columns, and the expressions over the
     /// table's stored row.
@@ -70,7 +70,7 @@ pub fn part_sql(part: &KeyPart<'_>) -> String {
 }
 
 impl KeyOfRows {
-    /// `None` for a table that is not divided, or rows that lack a column.
+    /// `None` for a table that is not declaratively partitioned, or rows that lack a column.
     fn new(table: &Arc<Table>, columns: &[String]) -> Option<Self> {
         let key = table.partition_key.clone().filter(|key| key.is_declaratively_partitioned)?;
         let position = |attnum: &i16| {
@@ -112,13 +112,13 @@ impl KeyOfRows {
 }
 
 impl PartitionRouter {
-    /// How the rows of a table, with visible columns of these names, are dealt out; `None` when it
-    /// holds them itself.
+    /// How the rows of a table, with visible columns of these names, are routed to partitions;
+    /// `None` when it holds them itself.
     pub fn new(state: &CatalogState, table: &Arc<Table>, columns: &[String]) -> Option<Self> {
         let key = KeyOfRows::new(table, columns)?;
         let partitions = state.children(table.oid).filter_map(|child| {
             let share = match Self::new(state, child, columns) {
-                Some(division) => Share::Divided(Box::new(division)),
+                Some(division) => Share::Subpartitioned(Box::new(division)),
                 None => Share::Table(child.oid),
             };
             Some((child.partition_bound.clone()?, share))
@@ -131,16 +131,16 @@ impl PartitionRouter {
         let key = self.key.of(row)?;
         match self.share(&key) {
             Some(Share::Table(table)) => Ok(*table),
-            Some(Share::Divided(division)) => division.route(row, format),
+            Some(Share::Subpartitioned(division)) => division.route(row, format),
             None => Err(self.no_partition(&key, format)),
         }
     }
 
-    /// Places of the columns that decide about a row, in partitions that are divided too.
+    /// The positions of the columns that route a row, including those of subpartitioned partitions.
     pub fn positions(&self) -> Vec<usize> {
         let mut positions = self.key.positions.clone();
         for (_, share) in &self.partitions {
-            if let Share::Divided(division) = share {
+            if let Share::Subpartitioned(division) = share {
                 positions.extend(division.positions());
             }
         }
@@ -154,8 +154,8 @@ impl PartitionRouter {
         &self.key.positions
     }
 
-    /// Where rows are of which some columns are known; `None` when these do not tell, or there is
-    /// no such partition.
+    /// The partition of rows of which some columns are known; `None` when these do not determine
+    /// it, or there is no such partition.
     pub fn find(&self, row: &HashMap<usize, Datum>) -> Result<Option<Oid>, Report> {
         let Some(values) =
             self.key.positions.iter().map(|at| row.get(at).cloned()).collect::<Option<Vec<_>>>()
@@ -164,7 +164,7 @@ impl PartitionRouter {
         };
         match self.share(&self.key.of_values(values)?) {
             Some(Share::Table(table)) => Ok(Some(*table)),
-            Some(Share::Divided(division)) => division.find(row),
+            Some(Share::Subpartitioned(division)) => division.find(row),
             None => Ok(None),
         }
     }

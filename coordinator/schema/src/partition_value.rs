@@ -11,14 +11,20 @@ use types::value::{record_text, text_input, text_output, typmod};
 
 /// The beginning of the keys with that value, hash prefix included. A row may go on with further
 /// columns of the key.
-pub fn parse(cut: &Partitioning, text: &str, format: &FormatSettings) -> Result<Vec<u8>, Report> {
-    let fields = if cut.columns.len() == 1 {
+pub fn parse(
+    partitioning: &Partitioning,
+    text: &str,
+    format: &FormatSettings,
+) -> Result<Vec<u8>, Report> {
+    let fields = if partitioning.columns.len() == 1 {
         Some(vec![Some(text.to_owned())])
     } else {
         record_text::fields(text)
     };
     let fields = fields
-        .filter(|fields| (cut.columns.len()..=cut.key.columns.len()).contains(&fields.len()))
+        .filter(|fields| {
+            (partitioning.columns.len()..=partitioning.key.columns.len()).contains(&fields.len())
+        })
         .ok_or_else(|| {
             Report::new(
                 SqlState::INVALID_TEXT_REPRESENTATION,
@@ -26,11 +32,11 @@ pub fn parse(cut: &Partitioning, text: &str, format: &FormatSettings) -> Result<
             )
             .with_hint(format!(
                 "The key has {} columns. Write their values as a row, in parentheses.",
-                cut.columns.len()
+                partitioning.columns.len()
             ))
         })?;
     let mut values = Vec::with_capacity(fields.len());
-    for (field, column) in fields.iter().zip(&cut.key.columns) {
+    for (field, column) in fields.iter().zip(&partitioning.key.columns) {
         let value = field
             .as_deref()
             .map(|field| text_input::parse(field, column.ty, format))
@@ -41,14 +47,18 @@ pub fn parse(cut: &Partitioning, text: &str, format: &FormatSettings) -> Result<
                 .map_err(|error| error.report())?,
         );
     }
-    cut.key.key(&values).map_err(|error| error.report())
+    partitioning.key.key(&values).map_err(|error| error.report())
 }
 
 /// The text of encoded columns that have no hash prefix; `None` for a single NULL.
-pub fn show(cut: &Partitioning, encoded: &[u8], format: &FormatSettings) -> Option<String> {
-    let plain = KeySchema { hash_columns: 0, ..cut.key.clone() };
+pub fn show(
+    partitioning: &Partitioning,
+    encoded: &[u8],
+    format: &FormatSettings,
+) -> Option<String> {
+    let plain = KeySchema { hash_columns: 0, ..partitioning.key.clone() };
     let texts = texts(&plain, encoded, format);
-    if cut.columns.len() == 1 {
+    if partitioning.columns.len() == 1 {
         texts.into_iter().next().flatten()
     } else {
         Some(record_text::of_fields(&texts))

@@ -1,5 +1,5 @@
-//! What is stored of a role's password: PostgreSQL's verifiers. A password that already is one is
-//! stored as it is.
+//! Password verifiers, stored in PostgreSQL's formats. A password that already is one is stored as
+//! it is.
 
 use std::num::NonZeroU32;
 
@@ -43,8 +43,8 @@ impl ScramVerifier {
         })
     }
 
-    /// One that no password matches. A client cannot tell it from a real one: its salt is the same
-    /// each time for the same name.
+    /// One that no password matches. A client cannot distinguish it from a real one: its salt is
+    /// the same each time for the same name.
     pub fn mock(secret: &[u8], role: &str) -> Self {
         let salt = sign(secret, role.as_bytes())[..SALT_BYTES].to_vec();
         Self {

@@ -1,11 +1,11 @@
-//! What the current role may do.
+//! Privilege checks for the current role.
 //!
-//! A statement is bound for one role. Binding tells what it reads and writes
-//! ([`binder::accesses::Accesses`]), and [`refusal`] finds out there and then what of that the role
-//! may not do: the statement keeps the answer, and gives it when it is run. Running one that is
-//! allowed costs nothing more, and for a superuser nothing is looked up. Functions that users made
-//! are asked about again when they run ([`check_routine`]): casts, domains and defaults call some
-//! without naming them.
+//! A statement is bound for one role. Binding reports what it reads and writes
+//! ([`binder::accesses::Accesses`]), and [`refusal`] determines at once which of these accesses are
+//! denied: the statement keeps the error, and returns it when it is run. Running one that is
+//! allowed costs nothing more, and for a superuser nothing is looked up. User-defined functions are
+//! checked again when they run ([`check_routine`]): casts, domains and defaults call some without
+//! naming them.
 
 use std::sync::Arc;
 
@@ -167,7 +167,7 @@ const fn privilege(kind: AccessKind) -> Privileges {
     }
 }
 
-/// Whose rights count for what a view reads.
+/// The role whose privileges apply to what a view reads.
 fn roles(state: &CatalogState, role: Oid, through: Option<Oid>) -> Oid {
     let Some(view) = through else { return role };
     let is_invoker = state.view(view).is_some_and(|view| has_option(&view, "security_invoker"));
@@ -212,8 +212,8 @@ pub fn refusal(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<R
     accesses.routines.iter().find_map(|routine| check_routine(state, role, *routine).err())
 }
 
-/// 42501 for one of the server's own functions that a statement calls and a role may not: seldom
-/// has anybody said so of any.
+/// 42501 for a built-in function that a statement calls and a role may not execute. Such a
+/// restriction is rare.
 pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Option<Report> {
     let own = state
         .all_privileges()
@@ -271,7 +271,7 @@ pub fn check_routine(state: &CatalogState, role: Oid, routine: Oid) -> Result<()
 
 /// 42501 for a language that a role may not write code in.
 pub fn check_language(state: &CatalogState, role: Oid, language: &str) -> Result<(), Report> {
-    // Whether there is one of the name is told by who looks for it.
+    // The caller that looks up the language reports an unknown name.
     let Some(oid) = lookup::language_named(language) else { return Ok(()) };
     match allowed(state, role, ObjectClass::Language, oid, Privileges::USAGE).is_empty() {
         true => Err(denied("language", language)),

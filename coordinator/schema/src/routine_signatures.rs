@@ -1,4 +1,4 @@
-//! What the binder knows of a routine: how it is called and what it gives.
+//! Routine signatures for the binder: how a routine is called and what it returns.
 
 use std::sync::Arc;
 
@@ -115,7 +115,8 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
 
 /// Whether it is one for triggers.
 pub(crate) fn is_trigger(routine: &Routine) -> bool {
-    matches!(&routine.result, RoutineType::Pseudo(name) if name == "trigger" || name == "event_trigger")
+    matches!(&routine.result, RoutineType::Pseudo(name)
+        if name == "trigger" || name == "event_trigger")
 }
 
 /// The arguments that a caller gives: a procedure's are all of them.
@@ -216,7 +217,7 @@ pub fn settings(routine: &Routine) -> Vec<(String, String)> {
 }
 
 /// Whether a routine runs as its owner, or with settings of its own: its body means something else
-/// than the same text in the place of its call.
+/// than the same text inlined at its call.
 pub fn is_apart(routine: &Routine) -> bool {
     routine.options.iter().any(|option| option == "SECURITY DEFINER" || option.starts_with("SET "))
 }

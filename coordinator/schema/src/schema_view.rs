@@ -221,7 +221,7 @@ impl SchemaView {
         Ok(tree)
     }
 
-    /// How the rows of a table are dealt out to partitions; `None` when it holds them itself.
+    /// How the rows of a table are routed to partitions; `None` when it holds them itself.
     pub fn division(&self, table: &Arc<Table>) -> Option<Arc<PartitionRouter>> {
         if let Some(found) = self.divisions.lock().get(&table.oid) {
             return found.clone();
@@ -239,31 +239,9 @@ impl SchemaView {
         types.domain_chain(domain).into_iter().find_map(|ty| ty.domain()?.default.clone())
     }
 
-    /// What SQL sees of a table.
-    fn table_info(&self, table: &Arc<Table>, schema: &str) -> Arc<RelationInfo> {
-        if let Some(found) = self.relations.lock().get(&table.oid) {
-            return Arc::clone(found);
-        }
-        let columns = table.visible_columns().map(|c| ColumnInfo {
-            name: c.name.clone(),
-            ty: c.ty,
-            not_null: c.not_null,
-            attnum: c.attnum,
-            collation: c.collation,
-            // What is made of the row's other columns is made when the row is written.
-            default: c
-                .default
-                .clone()
-                .filter(|_| c.generated != Some(Generated::Stored))
-                .or_else(|| self.domain_default(c.domain?)),
-            generation: c.default.clone().filter(|_| c.generated == Some(Generated::Stored)),
-            generated: c.generated.map(|generated| match generated {
-                Generated::Stored => binder::schema::Generated::Stored,
-                Generated::IdentityAlways => binder::schema::Generated::IdentityAlways,
-                Generated::IdentityByDefault => binder::schema::Generated::IdentityByDefault,
-            }),
-        });
-        let unique_keys = table.uniques.iter().map(|u| UniqueKey {
+    /// A table's unique constraints, followed by its other unique indexes.
+    fn unique_keys(&self, table: &Table) -> Vec<UniqueKey> {
+        let constraints = table.uniques.iter().map(|u| UniqueKey {
             oid: match u.enforced_by {
                 Enforcement::TableKey => u.oid,
                 Enforcement::Index(index) => index,
@@ -301,6 +279,34 @@ impl SchemaView {
                     .collect(),
                 predicate: i.predicate.as_ref().map(|predicate| predicate.text.clone()),
             });
+        constraints.chain(unique_indexes).collect()
+    }
+
+    /// What SQL sees of a table.
+    fn table_info(&self, table: &Arc<Table>, schema: &str) -> Arc<RelationInfo> {
+        if let Some(found) = self.relations.lock().get(&table.oid) {
+            return Arc::clone(found);
+        }
+        let columns = table.visible_columns().map(|c| ColumnInfo {
+            name: c.name.clone(),
+            ty: c.ty,
+            not_null: c.not_null,
+            attnum: c.attnum,
+            collation: c.collation,
+            // What is made of the row's other columns is made when the row is written.
+            default: c
+                .default
+                .clone()
+                .filter(|_| c.generated != Some(Generated::Stored))
+                .or_else(|| self.domain_default(c.domain?)),
+            generation: c.default.clone().filter(|_| c.generated == Some(Generated::Stored)),
+            generated: c.generated.map(|generated| match generated {
+                Generated::Stored => binder::schema::Generated::Stored,
+                Generated::IdentityAlways => binder::schema::Generated::IdentityAlways,
+                Generated::IdentityByDefault => binder::schema::Generated::IdentityByDefault,
+            }),
+        });
+
         let info = Arc::new(RelationInfo {
             oid: table.oid,
             schema: schema.to_owned(),
@@ -311,7 +317,7 @@ impl SchemaView {
                 RelationKind::Table
             },
             columns: columns.collect(),
-            unique_keys: unique_keys.chain(unique_indexes).collect(),
+            unique_keys: self.unique_keys(table),
             checks: table.checks.iter().map(|c| (c.name.clone(), c.expression.clone())).collect(),
             view: table.materialized.as_ref().map(|materialized| {
                 Arc::new(ViewInfo {
@@ -346,7 +352,7 @@ pub fn check_option(view: &View) -> Option<CheckOption> {
     })
 }
 
-/// What its triggers carry out in its place.
+/// The operations that its INSTEAD OF triggers perform.
 fn instead_of(view: &View) -> InsteadOf {
     let has = |fires: fn(&catalog::objects::triggers::TriggerEvents) -> bool| {
         view.triggers
@@ -414,7 +420,7 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
         })),
         tree: None,
         is_declaratively_partitioned: false,
-        // Nobody scans it: its query stands in its place.
+        // It is never scanned: its query replaces it.
         source: provider_as_source(Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))))),
     }
 }

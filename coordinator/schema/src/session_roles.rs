@@ -1,5 +1,5 @@
-//! Whose rights a session's statements have: who has connected, for whom the session acts since,
-//! and what SET ROLE says.
+//! A session's roles, which determine its privileges: the login role, the session user, and the
+//! role chosen by SET ROLE.
 //!
 //! It is a part of the settings, so that it follows the transaction as they do
 //! ([`crate::settings::scope`]), and of what statements are bound for: a statement is bound for one
@@ -48,9 +48,9 @@ pub struct SessionRoles {
     role: Option<Identity>,
     /// What RESET ROLE goes back to.
     default_role: Option<Identity>,
-    /// The owner of the function that runs, if it runs with his rights.
+    /// The owner of the running function, if it runs with its owner's privileges.
     definer: Option<Identity>,
-    /// Somebody else makes that code run, and finds nothing of it when it has ended.
+    /// Another role causes that code to run, and must find no trace of it afterwards.
     is_restricted: bool,
     /// The state of the catalog that the roles' names and attributes are of.
     as_of: CatalogVersion,
@@ -96,7 +96,7 @@ impl SessionRoles {
         })
     }
 
-    /// Whether a setting tells who the session is.
+    /// Whether a setting determines the session's identity.
     pub fn is_setting(name: &str) -> bool {
         matches!(name, "role" | "session_authorization")
     }
@@ -106,7 +106,7 @@ impl SessionRoles {
         &self.session
     }
 
-    /// `current_user`: whose rights count.
+    /// `current_user`: the role whose privileges apply.
     pub fn current(&self) -> &Identity {
         self.definer.as_ref().or(self.role.as_ref()).unwrap_or(&self.session)
     }
@@ -116,7 +116,7 @@ impl SessionRoles {
         self.role.as_ref().map_or("none", |role| &role.name)
     }
 
-    /// The same with the rights of a function's owner.
+    /// The same with the privileges of a function's owner.
     #[must_use]
     pub fn with_definer(&self, definer: Identity) -> Self {
         Self { definer: Some(definer), ..self.clone() }
@@ -128,7 +128,7 @@ impl SessionRoles {
         Self { is_restricted: true, ..self }
     }
 
-    /// 42501 for something that would outlast code that somebody else makes run.
+    /// 42501 for something that would outlast code whose execution another role causes.
     pub fn refuse_restricted(&self, what: &str) -> Result<(), Report> {
         if !self.is_restricted {
             return Ok(());
@@ -139,8 +139,8 @@ impl SessionRoles {
         ))
     }
 
-    /// Who the session becomes when one of the settings that tell it ([`Self::is_setting`]) is set;
-    /// `None` is the default.
+    /// The session's roles after one of the identity settings ([`Self::is_setting`]) is set; `None`
+    /// is the default.
     pub fn with(
         &self,
         state: &CatalogState,

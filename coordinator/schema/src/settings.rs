@@ -7,6 +7,7 @@
 //! the values that would need one.
 
 pub mod cluster;
+mod derived;
 pub mod planning;
 mod registry;
 pub mod scope;
@@ -29,22 +30,14 @@ pub use common::SERVER_VERSION;
 use functions::context::{SearchSettings, SessionSettings};
 use query::freshness::IndexFreshness;
 use types::format_settings::FormatSettings;
-use types::settings_text;
 use types::text::encodings::Charset;
 
 use self::planning::Planning;
 use self::registry::{Definition, Kind, REGISTRY, definition};
 pub use self::values::parse_bool;
-use self::values::{check, fixed, general, invalid, parse_duration, without_unit};
-use crate::isolation::{Isolation, Modes};
+use self::values::{check, fixed, general, without_unit};
+use crate::isolation::Modes;
 use crate::session_roles::{Identity, SessionRoles};
-
-/// See [`SearchSettings::thresholds`].
-const THRESHOLDS: [&str; 3] = [
-    "pg_trgm.similarity_threshold",
-    "pg_trgm.word_similarity_threshold",
-    "pg_trgm.strict_word_similarity_threshold",
-];
 
 /// A session's settings.
 #[derive(Clone, Debug)]
@@ -268,12 +261,12 @@ impl Settings {
         &self.binding_key
     }
 
-    /// Whose rights the session has.
+    /// The roles that determine the session's privileges.
     pub fn roles(&self) -> &SessionRoles {
         &self.roles
     }
 
-    /// Gives the session other rights; the schema of the user's name is another one then.
+    /// Changes the session's roles, and with them the schema that `$user` names.
     pub fn set_roles(&mut self, roles: SessionRoles) {
         let before = std::mem::replace(&mut self.roles, roles);
         if before.session() != self.roles.session() {
@@ -417,14 +410,14 @@ impl Settings {
         })
     }
 
-    /// Name and value of everything that ParameterStatus tells at the start.
+    /// Name and value of everything that ParameterStatus reports at the start.
     pub fn reported(&self) -> impl Iterator<Item = (&'static str, String)> + '_ {
         let own = ["is_superuser", "session_authorization"].into_iter();
         own.chain(REGISTRY.iter().filter(|d| d.is_reported()).map(|d| d.name))
             .map(|name| (name, self.show(name).unwrap_or_default()))
     }
 
-    /// Whether a change of this setting is told to the client; answers the name to tell.
+    /// The name to report, if a change of this setting is reported to the client.
     pub fn reported_name(name: &str) -> Option<&'static str> {
         definition(name).filter(|d| d.is_reported()).map(|d| d.name)
     }
@@ -536,122 +529,6 @@ impl Settings {
             let _ = self.restore_default(&name);
         }
     }
-
-    /// Brings what is derived from a setting up to date.
-    fn refresh(&mut self, name: &str, value: &str) -> Result<(), Report> {
-        self.revision = Revision::next();
-        match name {
-            "DateStyle" => {
-                let (format, order) = settings_text::parse_date_style(value, &self.format)?;
-                (self.format.date_format, self.format.date_order) = (format, order);
-            }
-            "TimeZone" => self.format.time_zone = settings_text::parse_time_zone(value)?,
-            "IntervalStyle" => {
-                self.format.interval_style = settings_text::parse_interval_style(value)?
-            }
-            "bytea_output" => self.format.bytea_output = settings_text::parse_bytea_output(value)?,
-            "extra_float_digits" => self.format.extra_float_digits = value.parse().unwrap_or(1),
-            "search_path" => {
-                let names = split_identifiers(value).ok_or_else(|| invalid(name, value))?;
-                let user = self.roles.current().name.to_string();
-                self.search_path = names
-                    .into_iter()
-                    .map(|n| if n == "$user" { user.clone() } else { n })
-                    .collect();
-            }
-            "partita.index_freshness" => {
-                self.freshness = parse_freshness(value).ok_or_else(|| invalid(name, value))?
-            }
-            "partita.read_staleness" => self.read_staleness = bound(value),
-            cluster::LOG_MIN_DURATION => {
-                self.log_min_duration =
-                    Some(parse_duration(value).map_or(Duration::MAX, Duration::from_millis))
-            }
-            "row_security" => self.row_security = value == "on",
-            "array_nulls" => self.format.array_nulls = value == "on",
-            "transform_null_equals" => self.null_equals = value == "on",
-            "default_text_search_config" => self.search.configuration = Some(value.into()),
-            _ if let Some(at) = THRESHOLDS.iter().position(|known| *known == name) => {
-                self.search.thresholds[at] = value.parse().unwrap_or(0.0)
-            }
-            "session_replication_role" => self.is_replica = value == "replica",
-            "restrict_nonsystem_relation_kind" => self.restricts_views = restricts_views(value)?,
-            "exit_on_error" => self.exits_on_error = value == "on",
-            "client_encoding" => {
-                self.client_encoding =
-                    Charset::named(value).ok_or_else(|| invalid(name, value))??
-            }
-            "tcp_keepalives_idle" => self.keepalive.idle = seconds(name, value),
-            "tcp_keepalives_interval" => self.keepalive.interval = seconds(name, value),
-            "tcp_keepalives_count" => {
-                self.keepalive.count = value.parse().ok().filter(|count| *count > 0)
-            }
-            "tcp_user_timeout" => self.keepalive.user_timeout = bound(value),
-            "deadlock_timeout" => self.timeouts.deadlock = bound(value),
-            "lock_timeout" => self.timeouts.lock = bound(value),
-            "statement_timeout" => self.timeouts.statement = bound(value),
-            "default_transaction_isolation" => {
-                self.default_modes.isolation = Isolation::named(value).unwrap_or_default()
-            }
-            "default_transaction_read_only" => self.default_modes.read_only = value == "on",
-            "default_transaction_deferrable" => self.default_modes.deferrable = value == "on",
-            "idle_session_timeout" => self.timeouts.idle = bound(value),
-            "idle_in_transaction_session_timeout" => {
-                self.timeouts.idle_in_transaction = bound(value)
-            }
-            _ if self.planning.set(name, value) => {}
-            _ => return Ok(()),
-        }
-        let format = &self.format;
-        self.binding_key = format!(
-            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
-            self.roles.current().oid,
-            self.row_security,
-            self.null_equals,
-            self.is_replica,
-            self.restricts_views,
-            format.array_nulls,
-            self.search_path,
-            format.time_zone,
-            format.date_order,
-            format.date_format,
-            format.interval_style,
-            self.planning,
-            self.search,
-        )
-        .into();
-        Ok(())
-    }
-}
-
-/// A duration setting as a bound; 0 turns it off.
-fn bound(value: &str) -> Option<Duration> {
-    parse_duration(value).filter(|millis| *millis > 0).map(Duration::from_millis)
-}
-
-/// The same for a setting that counts seconds.
-fn seconds(name: &str, value: &str) -> Option<Duration> {
-    without_unit(definition(name)?, value)
-        .parse()
-        .ok()
-        .filter(|seconds| *seconds > 0)
-        .map(Duration::from_secs)
-}
-
-/// Whether a value of `restrict_nonsystem_relation_kind` lists views. There are no foreign tables
-/// to restrict.
-fn restricts_views(value: &str) -> Result<bool, Report> {
-    let wrong =
-        |detail: String| invalid("restrict_nonsystem_relation_kind", value).with_detail(detail);
-    let kinds =
-        split_identifiers(value).ok_or_else(|| wrong("List syntax is invalid.".to_owned()))?;
-    match kinds
-        .iter()
-        .find(|kind| !matches!(kind.to_ascii_lowercase().as_str(), "view" | "foreign-table"))
-    {
-        Some(unknown) => Err(wrong(format!("Unrecognized key word: \"{unknown}\"."))),
-        None => Ok(kinds.iter().any(|kind| kind.eq_ignore_ascii_case("view"))),
-    }
 }
 
 fn unknown(name: &str) -> Report {
@@ -659,43 +536,6 @@ fn unknown(name: &str) -> Report {
         SqlState::UNDEFINED_OBJECT,
         format!("unrecognized configuration parameter \"{name}\""),
     )
-}
-
-fn parse_freshness(text: &str) -> Option<FreshnessSetting> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "strong" => Some(FreshnessSetting::Strong),
-        "session" => Some(FreshnessSetting::Session),
-        "any" => Some(FreshnessSetting::Any),
-        other => {
-            parse_duration(other).map(|ms| FreshnessSetting::Within(Duration::from_millis(ms)))
-        }
-    }
-}
-
-/// The names of a list such as `"$user", public`; `None` when it is malformed.
-fn split_identifiers(list: &str) -> Option<Vec<String>> {
-    let mut names = Vec::new();
-    let mut rest = list.trim();
-    while !rest.is_empty() {
-        let name;
-        if let Some(quoted) = rest.strip_prefix('"') {
-            let end = quoted.find('"')?;
-            name = quoted[..end].to_owned();
-            rest = quoted[end + 1..].trim_start();
-        } else {
-            let end = rest.find(',').unwrap_or(rest.len());
-            name = rest[..end].trim().trim_matches('\'').to_ascii_lowercase();
-            rest = &rest[end..];
-        }
-        if !name.is_empty() {
-            names.push(name);
-        }
-        if rest.is_empty() {
-            break;
-        }
-        rest = rest.strip_prefix(',')?.trim_start();
-    }
-    Some(names)
 }
 
 #[cfg(test)]
@@ -714,15 +554,6 @@ mod tests {
             settings.set(d.name, &d.default).unwrap();
             assert_eq!(settings.show(d.name).unwrap(), d.default, "{}", d.name);
         }
-    }
-
-    #[test]
-    fn lists() {
-        assert_eq!(
-            split_identifiers("\"$user\", Public , \"A b\"").unwrap(),
-            ["$user", "public", "A b"]
-        );
-        assert_eq!(split_identifiers("\"a"), None);
     }
 
     #[test]

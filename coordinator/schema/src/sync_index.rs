@@ -24,7 +24,7 @@ pub struct SyncIndex {
     pub map: Arc<PartitionMap>,
     pub bounds: Arc<Bounds>,
     indexed: IndexedValues,
-    /// Places of the included columns in the stored row.
+    /// Positions of the included columns in the stored row.
     include: Vec<usize>,
     /// Types of the entry's value: the table key, then the included columns.
     value_types: Vec<SqlType>,

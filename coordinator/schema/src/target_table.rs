@@ -1,24 +1,22 @@
-//! All that writing to a table needs, computed once for each catalog version: where columns stand
-//! in the stored row, how the key is made, which constraints are checked, which synchronous index
-//! entries go along.
+//! The target of a write, computed once for each catalog version: the positions of columns in the
+//! stored row, how the key is encoded, which constraints are checked, and which synchronous index
+//! entries are written with a row.
 //!
 //! A *visible row* has one value for each column that `*` shows; a *stored row* has one for each
 //! column that the table ever had, plus the hidden row id of a table without a primary key.
 
-use functions::routines::has_call;
+mod duplicates;
+mod writes;
+
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use telemetry::tally::{self, Use};
 
 use binder::bound::ViewCheck;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{
-    Enforcement, Generated, Index, IndexColumn, IndexScope, PartitionMap, Table,
-};
+use catalog::objects::{Enforcement, Generated, Index, PartitionMap, Table};
 use catalog::state::CatalogState;
-use catalog::state::pending::own_name;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, Oid};
@@ -27,18 +25,17 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use functions::domains::Guard;
+use functions::routines::has_call;
 use partition::bounds::Bounds;
 use query::row_expression::RowExpression;
-use query::stored_expression::IndexedValues;
-use rpc::worker_api::{LockMode, Precondition};
+use rpc::worker_api::LockMode;
 use types::format_settings::FormatSettings;
 
 use crate::foreign_keys::TableKeys;
 use crate::mirror::Mirror;
-use crate::names;
 use crate::partition_routing::Membership;
 use crate::sync_index::SyncIndex;
-use crate::write_set::{Destination, Refusal, RefusalKind, RowEvent, WriteSet};
+use crate::write_set::Destination;
 
 /// A CHECK constraint, ready to run over visible rows.
 pub struct CompiledCheck {
@@ -87,25 +84,25 @@ pub struct TargetTable {
     pub schema_name: String,
     pub map: Arc<PartitionMap>,
     pub bounds: Arc<Bounds>,
-    /// For each visible column, its place in the stored row.
+    /// For each visible column, its position in the stored row.
     pub visible: Arc<[usize]>,
     pub row_types: Arc<[SqlType]>,
     pub missing: Arc<[Datum]>,
-    /// For each key column, its place in the stored row.
+    /// For each key column, its position in the stored row.
     pub key_positions: Vec<usize>,
     pub checks: Vec<CompiledCheck>,
     /// What the views through which rows are written want of them.
     view_checks: Vec<CompiledCheck>,
     /// What domains want of visible columns.
     domains: Vec<(usize, Guard)>,
-    /// (place in the visible row, what makes the value of it)
+    /// (position in the visible row, expression that computes its value)
     generated: Vec<(usize, RowExpression)>,
     pub sync_indexes: Vec<SyncIndex>,
     /// While its partitioning is changed online.
     pub mirror: Option<Mirror>,
-    /// The places in the stored row that index entries may be made of.
+    /// The positions in the stored row that index entries may be made of.
     indexed: BTreeSet<usize>,
-    /// The place of the hidden row id.
+    /// The position of the hidden row id.
     pub row_id: Option<usize>,
     /// The constraint that the table's own key enforces.
     pub key_constraint: Option<Oid>,
@@ -125,7 +122,7 @@ pub struct TargetTable {
 }
 
 impl TargetTable {
-    /// Collects it.
+    /// Compiles what writing to the table needs.
     pub fn new(
         state: &CatalogState,
         table: &Arc<Table>,
@@ -137,31 +134,24 @@ impl TargetTable {
         let bounds = state.bounds(table.storage).ok_or_else(missing_map)?;
         let visible: Arc<[usize]> = table.visible_columns().map(|c| position(c.attnum)).collect();
         let names: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
-        let mut checks = Vec::with_capacity(table.checks.len());
+        let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
         let reader = LazyCell::new(|| settings.for_definition());
         let mut calls_routines = false;
+        let mut compile = |text: &str, ty: SqlType| {
+            let bound =
+                binder::bind_expression(text, &names, ty, &reader).map_err(|e| e.report())?;
+            calls_routines |= has_call(&bound.expr);
+            RowExpression::compile(&bound.expr, &[("t", &types)], &[], ty, settings)
+        };
+        let mut checks = Vec::with_capacity(table.checks.len());
         for check in &table.checks {
-            let expr =
-                binder::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader)
-                    .map_err(|e| e.report())?;
-            let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
-            calls_routines |= has_call(&expr.expr);
-            checks.push(CompiledCheck {
-                name: check.name.clone(),
-                condition: RowExpression::compile(
-                    &expr.expr,
-                    &[("t", &types)],
-                    &[],
-                    Scalar::Bool.into(),
-                    settings,
-                )?,
-            });
+            let condition = compile(&check.expression, Scalar::Bool.into())?;
+            checks.push(CompiledCheck { name: check.name.clone(), condition });
         }
         let mut domains = Vec::new();
         for (at, column) in table.visible_columns().enumerate() {
             domains.extend(guard(column.ty, column.domain, settings)?.map(|guard| (at, guard)));
         }
-        let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
         let mut generated = Vec::new();
         for (at, column) in table
             .visible_columns()
@@ -169,13 +159,7 @@ impl TargetTable {
             .filter(|(_, c)| c.generated == Some(Generated::Stored))
         {
             let text = column.default.as_deref().unwrap_or("NULL");
-            let bound = binder::bind_expression(text, &names, column.ty, &reader)
-                .map_err(|e| e.report())?;
-            calls_routines |= has_call(&bound.expr);
-            generated.push((
-                at,
-                RowExpression::compile(&bound.expr, &[("t", &types)], &[], column.ty, settings)?,
-            ));
+            generated.push((at, compile(text, column.ty)?));
         }
         let key_constraint =
             table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
@@ -231,7 +215,7 @@ impl TargetTable {
         Ok(self)
     }
 
-    /// Of visible columns that an UPDATE assigns, by place, those that belong to a unique key.
+    /// Of visible columns that an UPDATE assigns, by position, those that belong to a unique key.
     pub fn assigned_keys(
         &self,
         assigned: impl Iterator<Item = usize>,
@@ -246,7 +230,7 @@ impl TargetTable {
         })
     }
 
-    /// How an UPDATE locks rows whose visible columns at these places it changes.
+    /// How an UPDATE locks rows when it changes the visible columns at these positions.
     pub fn lock_mode(&self, changed: impl Iterator<Item = usize>) -> LockMode {
         if self.assigned_keys(changed).next().is_some() {
             LockMode::ForUpdate
@@ -264,6 +248,17 @@ impl TargetTable {
     /// Whether rows that come or go have index entries.
     pub fn has_indexes(&self) -> bool {
         !self.indexed.is_empty()
+    }
+
+    /// Whether triggers must know of rows once they are written.
+    pub fn fires_after_rows(&self) -> bool {
+        let needs_rows = |trigger: &Trigger| trigger.is_row || trigger.has_transition_tables();
+        self.is_watched
+            || self
+                .table
+                .triggers
+                .iter()
+                .any(|trigger| needs_rows(trigger) && trigger.is_after() && trigger.is_enabled)
     }
 
     /// Whether two forms of a stored row may have different index entries.
@@ -417,7 +412,7 @@ impl TargetTable {
             }
             let text = types::value::text_output::to_text(value, column.ty, format);
             match text.char_indices().nth(SHOWN_MAX) {
-                Some((cut, _)) => format!("{}...", &text[..cut]),
+                Some((end, _)) => format!("{}...", &text[..end]),
                 None => text,
             }
         });
@@ -430,234 +425,6 @@ impl TargetTable {
         report.table = Some(self.table.name.clone());
         report.constraint = constraint.map(str::to_owned);
         report
-    }
-
-    /// Leaves an event with a write, if a foreign key or a trigger is concerned.
-    fn note(
-        &self,
-        writes: &mut WriteSet,
-        key: &Bytes,
-        old: Option<&[Datum]>,
-        new: Option<&[Datum]>,
-        moves: bool,
-    ) {
-        if self.foreign_keys.as_ref().is_some_and(|keys| keys.concern(old, new, moves))
-            || self.fires_after_rows()
-        {
-            let (old, new) = (old.map(<[Datum]>::to_vec), new.map(<[Datum]>::to_vec));
-            writes.add_event(RowEvent {
-                table: self.table.oid,
-                key: key.clone(),
-                old,
-                new,
-                moved_to: None,
-            });
-        }
-    }
-
-    /// Fails for a missing result of a user-defined function before anything is added, so that the
-    /// step can be repeated.
-    fn ask_functions(&self, key: &Bytes, rows: &[&[Datum]]) -> Result<(), Report> {
-        let mut calling = self
-            .sync_indexes
-            .iter()
-            .filter(|sync| self.calls_routines && sync.index.calls_routines());
-        calling
-            .try_for_each(|index| rows.iter().try_for_each(|row| index.entry(row, key).map(drop)))
-    }
-
-    /// Adds a new row and its synchronous index entries.
-    pub fn add_insert(
-        &self,
-        writes: &mut WriteSet,
-        key: Bytes,
-        stored: &[Datum],
-    ) -> Result<(), Report> {
-        self.ask_functions(&key, &[stored])?;
-        self.note(writes, &key, None, Some(stored), false);
-        tally::count(self.table.oid.0, Use::Insert, 0, 1);
-        self.put(writes, key, stored)
-    }
-
-    fn put(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
-        let row = self.encode(stored, writes.stamp)?;
-        for index in &self.sync_indexes {
-            if let Some(entry) = index.entry(stored, &key)? {
-                let precondition = entry.precondition();
-                writes.add(index.destination(), entry.key, Some(entry.value), precondition);
-            }
-        }
-        self.mirror.iter().try_for_each(|mirror| mirror.put(writes, stored, row.clone()))?;
-        writes.add(self.destination(), key, Some(row), Precondition::Absent);
-        Ok(())
-    }
-
-    /// Adds the removal of a row and of its synchronous index entries.
-    pub fn add_delete(
-        &self,
-        writes: &mut WriteSet,
-        key: Bytes,
-        old: &[Datum],
-        precondition: Precondition,
-    ) -> Result<(), Report> {
-        self.ask_functions(&key, &[old])?;
-        self.note(writes, &key, Some(old), None, false);
-        tally::count(self.table.oid.0, Use::Delete, 0, 1);
-        self.remove(writes, key, old, precondition)
-    }
-
-    fn remove(
-        &self,
-        writes: &mut WriteSet,
-        key: Bytes,
-        old: &[Datum],
-        precondition: Precondition,
-    ) -> Result<(), Report> {
-        for index in &self.sync_indexes {
-            if let Some(entry) = index.entry(old, &key)? {
-                writes.add(index.destination(), entry.key, None, Precondition::None);
-            }
-        }
-        self.mirror.iter().try_for_each(|mirror| mirror.remove(writes, old))?;
-        writes.add(self.destination(), key, None, precondition);
-        Ok(())
-    }
-
-    /// Adds the change of a row: in place, or from one key to another.
-    pub fn add_update(
-        &self,
-        writes: &mut WriteSet,
-        key: Bytes,
-        old: &[Datum],
-        new: &[Datum],
-        precondition: Precondition,
-    ) -> Result<(), Report> {
-        self.ask_functions(&key, &[old, new])?;
-        let new_key = self.key(new)?;
-        self.note(writes, &new_key, Some(old), Some(new), new_key != key);
-        tally::count(self.table.oid.0, Use::Update, 0, 1);
-        if new_key != key {
-            self.remove(writes, key, old, precondition)?;
-            return self.put(writes, new_key, new);
-        }
-        for index in &self.sync_indexes {
-            let (before, after) = (index.entry(old, &key)?, index.entry(new, &key)?);
-            let stays =
-                matches!((&before, &after), (Some(before), Some(after)) if before.key == after.key);
-            if before == after || common::fail_point::is_due("index.entry_lost") {
-                continue;
-            }
-            if let Some(before) = before.filter(|_| !stays) {
-                writes.add(index.destination(), before.key, None, Precondition::None);
-            }
-            if let Some(after) = after {
-                let precondition = if stays { Precondition::None } else { after.precondition() };
-                writes.add(index.destination(), after.key, Some(after.value), precondition);
-            }
-        }
-        let row = self.encode(new, writes.stamp)?;
-        self.mirror.iter().try_for_each(|mirror| mirror.update(writes, old, new, row.clone()))?;
-        writes.add(self.destination(), key, Some(row), precondition);
-        Ok(())
-    }
-
-    /// The error of a refused write that is a duplicate; `None` when the row merely changed.
-    /// `state` names indexes without a constraint.
-    pub fn duplicate_error(
-        &self,
-        refusal: &Refusal,
-        state: &CatalogState,
-        format: &FormatSettings,
-    ) -> Option<Report> {
-        let RefusalKind::Duplicate { constraint, .. } = &refusal.kind else { return None };
-        let by_index = self
-            .sync_indexes
-            .iter()
-            .find(|i| i.index.storage == refusal.relation)
-            .map(|i| i.index.oid);
-        let named = by_index.or(*constraint);
-        let unique = named.and_then(|oid| {
-            self.table
-                .uniques
-                .iter()
-                .find(|u| u.oid == oid || u.enforced_by == Enforcement::Index(oid))
-        });
-        let index = named.and_then(|oid| state.index(oid));
-        let name = match (unique, &index) {
-            (Some(unique), _) => unique.name.clone(),
-            (None, Some(index)) => own_name(&index.name).to_owned(),
-            (None, None) => format!("{}_pkey", self.table.name),
-        };
-        let columns = unique.map_or_else(
-            || self.table.partitioning.key_columns.clone(),
-            |unique| unique.columns.clone(),
-        );
-        let report = Report::new(
-            SqlState::UNIQUE_VIOLATION,
-            format!("duplicate key value violates unique constraint \"{name}\""),
-        );
-        let report = match self.key_detail(refusal, &columns, index.as_deref(), format) {
-            Some(detail) => report.with_detail(detail),
-            None => report,
-        };
-        Some(self.named(report, Some(&name)))
-    }
-
-    /// `Key (a, b)=(1, x) already exists.`: the values of a global index's entry, of the refused
-    /// row in a local index, or of the table's key.
-    fn key_detail(
-        &self,
-        refusal: &Refusal,
-        columns: &[i16],
-        index: Option<&Index>,
-        format: &FormatSettings,
-    ) -> Option<String> {
-        let of_table =
-            |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
-        let of_index = |column: &IndexColumn| match &column.expression {
-            Some(expression) => {
-                Some((names::index_expression_text(&expression.text), expression.ty))
-            }
-            None => of_table(column.attnum),
-        };
-        let (shown, values): (Option<Vec<(String, SqlType)>>, _) = match (index, &refusal.row) {
-            (Some(index), _) if index.storage == refusal.relation => {
-                let IndexScope::Global { partitioning, .. } = &index.scope else { return None };
-                (
-                    index.columns.iter().map(of_index).collect(),
-                    partitioning.key.decode(&refusal.key).0,
-                )
-            }
-            (Some(index), Some(row)) => {
-                let indexed = IndexedValues::new(&self.table, index).ok()?;
-                (
-                    index.columns.iter().map(of_index).collect(),
-                    indexed.of(&self.decode(row).ok()?).ok()?,
-                )
-            }
-            _ if refusal.relation == self.table.storage => {
-                let keyed = &self.table.partitioning.key_columns;
-                let (all, _) = self.table.partitioning.key.decode(&refusal.key);
-                let value =
-                    |attnum: &i16| all.get(keyed.iter().position(|a| a == attnum)?).cloned();
-                (
-                    columns.iter().map(|attnum| of_table(*attnum)).collect(),
-                    columns.iter().map(value).collect::<Option<_>>()?,
-                )
-            }
-            _ => return None,
-        };
-        let (names, types): (Vec<String>, Vec<SqlType>) = shown?.into_iter().unzip();
-        let text = |(value, ty): (&Datum, SqlType)| match value {
-            Datum::Null => "null".to_owned(),
-            // A key has values without the form that their type gives them.
-            value => match types::value::typmod::apply_typmod(value.clone(), ty, true) {
-                Ok(value) => types::value::text_output::to_text(&value, ty, format),
-                Err(_) => types::value::text_output::to_text(value, ty, format),
-            },
-        };
-        let texts: Vec<String> = values.iter().zip(types).map(text).collect();
-        Some(format!("Key ({})=({}) already exists.", names.join(", "), texts.join(", ")))
     }
 }
 
@@ -683,7 +450,7 @@ fn indexed_positions(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
     attnums.map(position).collect()
 }
 
-/// A column's place in the stored row.
+/// A column's position in the stored row.
 pub fn position(attnum: i16) -> usize {
     usize::try_from(attnum).unwrap_or(1).saturating_sub(1)
 }
@@ -705,17 +472,4 @@ pub fn watchers(state: &CatalogState, table: &Table) -> impl Iterator<Item = Arc
         at += 1;
     }
     found.into_iter().filter(|table| table.triggers.iter().any(Trigger::has_transition_tables))
-}
-
-impl TargetTable {
-    /// Whether triggers must know of rows once they are written.
-    pub fn fires_after_rows(&self) -> bool {
-        let needs_rows = |trigger: &Trigger| trigger.is_row || trigger.has_transition_tables();
-        self.is_watched
-            || self
-                .table
-                .triggers
-                .iter()
-                .any(|trigger| needs_rows(trigger) && trigger.is_after() && trigger.is_enabled)
-    }
 }

@@ -29,17 +29,17 @@ use crate::write_set::Refusal;
 pub struct TargetTree {
     /// The named table comes first.
     members: Vec<Member>,
-    /// Places among the members; empty when there is one.
+    /// Positions among the members; empty when there is one.
     by_oid: HashMap<Oid, usize>,
-    /// How the rows are dealt out, when the named table is partitioned.
+    /// How the rows are routed, when the named table is declaratively partitioned.
     division: Option<Arc<PartitionRouter>>,
 }
 
 /// One of the tables.
 pub struct Member {
     pub target: Arc<TargetTable>,
-    /// For each visible column of the named table, its place among the visible columns of this one;
-    /// `None`: they are the same.
+    /// For each visible column of the named table, its position among the visible columns of this
+    /// one; `None`: they are the same.
     positions: Option<Vec<usize>>,
 }
 
@@ -104,7 +104,7 @@ impl TargetTree {
         &self.members
     }
 
-    /// The place of a table among the members.
+    /// The position of a table among the members.
     pub fn position(&self, table: Oid) -> Result<usize, Report> {
         if self.root().table.oid == table {
             return Ok(0);
@@ -232,7 +232,7 @@ impl Member {
         Ok(OnConflict { arbiter: arbiter.transpose()?, action: on_conflict.action.clone() })
     }
 
-    /// The places here of visible columns of the named table.
+    /// The positions in this table of visible columns of the named table.
     pub fn positions_of(&self, named: &[usize]) -> Vec<usize> {
         match &self.positions {
             Some(positions) => named.iter().filter_map(|at| positions.get(*at).copied()).collect(),
@@ -241,7 +241,7 @@ impl Member {
     }
 }
 
-/// A condition over columns `t.<i>` that have other places.
+/// A condition over columns `t.<i>` that have other positions.
 fn moved(check: &ViewCheck, positions: &[usize]) -> Result<ViewCheck, Report> {
     let condition = check.condition.clone().transform(|part| {
         let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };

@@ -220,7 +220,7 @@ impl WriteSet {
     }
 
     /// Takes everything out, as requests carry it: many rows in the order of their keys, so that
-    /// the group finds each place near the last.
+    /// the group finds each key near the last.
     pub fn take(&mut self) -> Vec<(GroupId, Vec<PartitionWrites>)> {
         self.order_copies();
         self.bytes = 0;

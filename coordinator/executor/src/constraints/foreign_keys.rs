@@ -1,6 +1,6 @@
 //! Foreign keys.
 //!
-//! # How it goes
+//! # Steps
 //!
 //! Whoever adds a row's change to a [`WriteSet`](schema::write_set::WriteSet) of a table that
 //! references others, or is referenced, leaves a `RowEvent` with it (`TableKeys::concern`); when

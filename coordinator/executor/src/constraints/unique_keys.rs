@@ -1,6 +1,6 @@
-//! The unique keys of a table as places that its rows take: the row's own key, and entries of
-//! unique indexes. Whoever locks a place learns which row has it, and that nobody takes or leaves
-//! it before the commit.
+//! Unique keys. A row takes one slot in each unique key of its table: the row's own key, or an
+//! entry of a unique index. A transaction that locks a slot learns which row has it, and no other
+//! transaction can take or leave the slot before the commit.
 
 use crate::constraints::exclusion;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ use crate::session::SessionState;
 /// One unique key of a table.
 pub struct UniqueKey<'a> {
     target: &'a TargetTable,
-    by: By<'a>,
+    by: EnforcedBy<'a>,
 }
 
-enum By<'a> {
+enum EnforcedBy<'a> {
     TableKey,
     Global(&'a SyncIndex),
     /// Its entries lie in the partitions of their rows.
@@ -51,7 +51,7 @@ impl<'a> UniqueKey<'a> {
         let is_wanted = |oid: Option<Oid>| named.is_none() || named == oid;
         let mut all = Vec::new();
         if target.row_id.is_none() && is_wanted(target.key_constraint) {
-            all.push(Self { target, by: By::TableKey });
+            all.push(Self { target, by: EnforcedBy::TableKey });
         }
         for index in target
             .table
@@ -63,11 +63,11 @@ impl<'a> UniqueKey<'a> {
             let by = match index.scope {
                 IndexScope::Local => {
                     let indexed = IndexedValues::new(&target.table, &index)?;
-                    By::Local(index, indexed)
+                    EnforcedBy::Local(index, indexed)
                 }
                 IndexScope::Global { .. } => {
                     match target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid) {
-                        Some(sync) => By::Global(sync),
+                        Some(sync) => EnforcedBy::Global(sync),
                         None => continue,
                     }
                 }
@@ -77,25 +77,25 @@ impl<'a> UniqueKey<'a> {
         Ok(all)
     }
 
-    /// Locks the place of a stored row; answers the key of the row that has it already.
+    /// Locks the slot of a stored row; returns the key of the row that already has it.
     pub async fn lock(
         &self,
         transaction: &mut Transaction,
         (key, stored): (&Bytes, &[Datum]),
         wait: LockWait,
     ) -> Result<Option<Bytes>, Report> {
-        let Some(position) = self.position(key, stored)? else { return Ok(None) };
-        self.lock_place(transaction, position, wait).await
+        let Some(slot) = self.slot(key, stored)? else { return Ok(None) };
+        self.lock_slot(transaction, slot, wait).await
     }
 
-    /// The place of a stored row; `None` for one that may be there many times.
-    pub fn position(&self, key: &Bytes, stored: &[Datum]) -> Result<Option<Place>, Report> {
+    /// The slot of a stored row; `None` for a row that may have duplicates.
+    pub fn slot(&self, key: &Bytes, stored: &[Datum]) -> Result<Option<KeySlot>, Report> {
         let entry = match &self.by {
-            By::TableKey => Some(key.clone()),
-            By::Global(index) => {
+            EnforcedBy::TableKey => Some(key.clone()),
+            EnforcedBy::Global(index) => {
                 index.entry(stored, key)?.filter(|entry| entry.is_unique).map(|entry| entry.key)
             }
-            By::Local(index, indexed) => {
+            EnforcedBy::Local(index, indexed) => {
                 let values =
                     if indexed.covers(stored)? { indexed.of(stored)? } else { return Ok(None) };
                 let mut entry = self.target.destination().route(key).1.id.0.to_be_bytes().to_vec();
@@ -103,33 +103,33 @@ impl<'a> UniqueKey<'a> {
                 indexed.are_unique(&values).then(|| entry.into())
             }
         };
-        Ok(entry.map(|entry| Place { row: key.clone(), entry }))
+        Ok(entry.map(|entry| KeySlot { row: key.clone(), entry }))
     }
 
-    /// Locks a place; answers the key of the row that has it already.
-    pub async fn lock_place(
+    /// Locks a slot; returns the key of the row that already has it.
+    pub async fn lock_slot(
         &self,
         transaction: &mut Transaction,
-        position: Place,
+        slot: KeySlot,
         wait: LockWait,
     ) -> Result<Option<Bytes>, Report> {
-        let (target, mode, keys) = (self.target, LockMode::ForUpdate, vec![position.entry]);
+        let (target, mode, keys) = (self.target, LockMode::ForUpdate, vec![slot.entry]);
         let found = match &self.by {
-            By::TableKey => {
+            EnforcedBy::TableKey => {
                 return Ok(lock_rows(transaction, target, keys, mode, wait)
                     .await?
                     .pop()
                     .flatten()
-                    .map(|_| position.row));
+                    .map(|_| slot.row));
             }
-            By::Global(index) => {
+            EnforcedBy::Global(index) => {
                 lock_keys(transaction, target.version, index.destination(), keys, mode, wait)
                     .await?
                     .pop()
                     .flatten()
             }
-            By::Local(index, _) => {
-                let at = target.destination().route(&position.row);
+            EnforcedBy::Local(index, _) => {
+                let at = target.destination().route(&slot.row);
                 lock_at(transaction, target.version, index.storage, at, keys, (mode, wait))
                     .await?
                     .pop()
@@ -141,7 +141,7 @@ impl<'a> UniqueKey<'a> {
 }
 
 /// The key of a row, and the key that it takes in a table or an index.
-pub struct Place {
+pub struct KeySlot {
     row: Bytes,
     entry: Bytes,
 }
@@ -151,7 +151,7 @@ const NAMED_MAX: usize = 50;
 
 /// Looks whether rows that were written have a deferrable key that others have too: 23505.
 ///
-/// Its index lets rows in that are alike. Whoever checks a key locks the place that its entries
+/// Its index admits duplicates. A transaction that checks a key locks the slot that its entries
 /// would have if they were unique, and then looks at the newest state: of two transactions that
 /// write the same key, the one that checks later sees what the other has committed, or waits for
 /// it.
@@ -190,7 +190,7 @@ pub async fn check(
     let block = session.transaction.transaction(&coordinator).await?;
     let transaction = block
         .ok_or_else(|| Report::internal("a deferrable key is checked outside of a transaction"))?;
-    lock_places(transaction, &target, &index, &written, wait).await?;
+    lock_slots(transaction, &target, &index, &written, wait).await?;
     let names: Vec<String> = unique
         .columns
         .iter()
@@ -236,7 +236,7 @@ pub async fn check(
 }
 
 /// Locks what the entries of keys would be if no others could be like them.
-async fn lock_places(
+async fn lock_slots(
     transaction: &mut Transaction,
     target: &TargetTable,
     index: &Index,
@@ -283,7 +283,7 @@ pub async fn duplicated(
     index: &Index,
     among: &str,
 ) -> Result<Option<String>, Report> {
-    // What is told of each column, and how it is asked for.
+    // How each column is reported, and how it is queried.
     let parts = index.columns.iter().filter_map(|column| match &column.expression {
         Some(expression) => {
             Some((names::index_expression_text(&expression.text), format!("({})", expression.text)))

@@ -119,33 +119,10 @@ pub fn begin(
     }
     let table = CopyTable::find(session, table_name, columns, true)?;
     let settings = session.expression_settings();
-    let reader = settings.for_definition();
     let view = session.view();
     let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&view);
-    let mut sources = Vec::with_capacity(table.relation.columns.len());
-    for (visible, column) in table.relation.columns.iter().enumerate() {
-        sources.push(match (table.columns.iter().position(|at| *at == visible), &column.default) {
-            (Some(field), _) => Source::Field(field),
-            (None, None) => Source::Default(None),
-            (None, Some(text)) => {
-                let bound = binder::bind_expression(text, &[], column.ty, &reader)
-                    .map_err(|e| e.report())?;
-                Source::Default(Some(RowExpression::compile_here(
-                    &bound.expr,
-                    &[],
-                    &[],
-                    column.ty,
-                    &settings,
-                    Arc::clone(&lookup),
-                )?))
-            }
-        });
-    }
-    let fields: Vec<(String, SqlType)> = table
-        .columns
-        .iter()
-        .map(|at| (table.relation.columns[*at].name.clone(), table.relation.columns[*at].ty))
-        .collect();
+    let sources = sources(&table, &settings, &lookup)?;
+    let fields = fields(&table);
     let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
     let all_columns: Vec<&str> =
         table.relation.columns.iter().map(|column| column.name.as_str()).collect();
@@ -181,12 +158,8 @@ pub fn begin(
             let has_consequences = has_more(&targets.members()[0])
                 || (targets.is_declaratively_partitioned()
                     && targets.members().iter().any(has_more));
-            (
-                Some(target),
-                Writer::Table(Box::new(RowWriter::new(targets))),
-                written,
-                has_consequences,
-            )
+            let writer = Writer::Table(Box::new(RowWriter::new(targets)));
+            (Some(target), writer, written, has_consequences)
         }
     };
     let transcoder = Transcoder::of(session);
@@ -203,6 +176,44 @@ pub fn begin(
     };
     let ends_block = has_consequences && session.open_block(true);
     Ok(CopyIn { file, reader, rows, writer, ends_block, written, has_begun: false })
+}
+
+/// The source of each visible column: a field of the data, or its default.
+fn sources(
+    table: &CopyTable,
+    settings: &SessionSettings,
+    lookup: &Arc<dyn CatalogLookup>,
+) -> Result<Vec<Source>, Report> {
+    let reader = settings.for_definition();
+    let mut sources = Vec::with_capacity(table.relation.columns.len());
+    for (visible, column) in table.relation.columns.iter().enumerate() {
+        sources.push(match (table.columns.iter().position(|at| *at == visible), &column.default) {
+            (Some(field), _) => Source::Field(field),
+            (None, None) => Source::Default(None),
+            (None, Some(text)) => {
+                let bound = binder::bind_expression(text, &[], column.ty, &reader)
+                    .map_err(|e| e.report())?;
+                Source::Default(Some(RowExpression::compile_here(
+                    &bound.expr,
+                    &[],
+                    &[],
+                    column.ty,
+                    settings,
+                    Arc::clone(lookup),
+                )?))
+            }
+        });
+    }
+    Ok(sources)
+}
+
+/// The name and type of the column of each field of the data.
+fn fields(table: &CopyTable) -> Vec<(String, SqlType)> {
+    table
+        .columns
+        .iter()
+        .map(|at| (table.relation.columns[*at].name.clone(), table.relation.columns[*at].ty))
+        .collect()
 }
 
 /// Whether more than writing is to be done for rows of a table.
@@ -333,7 +344,7 @@ fn context_of_line(line: &[u8], format: CopyFormat) -> String {
 fn shown(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     match text.char_indices().nth(SHOWN_BYTES_MAX) {
-        Some((cut, _)) => format!("{}...", &text[..cut]),
+        Some((end, _)) => format!("{}...", &text[..end]),
         None => text.into_owned(),
     }
 }

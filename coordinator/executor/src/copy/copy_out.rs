@@ -52,32 +52,7 @@ pub async fn begin(
         CopySource::Query(query) => outer.statement.with_statement(Statement::Query(query.clone())),
         CopySource::Table { table_name, columns } => {
             let table = CopyTable::find(session, table_name, columns, false)?;
-            // Where rows may be left out it is a query of this table alone, which has none.
-            let role = session.role();
-            let is_secured = privileges::row_security(
-                &session.state(),
-                role,
-                table.relation.oid,
-                None,
-                session.settings.has_row_security(),
-            )?;
-            if table.relation.is_declaratively_partitioned && is_secured.is_none() {
-                let message =
-                    format!("cannot copy from partitioned table \"{}\"", table.relation.name);
-                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)
-                    .with_hint("Try the COPY (SELECT ...) TO variant."));
-            }
-            let names: Vec<String> = table
-                .columns
-                .iter()
-                .map(|at| quote_ident(&table.relation.columns[*at].name))
-                .collect();
-            let text = format!(
-                "SELECT {} FROM ONLY {}.{}",
-                names.join(", "),
-                quote_ident(&table.relation.schema),
-                quote_ident(&table.relation.name)
-            );
+            let text = table_query(session, &table)?;
             relation = Some(table.relation);
             let parsed = parse_statements(&text)?.pop();
             parsed.ok_or_else(|| Report::internal("the query of a COPY is empty"))?
@@ -124,4 +99,30 @@ pub async fn begin(
         }
         _ => Err(Report::internal("the query of a COPY gave no rows")),
     }
+}
+
+/// The query that reads the copied columns of a table.
+fn table_query(session: &SessionState, table: &CopyTable) -> Result<String, Report> {
+    // Where rows may be left out it is a query of this table alone, which has none.
+    let role = session.role();
+    let is_secured = privileges::row_security(
+        &session.state(),
+        role,
+        table.relation.oid,
+        None,
+        session.settings.has_row_security(),
+    )?;
+    if table.relation.is_declaratively_partitioned && is_secured.is_none() {
+        let message = format!("cannot copy from partitioned table \"{}\"", table.relation.name);
+        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)
+            .with_hint("Try the COPY (SELECT ...) TO variant."));
+    }
+    let names: Vec<String> =
+        table.columns.iter().map(|at| quote_ident(&table.relation.columns[*at].name)).collect();
+    Ok(format!(
+        "SELECT {} FROM ONLY {}.{}",
+        names.join(", "),
+        quote_ident(&table.relation.schema),
+        quote_ident(&table.relation.name)
+    ))
 }

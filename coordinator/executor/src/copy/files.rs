@@ -1,6 +1,6 @@
 //! Files of the server as the source or the target of COPY.
 //!
-//! Only clients on the server's own machine may name files.
+//! Only clients on the same machine as the server may name files.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

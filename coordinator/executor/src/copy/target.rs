@@ -11,8 +11,7 @@ use sqlparser::ast::{Ident, ObjectName};
 
 use crate::session::SessionState;
 
-/// A table, or a view whose trigger takes new rows, and some of its visible columns, by their
-/// places.
+/// A table, or a view whose trigger takes new rows, and some of its visible columns, by position.
 pub(crate) struct CopyTable {
     pub relation: Arc<RelationInfo>,
     pub columns: Vec<usize>,

@@ -1,7 +1,7 @@
-//! The rows of a cursor, and where it stands among them.
+//! The rows of a cursor, and its position among them.
 //!
-//! Rows are numbered from 1. A cursor stands before the first (0), on one, or behind the last. Rows
-//! come from a stream; those that were passed are kept as far as the cursor may go back to them
+//! Rows are numbered from 1. A cursor is before the first (0), on one, or after the last. Rows come
+//! from a stream; those that were passed are kept as far as the cursor may go back to them
 //! ([`Scroll`]).
 
 use arrow::array::{RecordBatch, UInt64Array};
@@ -45,13 +45,13 @@ impl ScrollRows {
         self.scroll
     }
 
-    /// The number of the row where the cursor stands, or would stand: 0 before the first, one more
-    /// than there are behind the last.
+    /// The number of the cursor's current row: 0 before the first, the row count plus one after the
+    /// last.
     pub fn at(&self) -> u64 {
         self.at
     }
 
-    /// The row where the cursor stands; `None` before the first and behind the last.
+    /// The cursor's current row; `None` before the first and after the last.
     pub async fn current(&mut self) -> Result<Option<(RecordBatch, usize)>, Report> {
         if self.at == 0 || self.at > self.kept.arrived() {
             Ok(None)
@@ -60,7 +60,8 @@ impl ScrollRows {
         }
     }
 
-    /// The next rows, at most `limit`; `None` behind the last, where the cursor then stands.
+    /// The next rows, at most `limit`; `None` at the end, which leaves the cursor after the last
+    /// row.
     pub async fn forward(&mut self, limit: u64) -> Result<Option<RecordBatch>, Report> {
         let Some((batch, offset)) = self.find(self.at + 1).await? else {
             self.at = self.kept.arrived() + 1;
@@ -86,7 +87,7 @@ impl ScrollRows {
         take_record_batch(&batch, &positions).map(Some).map_err(|e| Report::internal(e.to_string()))
     }
 
-    /// Lets the cursor stand on a row, or behind the last if there is no such row.
+    /// Moves the cursor to a row, or after the last if there is no such row.
     pub(crate) async fn go_to(&mut self, row: u64) -> Result<(), Report> {
         if row < self.at {
             self.check_backward()?;
@@ -123,7 +124,7 @@ impl ScrollRows {
         if self.scroll == Scroll::Never { Err(forward_only()) } else { Ok(()) }
     }
 
-    /// A row's batch, and its place there; `None` if there is no such row.
+    /// A row's batch, and its index in it; `None` if there is no such row.
     async fn find(&mut self, row: u64) -> Result<Option<(RecordBatch, usize)>, Report> {
         while row > self.kept.arrived() {
             if !self.arrive().await? {

@@ -16,21 +16,21 @@ const MEMORY_BYTES: usize = 16 << 20;
 /// What one cursor keeps in its file.
 const FILE_BYTES_MAX: u64 = 8 << 30;
 
-enum Place {
+enum Location {
     Memory(RecordBatch),
     File(Extent),
 }
 
-struct Kept {
+struct KeptBatch {
     first: u64,
     rows: u64,
     bytes: usize,
-    position: Place,
+    location: Location,
 }
 
 /// The batches, without gaps, up to the newest that has arrived.
 pub(super) struct KeptBatches {
-    batches: VecDeque<Kept>,
+    batches: VecDeque<KeptBatch>,
     arrived: u64,
     /// Of all batches, and of those in memory.
     bytes: usize,
@@ -84,11 +84,11 @@ impl KeptBatches {
     ) -> Result<(), Report> {
         let batch = compacted(batch).map_err(|e| query::errors::report(&e))?;
         let (rows, bytes) = (batch.num_rows() as u64, total_bytes(&batch));
-        self.batches.push_back(Kept {
+        self.batches.push_back(KeptBatch {
             first: self.arrived + 1,
             rows,
             bytes,
-            position: Place::Memory(batch),
+            location: Location::Memory(batch),
         });
         self.arrived += rows;
         self.bytes += bytes;
@@ -96,7 +96,7 @@ impl KeptBatches {
         if self.keeps_all || scroll == Scroll::Always {
             return self.spill();
         }
-        // Rows behind the cursor go; what lies ahead of it stays.
+        // Rows that the cursor has passed are dropped; those ahead of it stay.
         while self.batches.len() > 1
             && self.batches.front().is_some_and(|kept| kept.first + kept.rows <= at.max(1))
         {
@@ -105,9 +105,9 @@ impl KeptBatches {
             }
             if let Some(kept) = self.batches.pop_front() {
                 self.bytes -= kept.bytes;
-                match kept.position {
-                    Place::Memory(_) => self.memory_bytes -= kept.bytes,
-                    Place::File(_) => self.spilled -= 1,
+                match kept.location {
+                    Location::Memory(_) => self.memory_bytes -= kept.bytes,
+                    Location::File(_) => self.spilled -= 1,
                 }
             }
         }
@@ -118,16 +118,16 @@ impl KeptBatches {
         self.spill()
     }
 
-    /// A row's batch, and the row's place there. The row is kept.
+    /// A row's batch, and the row's index in it. The row is kept.
     pub(super) fn find(&mut self, row: u64) -> Result<(RecordBatch, usize), Report> {
         let at = self.batches.partition_point(|kept| kept.first + kept.rows <= row);
         let Some(kept) = self.batches.get(at) else {
             return Err(Report::internal("a row of a cursor is not kept"));
         };
         let (first, offset) = (kept.first, usize::try_from(row - kept.first).unwrap_or(usize::MAX));
-        let batch = match &kept.position {
-            Place::Memory(batch) => batch.clone(),
-            Place::File(extent) => match &self.loaded {
+        let batch = match &kept.location {
+            Location::Memory(batch) => batch.clone(),
+            Location::File(extent) => match &self.loaded {
                 Some((loaded, batch)) if *loaded == first => batch.clone(),
                 _ => {
                     let batch = self.file.read_batch(*extent)?;
@@ -155,8 +155,8 @@ impl KeptBatches {
                 .with_detail(format!("The limit is {FILE_BYTES_MAX} bytes."))
                 .with_hint("Declare it with NO SCROLL and without HOLD."));
             }
-            if let Place::Memory(batch) = &kept.position {
-                kept.position = Place::File(self.file.append_batch(batch)?);
+            if let Location::Memory(batch) = &kept.location {
+                kept.location = Location::File(self.file.append_batch(batch)?);
                 self.memory_bytes -= kept.bytes;
             }
             self.spilled += 1;

@@ -159,7 +159,7 @@ async fn fetch(
     Ok(StatementResult::Command(format!("MOVE {moved}")))
 }
 
-/// The rows that a cursor shows on its way, as they are taken.
+/// The rows that a cursor returns as it moves, read on demand.
 pub fn rows_on(cursor: Arc<Cursor>, walk: Walk) -> ResultStream {
     Box::pin(futures::stream::try_unfold((cursor, walk), |(cursor, mut walk)| async move {
         let Some(batch) = step(&cursor, &mut walk).await? else { return Ok(None) };
@@ -169,7 +169,7 @@ pub fn rows_on(cursor: Arc<Cursor>, walk: Walk) -> ResultStream {
     }))
 }
 
-/// What is left of a way.
+/// The remainder of a cursor's movement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Walk {
     is_forward: bool,
@@ -194,7 +194,7 @@ async fn start(cursor: &Cursor, movement: Movement, is_move: bool) -> Result<Wal
     let walk = match movement {
         Movement::Forward(0) | Movement::Backward(0) | Movement::Relative(0) => {
             let is_on_row = rows.current().await?.is_some();
-            // MOVE 0 tells whether there is a row.
+            // MOVE 0 reports whether there is a row.
             if is_on_row && !is_move {
                 rows.check_backward()?;
             }
@@ -220,8 +220,8 @@ async fn start(cursor: &Cursor, movement: Movement, is_move: bool) -> Result<Wal
         }
         Movement::Absolute(row) => {
             rows.check_backward()?;
-            let behind = rows.count().await? + 1;
-            back_to(&mut rows, behind, row.unsigned_abs()).await?
+            let past_end = rows.count().await? + 1;
+            back_to(&mut rows, past_end, row.unsigned_abs()).await?
         }
         Movement::Relative(rows_on) if rows_on > 0 => {
             rows.go_to(at.saturating_add(rows_on.unsigned_abs() - 1)).await?;
@@ -250,7 +250,7 @@ async fn back_to(rows: &mut ScrollRows, from: u64, back: u64) -> Result<Walk, Re
     }
 }
 
-/// The next rows of a way; `None` at its end.
+/// The next rows of a movement; `None` at its end.
 async fn step(cursor: &Cursor, walk: &mut Walk) -> Result<Option<RecordBatch>, Report> {
     if walk.rows == 0 {
         return Ok(None);

@@ -8,7 +8,7 @@ use binder::bound::ExplainFormat;
 use common::types::Scalar;
 use types::json::quote;
 
-/// How far each level of operators stands in.
+/// The indentation of each level of operators.
 const STEP: usize = 2;
 const ARROW: &str = "->  ";
 /// What the lines below an operator of a row plan begin with.
@@ -69,7 +69,7 @@ pub(super) fn document(lines: &[String], format: ExplainFormat) -> String {
 
 /// What is said of the whole, then the plan.
 fn query(lines: &[String]) -> Entries {
-    let (mut before, mut behind, mut nodes) =
+    let (mut before, mut after, mut nodes) =
         (Entries::new(), Entries::new(), Vec::<(usize, Entries)>::new());
     for line in lines {
         let text = line.trim_start();
@@ -77,18 +77,18 @@ fn query(lines: &[String]) -> Entries {
         if let Some(route) = text.strip_prefix("Route: ") {
             before.push(("Route", Value::Text(route.to_owned())));
         } else if let Some(time) = text.strip_prefix("Execution Time: ") {
-            behind.push(("Execution Time", Value::Number(time.trim_end_matches(" ms").to_owned())));
+            after.push(("Execution Time", Value::Number(time.trim_end_matches(" ms").to_owned())));
         } else if let Some(rows) = text.strip_prefix("Rows: ") {
-            behind.push(("Rows", Value::Number(rows.to_owned())));
+            after.push(("Rows", Value::Number(rows.to_owned())));
         } else if let Some((name, total)) = TOTALS
             .iter()
             .find_map(|name| Some((*name, line.strip_prefix(name)?.strip_prefix(": ")?)))
         {
-            match behind.last_mut() {
+            match after.last_mut() {
                 Some((last, Value::Text(earlier))) if *last == name => {
                     *earlier = format!("{earlier}; {total}")
                 }
-                _ => behind.push((name, Value::Text(total.to_owned()))),
+                _ => after.push((name, Value::Text(total.to_owned()))),
             }
         } else if let Some((property, (above, node))) = property(text).zip(nodes.last_mut())
             && *above < depth
@@ -106,14 +106,13 @@ fn query(lines: &[String]) -> Entries {
     if !others.is_empty() {
         first.push(("Plans", Value::List(others)));
     }
-    if let Some((_, Value::Number(time))) =
-        behind.iter().find(|(name, _)| *name == "Execution Time")
+    if let Some((_, Value::Number(time))) = after.iter().find(|(name, _)| *name == "Execution Time")
     {
         first.insert(1.min(first.len()), ("Actual Total Time", Value::Number(time.clone())));
     }
     let mut out: Entries = vec![("Plan", Value::Group(first))];
     out.extend(before);
-    out.extend(behind);
+    out.extend(after);
     out
 }
 
@@ -144,14 +143,17 @@ fn plans(nodes: &mut Peekable<IntoIter<(usize, Entries)>>, depth: usize) -> Vec<
 /// The key under which a projection or a filter becomes part of the sequential scan below it, as in
 /// PostgreSQL.
 fn key_in_scan(node: &Entries, below: &Entries) -> Option<&'static str> {
-    let is = |node: &Entries, kind: &str| matches!(node.first(), Some((_, Value::Text(own))) if own == kind);
+    let is = |node: &Entries, kind: &str| match node.first() {
+        Some((_, Value::Text(own))) => own == kind,
+        _ => false,
+    };
     let (_, key) = [("Project", "Output"), ("Filter", "Filter")]
         .into_iter()
         .find(|(kind, _)| is(node, kind))?;
     (is(below, "Seq Scan") && below.iter().all(|(name, _)| *name != key)).then_some(key)
 }
 
-/// A line that tells more of the operator above it.
+/// A line with details of the operator above it.
 fn property(text: &str) -> Option<(&'static str, Value)> {
     let (name, value) = text.split_once(": ")?;
     PROPERTIES
@@ -257,7 +259,7 @@ fn json(entries: &Entries, depth: usize, out: &mut String) {
     out.push_str(&format!("\n{indent}}}"));
 }
 
-/// An item of a list: its first line stands behind the dash.
+/// An item of a list: its first line follows the dash.
 fn yaml_item(entries: &Entries, depth: usize, out: &mut String) {
     let start = out.len();
     yaml(entries, depth + 2, out);

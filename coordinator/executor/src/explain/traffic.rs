@@ -1,5 +1,5 @@
-//! What EXPLAIN ANALYZE tells of the calls to groups. The statement reads through a directory that
-//! measures them.
+//! Statistics of the calls to groups, for EXPLAIN ANALYZE. The statement reads through a directory
+//! that measures them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,14 +1,14 @@
 //! Queries that lock rows: SELECT … FOR UPDATE, alone or inside of another statement.
 //!
-//! Each locking query of a statement ([`BoundLocking`]) is carried out before the statement,
-//! innermost first, and its rows take the place of the scan that stands for them. One pass over a
-//! query's rows, in their order: lock the row at its owner, and compare its newest version with the
-//! one that the plan saw. The same: the row counts. Gone: it does not. Another one: it may no
-//! longer match the condition, or stand elsewhere in the order, so the pass is made again at a new
-//! snapshot, with the locks kept: what is locked cannot change any more, so this ends. With SKIP
-//! LOCKED a changed row is left out as long as there are others, and what somebody else has is
-//! never waited for. A block that keeps its snapshot cannot look again: there a row that has
-//! changed or gone fails the statement (40001).
+//! Each locking query of a statement ([`BoundLocking`]) runs before the statement, innermost first,
+//! and its rows replace its placeholder scan. One pass over a query's rows, in their order: lock
+//! the row at its owner, and compare its newest version with the one that the plan saw. The same:
+//! the row counts. Gone: it does not. Another one: it may no longer match the condition, or sort
+//! differently, so the pass is made again at a new snapshot, with the locks kept: what is locked
+//! cannot change any more, so this ends. With SKIP LOCKED a changed row is left out as long as
+//! there are others, and rows that another transaction holds are never waited for. A block that
+//! keeps its snapshot cannot look again: there a row that has changed or gone fails the statement
+//! (40001).
 //!
 //! Outside of a block the statement runs in a transaction of its own, which holds the locks until
 //! it ends.
@@ -205,7 +205,7 @@ pub(super) async fn locked_rows(
     Ok((plan, batches))
 }
 
-/// Puts the rows of the locking queries in their places in a statement.
+/// Substitutes the rows of the locking queries into a statement.
 fn fill(statement: &mut BoundStatement, results: &[Arc<MemTable>]) -> Result<(), Report> {
     statement.for_each_plan(&mut |plan| {
         *plan = filled(std::mem::take(plan), results)?;
@@ -213,7 +213,7 @@ fn fill(statement: &mut BoundStatement, results: &[Arc<MemTable>]) -> Result<(),
     })
 }
 
-/// The plan with the rows of the locking queries that have run in their places.
+/// The plan with each locking query that has run replaced by its rows.
 fn filled(plan: LogicalPlan, results: &[Arc<MemTable>]) -> Result<LogicalPlan, Report> {
     if results.is_empty() {
         return Ok(plan);
@@ -314,7 +314,7 @@ impl<'a> Locking<'a> {
         })
     }
 
-    /// Locks rows until there are enough; they are in the batches, with the identities behind them.
+    /// Locks rows until there are enough; they are in the batches, followed by their identities.
     async fn run(
         &self,
         session: &mut SessionState,
@@ -383,7 +383,7 @@ impl<'a> Locking<'a> {
         Ok(pass)
     }
 
-    /// Locks the rows of a chunk; tells which ones count.
+    /// Locks the rows of a chunk; returns which ones count.
     async fn lock(
         &self,
         session: &mut SessionState,
@@ -427,7 +427,7 @@ impl<'a> Locking<'a> {
                 if keeps_snapshot && !keep[row] && locked != LockedRow::Skipped {
                     return Err(concurrent_change(false));
                 }
-                // A row that has gone may be in another place now, unless nobody waits for it.
+                // A row that is gone may have moved, unless nobody waits for it.
                 *has_changed |= match locked {
                     LockedRow::Found(found) => found.version != version,
                     LockedRow::Missing => lock.policy != LockPolicy::SkipLocked,
@@ -488,7 +488,7 @@ pub(crate) fn mode_of(strength: RowLockStrength) -> LockMode {
     }
 }
 
-/// The first rows, as many as the parameter behind so many others says.
+/// The first rows, up to the count in the parameter that follows the given number of others.
 fn limited(plan: &LogicalPlan, parameters: usize) -> LogicalPlan {
     let field = Arc::new(Field::new("", DataType::Int64, true));
     first_rows(

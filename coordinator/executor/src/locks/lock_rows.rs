@@ -33,7 +33,7 @@ pub async fn lock_rows(
         .collect())
 }
 
-/// As [`lock_rows`], and tells which rows SKIP LOCKED has left out.
+/// As [`lock_rows`], and reports which rows SKIP LOCKED has left out.
 pub(crate) async fn try_lock_rows(
     transaction: &mut Transaction,
     target: &TargetTable,
@@ -55,8 +55,8 @@ fn mirror_key(target: &TargetTable, row: &LockedRow) -> Result<Option<Bytes>, Re
     mirror.key(&target.decode(&found.row)?).map(Some)
 }
 
-/// Locks the copies of locked rows, so that the locks still hold when the mirror has taken the
-/// table's place. Whoever else has one is about to end.
+/// Locks the copies of locked rows, so that the locks still hold when the mirror has replaced the
+/// table. Any other transaction that holds one is about to end.
 async fn lock_mirror(
     transaction: &mut Transaction,
     target: &TargetTable,
@@ -116,7 +116,7 @@ pub(crate) async fn lock_keys(
     Ok(locked.into_iter().map(LockedRow::found).collect())
 }
 
-/// As [`lock_keys`], and tells which keys SKIP LOCKED has left out.
+/// As [`lock_keys`], and reports which keys SKIP LOCKED has left out.
 pub async fn try_lock_keys(
     transaction: &mut Transaction,
     version: CatalogVersion,

@@ -54,7 +54,7 @@ pub async fn execute(
                 session,
                 state,
                 &table,
-                Wanted { mode, stops_readers: mode == LockMode::AccessExclusive, wait },
+                LockRequest { mode, stops_readers: mode == LockMode::AccessExclusive, wait },
             )
             .await?;
         }
@@ -115,7 +115,7 @@ fn check_allowed(
 }
 
 #[derive(Clone, Copy)]
-struct Wanted {
+struct LockRequest {
     mode: LockMode,
     stops_readers: bool,
     wait: LockWait,
@@ -129,7 +129,7 @@ pub async fn lock_table(
     mode: LockMode,
 ) -> Result<(), Report> {
     let wait = session.lock_wait();
-    lock_at_owners(session, state, table, Wanted { mode, stops_readers: false, wait }).await
+    lock_at_owners(session, state, table, LockRequest { mode, stops_readers: false, wait }).await
 }
 
 /// Locks a table that is being dropped at the workers that are up. Whatever one that is down still
@@ -140,8 +140,11 @@ pub async fn lock_to_drop(
     state: &CatalogState,
     table: &Table,
 ) -> Result<(), Report> {
-    let wanted =
-        Wanted { mode: LockMode::AccessExclusive, stops_readers: false, wait: session.lock_wait() };
+    let wanted = LockRequest {
+        mode: LockMode::AccessExclusive,
+        stops_readers: false,
+        wait: session.lock_wait(),
+    };
     lock_following(session, state, table, wanted, CatalogState::is_live).await
 }
 
@@ -149,7 +152,7 @@ async fn lock_at_owners(
     session: &mut SessionState,
     state: &CatalogState,
     table: &Table,
-    wanted: Wanted,
+    wanted: LockRequest,
 ) -> Result<(), Report> {
     lock_following(session, state, table, wanted, |_, _| true).await
 }
@@ -160,7 +163,7 @@ async fn lock_following(
     session: &mut SessionState,
     state: &CatalogState,
     table: &Table,
-    wanted: Wanted,
+    wanted: LockRequest,
     is_asked: fn(&CatalogState, GroupId) -> bool,
 ) -> Result<(), Report> {
     let (mut newer, mut attempts) = (None::<Arc<CatalogState>>, 1..STALE_ATTEMPTS);
@@ -205,7 +208,7 @@ pub async fn lock_at(
         state.live_groups().next().map_or(group, |live| live.id)
     };
     let (version, wait) = (state.version(), session.lock_wait());
-    ask(session, group, version, relation, Wanted { mode, stops_readers: false, wait }).await
+    ask(session, group, version, relation, LockRequest { mode, stops_readers: false, wait }).await
 }
 
 async fn ask(
@@ -213,7 +216,7 @@ async fn ask(
     group: GroupId,
     catalog_version: CatalogVersion,
     relation: RelationId,
-    wanted: Wanted,
+    wanted: LockRequest,
 ) -> Result<(), Report> {
     let coordinator = Arc::clone(&session.coordinator);
     let Some(transaction) = session.transaction.transaction(&coordinator).await? else {
@@ -221,7 +224,7 @@ async fn ask(
     };
     let known = transaction.touch(group);
     let (stage, transaction) = (transaction.stage(), transaction.id());
-    let Wanted { mode, stops_readers, wait } = wanted;
+    let LockRequest { mode, stops_readers, wait } = wanted;
     let request = LockTableRequest {
         catalog_version,
         transaction,

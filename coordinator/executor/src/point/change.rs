@@ -12,7 +12,7 @@ use schema::isolation::concurrent_change;
 use schema::write_set::WriteSet;
 use txn::transaction::{Committed, Transaction};
 
-use crate::point::expression::{Here, PointExpression};
+use crate::point::expression::{ExecutionContext, PointExpression};
 use crate::point::key::PointKey;
 use crate::point::planner::Planner;
 use crate::point::row_lock::{Locked, RowLock};
@@ -25,7 +25,7 @@ use crate::write::returning::Returning;
 /// `UPDATE` or `DELETE … WHERE key = …`.
 pub struct PointChange {
     pub(super) key: PointKey,
-    /// `None` deletes. (place in the visible columns, new value)
+    /// `None` deletes. (position in the visible columns, new value)
     assignments: Option<Vec<(usize, PointExpression)>>,
     lock_mode: LockMode,
     returning: Option<Returning>,
@@ -265,10 +265,10 @@ fn assigned(
     visible: &[Datum],
     parameters: &[Datum],
 ) -> Result<Vec<Datum>, Report> {
-    let here = Here::new(session, &prepared.view);
+    let context = ExecutionContext::new(session, &prepared.view);
     let mut new = visible.to_vec();
     for (at, value) in assignments {
-        new[*at] = value.evaluate(&here, &[visible], parameters)?;
+        new[*at] = value.evaluate(&context, &[visible], parameters)?;
     }
     Ok(new)
 }

@@ -21,7 +21,7 @@ pub(crate) enum PointExpression {
     /// It reads the clock or the session, which it is given.
     Stable(RowExpression),
     /// The same in a form that must be compiled for each execution.
-    Here {
+    PerExecution {
         expr: Expr,
         ty: SqlType,
         row: Arc<[SqlType]>,
@@ -30,14 +30,14 @@ pub(crate) enum PointExpression {
 }
 
 /// What such expressions find in one execution.
-pub(crate) struct Here<'a> {
+pub(crate) struct ExecutionContext<'a> {
     session: &'a SessionState,
     view: &'a SchemaView,
     context: OnceLock<(SessionSettings, Arc<dyn CatalogLookup>)>,
     config: OnceLock<Option<Arc<ConfigOptions>>>,
 }
 
-impl<'a> Here<'a> {
+impl<'a> ExecutionContext<'a> {
     pub(crate) fn new(session: &'a SessionState, view: &'a SchemaView) -> Self {
         Self { session, view, context: OnceLock::new(), config: OnceLock::new() }
     }
@@ -76,7 +76,7 @@ impl PointExpression {
         if let Some(compiled) = compiled.ok().filter(RowExpression::takes_session) {
             return Ok(Some(Self::Stable(compiled)));
         }
-        Ok(Some(Self::Here {
+        Ok(Some(Self::PerExecution {
             expr: expr.clone(),
             ty,
             row: row.into(),
@@ -87,15 +87,15 @@ impl PointExpression {
     /// The value for a row and parameters.
     pub(crate) fn evaluate(
         &self,
-        here: &Here<'_>,
+        context: &ExecutionContext<'_>,
         rows: &[&[Datum]],
         values: &[Datum],
     ) -> Result<Datum, Report> {
         match self {
             Self::Compiled(expression) => expression.evaluate(rows, values),
-            Self::Stable(expression) => expression.evaluate_in(here.config(), rows, values),
-            Self::Here { expr, ty, row, parameters } => {
-                let (settings, lookup) = here.context();
+            Self::Stable(expression) => expression.evaluate_in(context.config(), rows, values),
+            Self::PerExecution { expr, ty, row, parameters } => {
+                let (settings, lookup) = context.context();
                 RowExpression::compile_here(
                     expr,
                     &[("t", row)],

@@ -17,7 +17,7 @@ use schema::privileges;
 use schema::target_table::TargetTable;
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
-use crate::point::expression::{Here, PointExpression};
+use crate::point::expression::{ExecutionContext, PointExpression};
 use crate::point::planner::Planner;
 use crate::point::row_lock::RowLock;
 use crate::point::{PointPlan, done};
@@ -129,9 +129,11 @@ impl PointInsert {
         let mut sequences = None;
         for value in &self.values {
             visible.push(match value {
-                PointValue::Expression(expression) => {
-                    expression.evaluate(&Here::new(session, &prepared.view), &[], parameters)?
-                }
+                PointValue::Expression(expression) => expression.evaluate(
+                    &ExecutionContext::new(session, &prepared.view),
+                    &[],
+                    parameters,
+                )?,
                 PointValue::Next { sequence, then } => {
                     let reader = sequences
                         .get_or_insert_with(|| session.sequence_reader(prepared.view.state()));

@@ -1,5 +1,5 @@
-//! The point path of a partitioned table: a statement that binds the key by which the rows are
-//! dealt out is one on a single partition.
+//! The point path of a declaratively partitioned table: a statement that binds the partition key
+//! runs on a single partition.
 //!
 //! Which one that is shows when the values are there. The statement is then planned as one on that
 //! partition, once for each that is met; what it costs does not depend on how many partitions there
@@ -72,8 +72,9 @@ impl PointInPartition {
         };
         let positions = division.positions();
         // A row that gets another key may go to another partition.
-        let moves = matches!(&bound.statement, BoundStatement::Update(update) if update.assigned.iter().any(|at| positions.contains(at)));
-        if moves || returning(&bound.statement).is_some_and(tells_table) {
+        let moves = matches!(&bound.statement, BoundStatement::Update(update)
+            if update.assigned.iter().any(|at| positions.contains(at)));
+        if moves || returning(&bound.statement).is_some_and(reads_beyond_columns) {
             return Ok(None);
         }
         let types: Vec<_> = table.visible_columns().map(|column| column.ty).collect();
@@ -133,7 +134,7 @@ impl PointInPartition {
         let names = |table: &catalog::objects::Table| -> Vec<String> {
             table.visible_columns().map(|column| column.name.clone()).collect()
         };
-        // The statement's columns are places.
+        // The statement refers to columns by position.
         let is_alike = named
             .zip(state.table(partition))
             .is_some_and(|(named, partition)| names(&named) == names(&partition));
@@ -160,7 +161,7 @@ fn returning(statement: &BoundStatement) -> Option<&BoundReturning> {
 }
 
 /// Whether RETURNING looks at more than the row's columns.
-fn tells_table(returning: &BoundReturning) -> bool {
+fn reads_beyond_columns(returning: &BoundReturning) -> bool {
     let beside = |expr: &Expr| {
         expr.column_refs()
             .iter()

@@ -1,5 +1,5 @@
-//! What all templates need while they are built: the target table, and expressions compiled over
-//! its rows.
+//! Shared state for building point templates: the target table, and expressions compiled over its
+//! rows.
 //!
 //! The files beside this one add a method for each kind of statement.
 
@@ -28,7 +28,7 @@ pub struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// The table that a statement names, or the partition in its place.
+    /// The table that a statement names, or the partition that replaces it.
     pub(super) fn target(&self, named: Oid) -> Result<Option<Arc<TargetTable>>, Report> {
         self.view.target_table(self.partition.unwrap_or(named), self.settings)
     }

@@ -24,7 +24,7 @@ pub struct PointSelect {
 
 /// What a query shows of a stored row.
 pub(crate) enum Outputs {
-    /// All outputs are columns: places in the stored row.
+    /// All outputs are columns: positions in the stored row.
     Stored(Arc<[usize]>),
     Computed(Vec<RowExpression>),
 }

@@ -83,7 +83,8 @@ impl<'a> ByRows<'a> {
             return None;
         }
         let make = || {
-            let is_result = matches!(&prepared.bound.statement, BoundStatement::Query { query, .. } if Arc::ptr_eq(query.plan.schema(), bound.schema()));
+            let is_result = matches!(&prepared.bound.statement, BoundStatement::Query { query, .. }
+                if Arc::ptr_eq(query.plan.schema(), bound.schema()));
             let options = Options {
                 shown: is_result
                     .then(|| prepared.columns().iter().map(|column| column.ty).collect()),
@@ -215,7 +216,7 @@ impl<'a> ByRows<'a> {
     }
 }
 
-/// The rows of somebody who has wanted batches.
+/// The rows for a caller that asked for batches.
 pub(crate) fn batches(rows: Rows) -> Result<ResultStream, Report> {
     match rows {
         Rows::Batches(batches) => Ok(batches),

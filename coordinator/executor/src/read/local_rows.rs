@@ -29,7 +29,7 @@ const PURPOSE: &str = "the rows of a statement";
 
 /// What the plans of one statement read besides tables: its snapshot, the rows of its parts, its
 /// parameters.
-pub struct Given<'a> {
+pub struct PlanInputs<'a> {
     pub context: Arc<StatementContext>,
     pub prepared: &'a Prepared,
     pub parameters: &'a [Datum],
@@ -38,7 +38,7 @@ pub struct Given<'a> {
     memory: Reservation,
 }
 
-impl<'a> Given<'a> {
+impl<'a> PlanInputs<'a> {
     /// Nothing but the snapshot and the parameters.
     pub fn new(
         context: Arc<StatementContext>,

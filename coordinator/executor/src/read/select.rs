@@ -274,7 +274,7 @@ async fn run_optimised(
     if let Some(slot) = &session.observed_plan {
         *slot.lock() = Some(RunPlan::Batches(Arc::clone(&physical)));
     }
-    // The snapshot is kept as long as somebody reads.
+    // The snapshot is kept as long as the stream is read.
     let kept = Arc::clone(context);
     let may_call = prepared.bound.calls_routines || session.state().routines().next().is_some();
     let calls = if may_call { routine_calls::expected(session, &plan, context) } else { None };
@@ -297,7 +297,10 @@ fn or_merging(
     plan: LogicalPlan,
     context: Arc<StatementContext>,
 ) -> ResultStream {
-    let is_volatile = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Volatile);
+    let is_volatile = |part: &Expr| {
+        matches!(part, Expr::ScalarFunction(call)
+            if call.func.signature().volatility == Volatility::Volatile)
+    };
     let chosen = async move {
         match batches.next().await {
             Some(Err(error))

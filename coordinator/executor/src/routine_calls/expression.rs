@@ -1,5 +1,5 @@
-//! Expressions with calls of users' functions in them, computed a piece at a time: a kernel could
-//! only wait for a function, and keep its thread.
+//! Expressions with calls of user-defined functions in them, computed a piece at a time: a kernel
+//! could only wait for a function, and keep its thread.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ pub struct Plain {
     expr: Expr,
     ty: SqlType,
     inputs: Vec<SqlType>,
-    /// `None`: it must be made anew each time, as it looks at the clock or the catalog.
+    /// `None`: it must be compiled again each time, because it reads the clock or the catalog.
     ready: Option<RowExpression>,
 }
 
@@ -174,12 +174,17 @@ impl Expression {
             if let Some(call) = as_call(&part) {
                 types.push(call.invocation.result);
                 is_conditional |= call.returns_set;
-                let column = Column::new(Some(TableReference::bare(INPUTS)), calls.len().to_string());
+                let column =
+                    Column::new(Some(TableReference::bare(INPUTS)), calls.len().to_string());
                 calls.push(part);
                 return Ok(Transformed::new(Expr::Column(column), true, TreeNodeRecursion::Jump));
             }
-            let chooses = matches!(&part, Expr::Case(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }))
-                || matches!(&part, Expr::ScalarFunction(call) if call.func.name().starts_with("coalesce"));
+            let chooses = match &part {
+                Expr::Case(_)
+                | Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }) => true,
+                Expr::ScalarFunction(call) => call.func.name().starts_with("coalesce"),
+                _ => false,
+            };
             is_conditional |= chooses && has_call(&part);
             Ok(Transformed::no(part))
         });

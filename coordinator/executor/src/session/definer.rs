@@ -1,9 +1,10 @@
-//! Whose rights code runs with: functions that run with the rights of their owner (SECURITY
-//! DEFINER), or with settings of their own (SET), and statements that the server runs for somebody.
+//! The execution context of code: functions that run with their owner's privileges (SECURITY
+//! DEFINER) or with their own settings (SET), and statements that the server runs on behalf of a
+//! role.
 //!
-//! What was there before is put back when the function has ended. One that is cut off does not get
-//! so far: the session puts back what is left before it runs its next statement. Who acts holds a
-//! [`Depth`] meanwhile, by which the session knows that nothing is left yet.
+//! The previous context is restored when the function ends. A cancelled function does not get that
+//! far, so the session restores what remains before it runs its next statement. Running code holds
+//! a [`Depth`], by which the session knows that there is nothing to restore yet.
 
 use std::sync::Arc;
 
@@ -30,8 +31,8 @@ pub struct Entered {
     all: Option<Box<(Settings, SettingsScope)>>,
 }
 
-/// Binds a statement that is nobody's business but the server's: it reads and writes whatever it
-/// names. The functions that it calls run with the rights of whoever executes it.
+/// Binds an internal statement, which may read and write whatever it names. The functions that it
+/// calls run with the privileges of the role that executes it.
 pub fn prepare_as_server(
     session: &mut SessionState,
     statement: &ParsedStatement,
@@ -50,7 +51,7 @@ pub fn prepare_as_server(
     elevated.0.prepare(statement, declared)
 }
 
-/// Binds a statement again, with the rights that it was bound with.
+/// Binds a statement again, with the privileges that it was bound with.
 pub(crate) fn prepare_again(
     session: &mut SessionState,
     prepared: &Prepared,
@@ -62,13 +63,13 @@ pub(crate) fn prepare_again(
     }
 }
 
-/// Gives the session the rights of an object's owner, until [`leave`].
+/// Gives the session the privileges of an object's owner, until [`leave`].
 pub fn act_as_owner(session: &mut SessionState, object: Oid) -> Result<Depth, Report> {
     act(session, object, false)
 }
 
-/// The same for code that somebody else makes run: it leaves nothing behind that would run with the
-/// rights of that one.
+/// The same for code whose execution another role causes: it may leave nothing that would later run
+/// with that role's privileges.
 pub fn act_restricted(session: &mut SessionState, object: Oid) -> Result<Depth, Report> {
     act(session, object, true)
 }
@@ -156,7 +157,7 @@ pub(crate) fn own_settings(session: &SessionState) -> Settings {
     settings
 }
 
-/// Puts back what functions have left that were cut off.
+/// Restores the context that cancelled functions have left changed.
 pub(crate) fn leave_all(session: &mut SessionState) {
     while !session.entered.is_empty() {
         leave(session);

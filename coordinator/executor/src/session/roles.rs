@@ -8,7 +8,7 @@ use schema::session_roles::SessionRoles;
 use crate::session::SessionState;
 
 impl SessionState {
-    /// The role whose rights count.
+    /// The role whose privileges apply.
     pub fn role(&self) -> Oid {
         self.settings.roles().current().oid
     }
@@ -57,7 +57,7 @@ impl SessionState {
         SessionRoles::is_setting(name).then(|| self.set_roles(local, name, value))
     }
 
-    /// Whether the current role has the rights of another one.
+    /// Whether the current role has the privileges of another one.
     pub fn has_privileges_of(&self, role: Oid) -> bool {
         self.state().has_privileges_of(self.role(), role)
     }

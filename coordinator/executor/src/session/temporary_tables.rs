@@ -25,8 +25,8 @@ pub fn tables_of_commit(session: &SessionState) -> Vec<Arc<Table>> {
     state.tables_in(schema.oid).filter(|table| table.on_commit.is_some()).cloned().collect()
 }
 
-/// Notes that the transaction has something to do behind its commit, when one of the tables that a
-/// statement writes says so; `None`: any.
+/// Notes that the transaction has work to do after its commit, when one of the tables that a
+/// statement writes requires it; `None`: any.
 pub fn note_work(session: &mut SessionState, written: Option<&[Oid]>) {
     session.temporary_work |= match written {
         Some(written) => {

@@ -123,7 +123,7 @@ impl SessionState {
         }
     }
 
-    /// A savepoint of all that a transaction can undo; its place.
+    /// Sets a savepoint of all that a transaction can undo, and returns its index.
     pub fn set_savepoint(&mut self, name: String) -> usize {
         self.take_over_settings();
         self.transaction.set_savepoint(name);

@@ -19,7 +19,7 @@ use txn::transaction::{Committed, Transaction, WriteInFlight, commit_statement};
 
 use crate::constraints::foreign_keys;
 use crate::prepared::Prepared;
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::read::select::{run_plan, statement_context};
 use crate::result::stream::batch_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
@@ -236,7 +236,7 @@ pub(crate) async fn execute(
         .map(|r| Returning::compile_here(r, &types, parameter_types, session, &prepared.view))
         .transpose()?;
     let context = statement_context(session, &prepared.view).await?;
-    let given = Given::new(Arc::clone(&context), prepared, parameters);
+    let given = PlanInputs::new(Arc::clone(&context), prepared, parameters);
     let mut source = run_plan(session, &context, prepared, &bound.source, parameters).await?;
     let mut returned = Returned::new(returning.as_ref(), &given);
     let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {

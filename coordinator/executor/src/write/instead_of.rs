@@ -10,7 +10,7 @@ use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::LogicalPlan;
 
 use crate::prepared::Prepared;
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::read::select::statement_context;
 use crate::result::StatementResult;
 use crate::session::SessionState;
@@ -58,7 +58,7 @@ impl Change<'_> {
         parameters: &[Datum],
     ) -> Result<StatementResult, Report> {
         let context = statement_context(session, &prepared.view).await?;
-        let given = Given::new(context, prepared, parameters);
+        let given = PlanInputs::new(context, prepared, parameters);
         let Outcome { count, rows } = self.carry_out(session, prepared, view, &given).await?;
         let tag = match self.event {
             Event::Insert => format!("INSERT 0 {count}"),
@@ -74,7 +74,7 @@ impl Change<'_> {
         session: &mut SessionState,
         prepared: &Prepared,
         view: &Arc<View>,
-        given: &Given<'_>,
+        given: &PlanInputs<'_>,
     ) -> Result<Outcome, Report> {
         let visible: Vec<SqlType> = view.columns.iter().map(|(_, ty)| *ty).collect();
         let from = self.returning.map(|returning| returning.from_types.clone()).unwrap_or_default();
@@ -124,11 +124,11 @@ impl Change<'_> {
             return (None, Some(row), Vec::new());
         }
         let mut rest = row.split_off(ROW_IDENTITY.min(row.len()));
-        let mut behind = rest.split_off(width.min(rest.len()));
+        let mut tail = rest.split_off(width.min(rest.len()));
         if self.event == Event::Delete {
-            return (Some(rest), None, behind);
+            return (Some(rest), None, tail);
         }
-        let beside = behind.split_off(width.min(behind.len()));
-        (Some(rest), Some(behind), beside)
+        let beside = tail.split_off(width.min(tail.len()));
+        (Some(rest), Some(tail), beside)
     }
 }

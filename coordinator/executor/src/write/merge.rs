@@ -14,7 +14,7 @@ use query::memory::Spool;
 use schema::target_tree::TargetTree;
 use schema::write_set::WriteSet;
 
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::session::SessionState;
 use crate::triggers::delete_row;
 use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
@@ -32,7 +32,7 @@ impl Merge {
     /// Runs the plan. `touch` is called with each row of the target that is to be changed.
     pub(crate) async fn find(
         session: &mut SessionState,
-        given: &Given<'_>,
+        given: &PlanInputs<'_>,
         visible: Vec<SqlType>,
         source: &LogicalPlan,
         mut touch: impl FnMut(Oid, &Bytes) -> Result<(), Report>,

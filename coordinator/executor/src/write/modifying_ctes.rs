@@ -1,18 +1,17 @@
-//! Statements of several parts: changes of rows in WITH before a statement, queries in WITH that
-//! must run once, and MERGE, which changes rows in several ways.
+//! Statements of several parts: data-modifying CTEs, queries in WITH that must run once, and MERGE,
+//! which changes rows in several ways.
 //!
-//! All parts read one snapshot, and none sees what another writes; what they tell each other are
+//! All parts read one snapshot, and none sees what another writes; they communicate only through
 //! the rows that they return. So each part in turn finds its rows, locks them, and keeps what it is
 //! about to write; when all is known, the result too, the writes are sent in the parts' order, and
 //! the statement commits (the last part sends many rows as it goes, if no other has writes
-//! waiting). A row that a part finds changed since the snapshot starts everything anew, at a new
-//! snapshot, with the locks kept.
+//! waiting). A row that a part finds changed since the snapshot restarts the whole statement, at a
+//! new snapshot, with the locks kept.
 //!
 //! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the
 //! others, the last one first. ON CONFLICT alone meets what the parts before it have done to its
-//! table, so that is sent ahead of it. What it has done is not taken back either: behind it, a part
-//! that finds a row changed begins anew by itself, and the parts from there on read the later
-//! snapshot.
+//! table, so that is sent ahead of it. What it has done is not undone either: after it, a part that
+//! finds a row changed restarts alone, and the parts from there on read the later snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +35,7 @@ use schema::write_set::{Refusal, WriteSet};
 use txn::transaction::{Committed, Transaction};
 
 use crate::prepared::Prepared;
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::read::select::statement_context;
 use crate::result::buffer::RowBuffer;
 use crate::result::stream::batch_rows;
@@ -56,7 +55,7 @@ const ATTEMPTS_MAX: u32 = 100;
 /// One attempt at the statement.
 pub(crate) struct Attempt<'a> {
     prepared: &'a Arc<Prepared>,
-    pub given: Given<'a>,
+    pub given: PlanInputs<'a>,
     /// What the parts will write, in their order.
     writes: Vec<(Arc<TargetTree>, WriteSet)>,
     /// Rows that a part has changed already: no other part changes them again.
@@ -91,7 +90,7 @@ pub(crate) async fn execute(
         if let Some(own) = &own {
             Arc::make_mut(&mut context).read.own = Some(own.reading());
         }
-        let given = Given::new(context, prepared, parameters);
+        let given = PlanInputs::new(context, prepared, parameters);
         let attempt = Attempt {
             prepared,
             given,
@@ -173,8 +172,7 @@ impl Attempt<'_> {
         Ok(Ok((finished(tag, self.prepared, !columns.is_empty(), rows), self.writes)))
     }
 
-    /// Runs a part; behind ON CONFLICT, until the rows that it has locked are those of its
-    /// snapshot.
+    /// Runs a part; after ON CONFLICT, until the rows that it has locked are those of its snapshot.
     async fn part(
         &mut self,
         session: &mut SessionState,

@@ -30,9 +30,9 @@ use schema::target_table::TargetTable;
 use schema::write_set::{Refusal, WriteSet};
 use txn::transaction::{Committed, Transaction};
 
-use crate::constraints::unique_keys::{Place, UniqueKey, refuse_deferrable};
+use crate::constraints::unique_keys::{KeySlot, UniqueKey, refuse_deferrable};
 use crate::locks::lock_rows::lock_rows;
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::result::stream::{ResultStream, batch_rows};
 use crate::session::SessionState;
 use crate::triggers::{insert_row, update_row};
@@ -83,7 +83,7 @@ pub(crate) struct Proposed<'a> {
     pub on_conflict: &'a OnConflict,
     /// Types of the visible columns.
     pub types: &'a [SqlType],
-    pub given: &'a Given<'a>,
+    pub given: &'a PlanInputs<'a>,
     pub settings: &'a SessionSettings,
     /// Whether the statement names another table, of which the target is a partition.
     pub is_routed: bool,
@@ -393,12 +393,12 @@ impl Proposed<'_> {
         let (table, version, wait) =
             (self.target.table.oid, self.target.version, session.lock_wait());
         for _ in 0..ATTEMPTS_MAX {
-            let positions = answering(session, &self.target, |_| {
-                deciding.iter().map(|unique| unique.position(&key, &stored)).collect()
+            let slots = answering(session, &self.target, |_| {
+                deciding.iter().map(|unique| unique.slot(&key, &stored)).collect()
             })
             .await?;
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
-            let Some(existing) = existing_row(transaction, deciding, positions, wait).await? else {
+            let Some(existing) = existing_row(transaction, deciding, slots, wait).await? else {
                 if update.is_none()
                     && Box::pin(exclusion::keeps_out(
                         session,
@@ -410,18 +410,7 @@ impl Proposed<'_> {
                 {
                     return Ok(None);
                 }
-                let mut writes = WriteSet::default();
-                writes.stamp = session.statement.stamp;
-                answering(session, &self.target, |_| {
-                    self.target.add_insert(&mut writes, key.clone(), &stored)
-                })
-                .await?;
-                let refusal = transaction_of(session, own.as_deref_mut())
-                    .await?
-                    .write(version, &mut writes, wait)
-                    .await?;
-                self.refused(session, refusal)?;
-                session.statement.row_events.append(&mut writes.take_events());
+                self.insert_one(session, own, &key, &stored, wait).await?;
                 touched.insert((table, key))?;
                 return Ok(Some(self.added(&stored, false)));
             };
@@ -433,14 +422,9 @@ impl Proposed<'_> {
                 return Err(second_time());
             }
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
-            let locked = lock_rows(
-                transaction,
-                &self.target,
-                vec![existing.clone()],
-                LockMode::ForUpdate,
-                wait,
-            )
-            .await?;
+            let keys = vec![existing.clone()];
+            let locked =
+                lock_rows(transaction, &self.target, keys, LockMode::ForUpdate, wait).await?;
             // Gone meanwhile: the row may be inserted after all.
             let Some(found) = locked.into_iter().next().flatten() else { continue };
             bound.check(found.version)?;
@@ -475,6 +459,30 @@ impl Proposed<'_> {
         ))
     }
 
+    /// Writes a row that conflicts with no other.
+    async fn insert_one(
+        &self,
+        session: &mut SessionState,
+        own: Option<&mut Transaction>,
+        key: &Bytes,
+        stored: &[Datum],
+        wait: LockWait,
+    ) -> Result<(), Report> {
+        let mut writes = WriteSet::default();
+        writes.stamp = session.statement.stamp;
+        answering(session, &self.target, |_| {
+            self.target.add_insert(&mut writes, key.clone(), stored)
+        })
+        .await?;
+        let refusal = transaction_of(session, own)
+            .await?
+            .write(self.target.version, &mut writes, wait)
+            .await?;
+        self.refused(session, refusal)?;
+        session.statement.row_events.append(&mut writes.take_events());
+        Ok(())
+    }
+
     fn added(&self, stored: &[Datum], is_updated: bool) -> Added {
         Added { table: self.target.table.oid, row: self.target.visible_of(stored), is_updated }
     }
@@ -493,12 +501,12 @@ impl Proposed<'_> {
 async fn existing_row(
     transaction: &mut Transaction,
     deciding: &[UniqueKey<'_>],
-    positions: Vec<Option<Place>>,
+    slots: Vec<Option<KeySlot>>,
     wait: LockWait,
 ) -> Result<Option<Bytes>, Report> {
-    for (unique, position) in deciding.iter().zip(positions) {
-        if let Some(position) = position
-            && let Some(existing) = unique.lock_place(transaction, position, wait).await?
+    for (unique, slot) in deciding.iter().zip(slots) {
+        if let Some(slot) = slot
+            && let Some(existing) = unique.lock_slot(transaction, slot, wait).await?
         {
             return Ok(Some(existing));
         }

@@ -13,7 +13,7 @@ use query::memory::batch_bytes;
 use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
 
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::result::Rows;
 use crate::result::buffer::RowBuffer;
 use crate::session::SessionState;
@@ -21,13 +21,13 @@ use crate::volatility::is_immutable;
 
 /// A RETURNING list, ready to run.
 pub(crate) struct Returning {
-    how: How,
+    how: Evaluation,
     /// Types of the visible columns, and then of those of FROM or USING.
     inputs: Vec<SqlType>,
     outputs: Vec<SqlType>,
 }
 
-enum How {
+enum Evaluation {
     /// Row by row.
     Rows(Vec<RowExpression>),
     /// Over many rows at once: there are subqueries in it.
@@ -62,7 +62,7 @@ impl Returning {
         let inputs = visible.iter().chain(from).copied().collect();
         let outputs = bound.columns.iter().map(|column| column.ty).collect();
         if let Some(plan) = &bound.plan {
-            return Ok(Self { how: How::Plan(plan.clone()), inputs, outputs });
+            return Ok(Self { how: Evaluation::Plan(plan.clone()), inputs, outputs });
         }
         let rows = [("t", visible), ("from", from)];
         let compiled =
@@ -77,7 +77,7 @@ impl Returning {
                 ),
                 None => RowExpression::compile(expr, &rows, parameters, column.ty, settings),
             });
-        Ok(Self { how: How::Rows(compiled.collect::<Result<_, _>>()?), inputs, outputs })
+        Ok(Self { how: Evaluation::Rows(compiled.collect::<Result<_, _>>()?), inputs, outputs })
     }
 
     /// The output row of a written row and the columns of FROM or USING beside it; where the list
@@ -89,10 +89,10 @@ impl Returning {
         parameters: &[Datum],
     ) -> Result<Vec<Datum>, Report> {
         match &self.how {
-            How::Rows(expressions) => {
+            Evaluation::Rows(expressions) => {
                 expressions.iter().map(|e| e.evaluate(&[visible, from], parameters)).collect()
             }
-            How::Plan(_) => {
+            Evaluation::Plan(_) => {
                 Ok(visible.iter().chain(from).take(self.inputs.len()).cloned().collect())
             }
         }
@@ -102,7 +102,7 @@ impl Returning {
 /// The rows that a statement has written so far: their number, and what RETURNING makes of them.
 pub(crate) struct Returned<'a> {
     returning: Option<&'a Returning>,
-    given: &'a Given<'a>,
+    given: &'a PlanInputs<'a>,
     count: usize,
     /// What [`Returning::row`] gave for the newest rows, and its memory.
     pending: Vec<Vec<Datum>>,
@@ -118,7 +118,7 @@ pub(crate) struct Outcome {
 
 impl<'a> Returned<'a> {
     /// Of a statement with or without RETURNING.
-    pub(crate) fn new(returning: Option<&'a Returning>, given: &'a Given<'a>) -> Self {
+    pub(crate) fn new(returning: Option<&'a Returning>, given: &'a PlanInputs<'a>) -> Self {
         let output = RowBuffer::new(
             returning.map(|returning| returning.outputs.clone()).unwrap_or_default(),
         );
@@ -149,7 +149,7 @@ impl<'a> Returned<'a> {
         let Some(returning) = self.returning else { return Ok(()) };
         let mut rows = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
-        if let How::Plan(plan) = &returning.how {
+        if let Evaluation::Plan(plan) = &returning.how {
             rows = self
                 .given
                 .over_written(session, plan, (&returning.inputs, &rows), &returning.outputs)

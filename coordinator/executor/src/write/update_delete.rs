@@ -28,7 +28,7 @@ use schema::write_set::{Refusal, WriteSet};
 use txn::transaction::{Committed, Transaction};
 
 use crate::prepared::Prepared;
-use crate::read::local_rows::Given;
+use crate::read::local_rows::PlanInputs;
 use crate::read::select::statement_context;
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
@@ -45,7 +45,7 @@ pub(crate) struct Change<'a> {
     pub targets: Arc<TargetTree>,
     source: &'a LogicalPlan,
     is_update: bool,
-    /// For each of the targets: places of the named table's visible columns that it assigns and
+    /// For each of the targets: positions of the named table's visible columns that it assigns and
     /// that belong to a unique key there.
     assigned_keys: Vec<Vec<usize>>,
     visible: Vec<SqlType>,
@@ -149,7 +149,7 @@ impl<'a> Change<'a> {
             if let Some(own) = &own {
                 Arc::make_mut(&mut context).read.own = Some(own.reading());
             }
-            let given = Given::new(context, prepared, parameters);
+            let given = PlanInputs::new(context, prepared, parameters);
             let (rows, mode) = self.find(session, &given, |_, _| Ok(true)).await?;
             if rows.is_empty() {
                 if let Some(own) = own {
@@ -208,7 +208,7 @@ impl<'a> Change<'a> {
     pub(crate) async fn find(
         &self,
         session: &mut SessionState,
-        given: &Given<'_>,
+        given: &PlanInputs<'_>,
         mut wanted: impl FnMut(Oid, &Bytes) -> Result<bool, Report>,
     ) -> Result<(FoundRows, LockMode), Report> {
         let mut batches = given.batches(session, self.source).await?;
@@ -259,7 +259,7 @@ impl<'a> Change<'a> {
             else {
                 return Ok(());
             };
-            // The last of them tells the table.
+            // The last of them identifies the table.
             if written.table != row.table
                 && let Some(table) = from.last_mut()
             {

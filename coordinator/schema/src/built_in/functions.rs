@@ -151,7 +151,7 @@ pub(crate) fn called_signature(oid: Oid) -> Option<(&'static str, String)> {
     Some((found.name, types.collect::<Vec<_>>().join(",")))
 }
 
-/// One of the server's own functions as CREATE OPERATOR and its like need it.
+/// A built-in function, as CREATE OPERATOR and similar statements need it.
 pub struct BuiltIn {
     pub oid: Oid,
     pub result: u32,
@@ -265,7 +265,7 @@ pub fn is_operator(oid: u32) -> bool {
     OPERATORS.iter().any(|words| number(words[0]) == oid)
 }
 
-/// Whether an operator of the server's own has that symbol and these operands.
+/// Whether a built-in operator has that symbol and these operands.
 pub fn is_built_in_operator(symbol: &str, left: Option<Oid>, right: Oid) -> bool {
     operators().any(|operator| {
         (operator.symbol, operator.left, operator.right)
@@ -292,14 +292,14 @@ pub fn equality(left: SqlType, right: SqlType) -> Option<Oid> {
 /// The list of casts.
 pub const CASTS: &str = include_str!("pg_cast.txt");
 
-/// The types of a cast of the server's own.
+/// The types of a built-in cast.
 pub fn cast_types(oid: Oid) -> Option<(u32, u32)> {
     lines(CASTS)
         .find(|words| number(words[0]) == oid.0)
         .map(|words| (number(words[1]), number(words[2])))
 }
 
-/// Whether pg_cast has a cast of the server's own between two types.
+/// Whether pg_cast has a built-in cast between two types.
 pub fn is_built_in_cast(from: Oid, to: Oid) -> bool {
     lines(CASTS).any(|words| number(words[1]) == from.0 && number(words[2]) == to.0)
 }

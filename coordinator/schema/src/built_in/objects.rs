@@ -274,8 +274,8 @@ pub fn schema_oid(state: &CatalogState, name: &str) -> Option<Oid> {
     system.or_else(|| state.schema_named(name).map(|s| s.oid))
 }
 
-/// The oid of a default's entry in pg_attrdef: none is stored, so it is made of the column's place,
-/// above all oids that the catalog gives.
+/// The oid of a default's entry in pg_attrdef: none is stored, so it is derived from the column's
+/// position, above all oids that the catalog gives.
 pub fn default_oid(relation: Oid, attnum: i16) -> Oid {
     let position = relation.0.wrapping_mul(1_600).wrapping_add(u32::from(attnum.unsigned_abs()));
     Oid(position | 1 << 31)

@@ -37,7 +37,7 @@ pub(super) enum Kind {
     Encoding,
 }
 
-/// Told to the client when they change, in ParameterStatus.
+/// Reported to the client when they change, in ParameterStatus.
 const REPORTED: [&str; 11] = [
     "application_name",
     "client_encoding",
@@ -100,7 +100,7 @@ impl Definition {
         !matches!(self.context, "user" | "superuser")
     }
 
-    /// Whether a change is told to the client.
+    /// Whether a change is reported to the client.
     pub(super) fn is_reported(&self) -> bool {
         REPORTED.contains(&self.name)
     }

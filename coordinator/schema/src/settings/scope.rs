@@ -1,8 +1,8 @@
 //! Settings that follow their transaction: SET is undone by ROLLBACK, SET LOCAL by any end, both by
 //! ROLLBACK TO.
 //!
-//! What the settings were at the begin of the block and at each savepoint is kept from the first
-//! SET behind it on; a block without SET costs nothing.
+//! The settings at the start of the block and at each savepoint are saved by the first SET after
+//! that point; a block without SET costs nothing.
 
 use crate::settings::Settings;
 
@@ -79,7 +79,7 @@ impl SettingsScope {
         Ok(())
     }
 
-    /// Goes back to what was there when the savepoint of that place (from 0) began.
+    /// Restores the settings saved for the savepoint at that index (from 0).
     pub fn roll_back_to(&mut self, savepoint: usize, settings: &mut Settings) {
         let level = savepoint + 1;
         self.levels.truncate(level + 1);
@@ -89,7 +89,7 @@ impl SettingsScope {
         }
     }
 
-    /// Forgets the savepoints from that place on.
+    /// Forgets the savepoints from that index on.
     pub fn release(&mut self, savepoint: usize) {
         self.levels.truncate(savepoint + 1);
     }

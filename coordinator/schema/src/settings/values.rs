@@ -7,7 +7,7 @@ use types::format_settings::FormatSettings;
 use types::settings_text;
 use types::text::encodings::Charset;
 
-use super::parse_freshness;
+use super::derived::parse_freshness;
 use super::registry::{Definition, Kind};
 
 /// Units of memory in bytes, and of time in microseconds, from the smallest.

@@ -1,4 +1,4 @@
-//! CASCADE, SET NULL, SET DEFAULT: what becomes of the rows that reference what is gone.
+//! Referential actions: CASCADE, SET NULL and SET DEFAULT on rows whose referenced row is gone.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
 
 use super::ATTEMPTS_MAX;
-use super::children::{self, Child, Gone};
+use super::children::{self, Child, RemovedParent};
 use crate::locks::lock_rows::lock_rows;
 use crate::session::SessionState;
 use crate::write::insert::WRITE_SET_BYTES_MAX;
@@ -26,9 +26,9 @@ use crate::write::update_delete::{add_new_row, add_removal};
 pub(super) async fn carry_out(
     session: &mut SessionState,
     key: &Arc<CompiledKey>,
-    gone: &[Gone],
+    gone: &[RemovedParent],
 ) -> Result<Option<(usize, Report)>, Report> {
-    let Some(Gone { action, new, .. }) = gone.first() else { return Ok(None) };
+    let Some(RemovedParent { action, new, .. }) = gone.first() else { return Ok(None) };
     let assigned = Assigned::new(session, key, *action, new.is_none())?;
     for _ in 0..ATTEMPTS_MAX {
         let found = children::find(session, key, gone).await?;
@@ -42,18 +42,18 @@ pub(super) async fn carry_out(
         let unchanged =
             write(session, key, &target, (gone, assigned.as_ref()), found, locked).await?;
         // Rows that have the default values already go on to reference what is gone.
-        let left: Vec<&Gone> =
+        let left: Vec<&RemovedParent> =
             gone.iter().filter(|gone| unchanged.contains(&gone.canonical)).collect();
         if left.is_empty() {
             return Ok(None);
         }
-        let left: Vec<Gone> = left.into_iter().map(Gone::copy).collect();
+        let left: Vec<RemovedParent> = left.into_iter().map(RemovedParent::copy).collect();
         return children::refuse(session, key, &left, true).await;
     }
     Err(concurrent_change(false))
 }
 
-impl Gone {
+impl RemovedParent {
     fn copy(&self) -> Self {
         Self {
             number: self.number,
@@ -67,11 +67,11 @@ impl Gone {
 
 /// The columns that get other values; a deletion has none.
 struct Assigned {
-    /// (place among the constraint's columns, place in the visible row, what it becomes)
-    columns: Vec<(usize, usize, Becomes)>,
+    /// (position among the constraint's columns, position in the visible row, new value)
+    columns: Vec<(usize, usize, NewValue)>,
 }
 
-enum Becomes {
+enum NewValue {
     Null,
     /// Its default.
     Default(Option<RowExpression>),
@@ -103,11 +103,11 @@ impl Assigned {
             let visible =
                 visible.ok_or_else(|| Report::internal("a referencing column is hidden"))?;
             let becomes = match action {
-                ReferentialAction::SetNull => Becomes::Null,
+                ReferentialAction::SetNull => NewValue::Null,
                 ReferentialAction::SetDefault => {
-                    Becomes::Default(default_of(session, &target, *position)?)
+                    NewValue::Default(default_of(session, &target, *position)?)
                 }
-                _ => Becomes::New,
+                _ => NewValue::New,
             };
             columns.push((at, visible, becomes));
         }
@@ -169,11 +169,12 @@ async fn write(
     session: &mut SessionState,
     key: &CompiledKey,
     target: &TargetTable,
-    (gone, assigned): (&[Gone], Option<&Assigned>),
+    (gone, assigned): (&[RemovedParent], Option<&Assigned>),
     found: Vec<Child>,
     locked: Vec<FoundRow>,
 ) -> Result<HashSet<Bytes>, Report> {
-    let by_key: HashMap<&Bytes, &Gone> = gone.iter().map(|gone| (&gone.canonical, gone)).collect();
+    let by_key: HashMap<&Bytes, &RemovedParent> =
+        gone.iter().map(|gone| (&gone.canonical, gone)).collect();
     let (mut writes, mut unchanged) = (WriteSet::default(), HashSet::new());
     for (child, row) in found.into_iter().zip(locked) {
         let old = target.decode(&row.row)?;
@@ -183,10 +184,12 @@ async fn write(
                 let before = new.clone();
                 for (at, visible, becomes) in &assigned.columns {
                     new[*visible] = match (becomes, &gone.new) {
-                        (Becomes::Default(Some(default)), _) => default.evaluate(&[], &[])?,
-                        (Becomes::New, Some(values)) => key.assigned[*at]
+                        (NewValue::Default(Some(default)), _) => default.evaluate(&[], &[])?,
+                        (NewValue::New, Some(values)) => key.assigned[*at]
                             .evaluate(&[std::slice::from_ref(&values[*at])], &[])?,
-                        (Becomes::Null | Becomes::Default(None) | Becomes::New, _) => Datum::Null,
+                        (NewValue::Null | NewValue::Default(None) | NewValue::New, _) => {
+                            Datum::Null
+                        }
                     };
                 }
                 if new == before {

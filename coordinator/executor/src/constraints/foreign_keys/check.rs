@@ -1,4 +1,4 @@
-//! From what a statement wrote to what its foreign keys demand, in batches.
+//! Foreign key checks of the rows that a statement wrote, in batches.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
 use txn::deferred::{Task, What};
 
-use super::children::{self, Gone};
-use super::parents::{self, Wanted};
+use super::children::{self, RemovedParent};
+use super::parents::{self, ParentKey};
 use super::{Keys, actions};
 use crate::session::SessionState;
 use crate::session::statement_state::FoundKeys;
@@ -186,8 +186,8 @@ fn add_gone(
     add(key, What::Gone { action, old, new });
 }
 
-/// Carries out tasks; tells the first violation. With `missing`, rows that reference what is not
-/// there are no violation yet.
+/// Runs tasks and returns the first violation. With `missing`, a reference to a missing row is not
+/// a violation yet.
 async fn run(
     session: &mut SessionState,
     tasks: Vec<Task>,
@@ -196,7 +196,7 @@ async fn run(
     mut missing: Option<&mut HashSet<Bytes>>,
 ) -> Result<(), Report> {
     // Deletions and updates of a constraint's rows apart: they may have other actions.
-    let mut gone: BTreeMap<(Oid, bool), Vec<Gone>> = BTreeMap::new();
+    let mut gone: BTreeMap<(Oid, bool), Vec<RemovedParent>> = BTreeMap::new();
     let mut referencing: BTreeMap<Oid, Vec<Reference>> = BTreeMap::new();
     for task in tasks {
         let key = &keys[&task.constraint];
@@ -204,7 +204,7 @@ async fn run(
             What::Gone { action, old, new } => {
                 let canonical = key.canonical(&old)?;
                 let gone = gone.entry((task.constraint, new.is_some())).or_default();
-                gone.push(Gone { number: task.number, action, canonical, old, new });
+                gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
             What::Referencing { row, values } => {
                 referencing.entry(task.constraint).or_default().push(Reference {
@@ -257,7 +257,7 @@ async fn check_references(
     missing: Option<&mut HashSet<Bytes>>,
 ) -> Result<Option<(usize, Report)>, Report> {
     let referenced = key.definition.oid;
-    let mut wanted: Vec<Wanted> = Vec::new();
+    let mut wanted: Vec<ParentKey> = Vec::new();
     let mut asked: HashSet<Bytes> = HashSet::new();
     let mut canonical_of = Vec::with_capacity(rows.len());
     for row in &rows {
@@ -271,7 +271,7 @@ async fn check_references(
             && !found.contains(&(referenced, canonical.clone()))
             && asked.insert(canonical.clone())
         {
-            wanted.push(Wanted { values, canonical: canonical.clone() });
+            wanted.push(ParentKey { values, canonical: canonical.clone() });
         }
         canonical_of.push(canonical);
     }

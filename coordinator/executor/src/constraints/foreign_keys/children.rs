@@ -1,5 +1,5 @@
-//! The rows that reference: found in the newest state, through an index or the table's key where
-//! there is one that fits, by a scan otherwise.
+//! Referencing rows: found in the newest state, through an index or the table's key where there is
+//! one that fits, by a scan otherwise.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use schema::target_table::TargetTable;
 use types::text::quoting::quote_ident;
 
 use super::ATTEMPTS_MAX;
-use super::parents::{self, Wanted};
+use super::parents::{self, ParentKey};
 use crate::locks::lock_rows::lock_rows;
 use crate::read::select::{run_plan, statement_context};
 use crate::session::{SessionState, definer};
@@ -37,7 +37,7 @@ const KEYS_BY_SCAN: usize = 16_384;
 const DENSE_FROM: i64 = 8;
 
 /// A referenced row that is gone, or has another key now.
-pub(super) struct Gone {
+pub(super) struct RemovedParent {
     pub number: usize,
     pub action: ReferentialAction,
     pub canonical: Bytes,
@@ -62,11 +62,11 @@ pub(super) fn child_table(
 }
 
 /// NO ACTION and RESTRICT: the first of the rows that is still referenced. With NO ACTION another
-/// row may have taken its place.
+/// row may have replaced it.
 pub(super) async fn refuse(
     session: &mut SessionState,
     key: &Arc<CompiledKey>,
-    gone: &[Gone],
+    gone: &[RemovedParent],
     may_be_replaced: bool,
 ) -> Result<Option<(usize, Report)>, Report> {
     for _ in 0..ATTEMPTS_MAX {
@@ -79,8 +79,11 @@ pub(super) async fn refuse(
         };
         if may_be_replaced {
             let wanted = gone.iter().filter(|gone| referenced.contains(&gone.canonical));
-            let wanted: Vec<Wanted> = wanted
-                .map(|gone| Wanted { values: gone.old.clone(), canonical: gone.canonical.clone() })
+            let wanted: Vec<ParentKey> = wanted
+                .map(|gone| ParentKey {
+                    values: gone.old.clone(),
+                    canonical: gone.canonical.clone(),
+                })
                 .collect();
             let is_there = parents::lock(session, key, &wanted).await?;
             for (wanted, _) in wanted.iter().zip(is_there).filter(|(_, is_there)| *is_there) {
@@ -135,7 +138,7 @@ async fn locked_references(
 pub(super) async fn find(
     session: &mut SessionState,
     key: &CompiledKey,
-    gone: &[Gone],
+    gone: &[RemovedParent],
 ) -> Result<Vec<Child>, Report> {
     let target = child_table(session, key)?;
     let wanted: HashSet<&Bytes> = gone.iter().map(|gone| &gone.canonical).collect();
@@ -143,7 +146,7 @@ pub(super) async fn find(
     let at_once = if has_access(session, &target, key) { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
     let (mut children, memory) =
         (Vec::new(), query::memory::Reservation::new("the referencing rows"));
-    let mut in_order: Vec<&Gone> = gone.iter().collect();
+    let mut in_order: Vec<&RemovedParent> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {
         let Some((text, parameters)) = search(&target, key, chunk)? else { continue };
@@ -196,7 +199,7 @@ type Parameters = Vec<(SqlType, Datum)>;
 fn search(
     target: &TargetTable,
     key: &CompiledKey,
-    gone: &[&Gone],
+    gone: &[&RemovedParent],
 ) -> Result<Option<(String, Parameters)>, Report> {
     let mut parameters = Parameters::new();
     let mut conditions = Vec::new();

@@ -1,10 +1,9 @@
-//! The rows that are referenced: looked up by the referenced columns, and locked, so that they
-//! stay.
+//! Referenced rows: looked up by the referenced columns, and locked so that they stay.
 //!
-//! A row is found by the table's own key, or by the entry of the unique index that the constraint
-//! rests on. Rows that nobody else has are locked with one message for each owner; for a row that
-//! somebody else is changing it is looked whether it is there at all, before its lock is waited
-//! for: one that somebody is about to insert is not.
+//! A row is found by the table's own key, or by the entry of the constraint's unique index. Rows
+//! that no other transaction holds are locked with one message for each owner. If another
+//! transaction is changing a row, its existence is checked before waiting for its lock: a row that
+//! is still being inserted does not exist.
 
 use schema::partition_routing::PartitionRouter;
 use std::collections::BTreeMap;
@@ -30,24 +29,24 @@ use crate::session::SessionState;
 
 /// A referenced row that is wanted.
 #[derive(Clone)]
-pub(super) struct Wanted {
+pub(super) struct ParentKey {
     /// Values of the referenced columns.
     pub values: Vec<Datum>,
     pub canonical: Bytes,
 }
 
-/// Where something lies.
-struct Place {
+/// Where a row or an index entry is stored.
+struct Location {
     group: GroupId,
     partition: PartitionRef,
     key: Bytes,
 }
 
-/// Locks the wanted rows against changes of their keys; tells which are there.
+/// Locks the wanted rows against changes of their keys; returns which of them exist.
 pub(super) async fn lock(
     session: &mut SessionState,
     key: &CompiledKey,
-    wanted: &[Wanted],
+    wanted: &[ParentKey],
 ) -> Result<Vec<bool>, Report> {
     if wanted.is_empty() {
         return Ok(Vec::new());
@@ -70,7 +69,7 @@ pub(super) async fn lock(
     }
     let mut is_there = vec![false; wanted.len()];
     for (partition, positions) in by_partition {
-        let own: Vec<Wanted> = positions.iter().map(|at| wanted[*at].clone()).collect();
+        let own: Vec<ParentKey> = positions.iter().map(|at| wanted[*at].clone()).collect();
         positions
             .into_iter()
             .zip(lock_in(session, key, partition, &own).await?)
@@ -84,7 +83,7 @@ async fn lock_in(
     session: &mut SessionState,
     key: &CompiledKey,
     table: Oid,
-    wanted: &[Wanted],
+    wanted: &[ParentKey],
 ) -> Result<Vec<bool>, Report> {
     let found = session.view().target_table(table, &session.expression_settings())?;
     let target = found.ok_or_else(|| Report::internal("a referenced table has gone"))?;
@@ -99,7 +98,7 @@ async fn lock_in(
         if pending.is_empty() {
             break;
         }
-        let asked: Vec<&Wanted> = pending.iter().map(|at| &wanted[*at]).collect();
+        let asked: Vec<&ParentKey> = pending.iter().map(|at| &wanted[*at]).collect();
         let keys = lookup.row_keys(session, &asked, ReadAt::Newest).await?;
         let there: Vec<(usize, Bytes)> =
             pending.iter().zip(keys).filter_map(|(at, key)| Some((*at, key?))).collect();
@@ -137,7 +136,7 @@ async fn lock_in(
 async fn within_snapshot(
     session: &SessionState,
     lookup: &Lookup<'_>,
-    wanted: &[Wanted],
+    wanted: &[ParentKey],
     snapshot: Timestamp,
     rows: &mut [Option<FoundRow>],
 ) -> Result<(), Report> {
@@ -147,7 +146,7 @@ async fn within_snapshot(
     if doubtful.is_empty() {
         return Ok(());
     }
-    let asked: Vec<&Wanted> = doubtful.iter().map(|at| &wanted[*at]).collect();
+    let asked: Vec<&ParentKey> = doubtful.iter().map(|at| &wanted[*at]).collect();
     let seen = lookup.seen(session, &asked, snapshot).await?;
     for (at, seen) in doubtful.into_iter().zip(seen) {
         match (&rows[at], seen) {
@@ -162,7 +161,7 @@ async fn within_snapshot(
     Ok(())
 }
 
-/// Locks rows, and waits for those that are there and that somebody else has.
+/// Locks rows, and waits for those that exist and that another transaction holds.
 async fn lock_those_there(
     session: &mut SessionState,
     target: &TargetTable,
@@ -183,9 +182,9 @@ async fn lock_those_there(
             wait,
             may_follow: false,
         };
-        let positions =
-            skipped.iter().map(|at| Some(position_in(target, keys[*at].clone()))).collect();
-        let seen = get(&coordinator, &reading, target.table.storage, positions).await?;
+        let locations =
+            skipped.iter().map(|at| Some(location_in(target, keys[*at].clone()))).collect();
+        let seen = get(&coordinator, &reading, target.table.storage, locations).await?;
         let (waited, absent): (Vec<_>, Vec<_>) =
             skipped.into_iter().zip(seen).partition(|(_, row)| row.is_some());
         for (at, _) in absent {
@@ -201,9 +200,9 @@ async fn lock_those_there(
     Ok(locked.into_iter().map(LockedRow::found).collect())
 }
 
-fn position_in(target: &TargetTable, key: Bytes) -> Place {
+fn location_in(target: &TargetTable, key: Bytes) -> Location {
     let (group, partition) = target.destination().route(&key);
-    Place { group, partition, key }
+    Location { group, partition, key }
 }
 
 /// Whether the row at a key of the referencing table still references these values.
@@ -216,9 +215,9 @@ pub(super) async fn still_references(
     let found = session.view().target_table(key.child, &session.expression_settings())?;
     let target = found.ok_or_else(|| Report::internal("a referencing table has gone"))?;
     let reading = session.reading(target.version, ReadAt::Newest);
-    let positions = vec![Some(position_in(&target, row.clone()))];
+    let locations = vec![Some(location_in(&target, row.clone()))];
     let found =
-        get(&session.coordinator, &reading, target.table.storage, positions).await?.pop().flatten();
+        get(&session.coordinator, &reading, target.table.storage, locations).await?.pop().flatten();
     match found {
         Some(found) => Ok(key.child_values(&target.decode(&found.row)?) == values),
         None => Ok(false),
@@ -228,7 +227,7 @@ pub(super) async fn still_references(
 /// How referenced rows are found.
 struct Lookup<'a> {
     target: &'a TargetTable,
-    /// For each column of the key, or of the index, its place among the referenced columns.
+    /// For each column of the key, or of the index, its position among the referenced columns.
     order: Vec<usize>,
     /// The index, unless the table's own key is referenced.
     index: Option<std::sync::Arc<Index>>,
@@ -265,7 +264,7 @@ impl<'a> Lookup<'a> {
         Ok(Self { target, order: order.collect::<Option<_>>().ok_or_else(gone)?, index })
     }
 
-    fn ordered(&self, wanted: &Wanted) -> Vec<Datum> {
+    fn ordered(&self, wanted: &ParentKey) -> Vec<Datum> {
         self.order.iter().map(|at| wanted.values[*at].clone()).collect()
     }
 
@@ -274,7 +273,7 @@ impl<'a> Lookup<'a> {
     async fn row_keys(
         &self,
         session: &SessionState,
-        wanted: &[&Wanted],
+        wanted: &[&ParentKey],
         at: ReadAt,
     ) -> Result<Vec<Option<Bytes>>, Report> {
         let Some(index) = &self.index else {
@@ -294,49 +293,53 @@ impl<'a> Lookup<'a> {
     async fn seen(
         &self,
         session: &SessionState,
-        wanted: &[&Wanted],
+        wanted: &[&ParentKey],
         snapshot: Timestamp,
     ) -> Result<Vec<Option<FoundRow>>, Report> {
         let at = ReadAt::Snapshot(snapshot);
         let keys = self.row_keys(session, wanted, at).await?;
-        let positions =
-            keys.into_iter().map(|key| key.map(|key| position_in(self.target, key))).collect();
+        let locations =
+            keys.into_iter().map(|key| key.map(|key| location_in(self.target, key))).collect();
         let reading = session.reading(self.target.version, at);
-        get(&session.coordinator, &reading, self.target.table.storage, positions).await
+        get(&session.coordinator, &reading, self.target.table.storage, locations).await
     }
 
     async fn entries(
         &self,
         session: &SessionState,
         index: &Index,
-        wanted: &[&Wanted],
+        wanted: &[&ParentKey],
         at: ReadAt,
     ) -> Result<Vec<Option<FoundRow>>, Report> {
         let reading = session.reading(self.target.version, at);
-        let positions = match &index.scope {
+        let locations = match &index.scope {
             IndexScope::Global { partitioning, .. } => {
                 let global =
                     self.target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
                 let global =
                     global.ok_or_else(|| Report::internal("a unique index is not synchronous"))?;
-                let position = |wanted: &&Wanted| {
+                let location = |wanted: &&ParentKey| {
                     let key = self.encoded(&partitioning.key, wanted)?;
                     let (group, partition) = global.destination().route(&key);
-                    Ok(Some(Place { group, partition, key }))
+                    Ok(Some(Location { group, partition, key }))
                 };
-                wanted.iter().map(position).collect::<Result<Vec<_>, Report>>()?
+                wanted.iter().map(location).collect::<Result<Vec<_>, Report>>()?
             }
             IndexScope::Local => wanted
                 .iter()
-                .map(|wanted| self.local_place(index, wanted))
+                .map(|wanted| self.local_location(index, wanted))
                 .collect::<Result<Vec<_>, Report>>()?,
         };
-        get(&session.coordinator, &reading, index.storage, positions).await
+        get(&session.coordinator, &reading, index.storage, locations).await
     }
 
-    /// A local unique index has the partition columns among its own, so that they tell the
+    /// A local unique index has the partition columns among its own, so they determine the
     /// partition.
-    fn local_place(&self, index: &Index, wanted: &Wanted) -> Result<Option<Place>, Report> {
+    fn local_location(
+        &self,
+        index: &Index,
+        wanted: &ParentKey,
+    ) -> Result<Option<Location>, Report> {
         let partitioning = &self.target.table.partitioning;
         let value = |attnum: &i16| {
             let at = index.columns.iter().position(|c| c.attnum == *attnum)?;
@@ -349,32 +352,32 @@ impl<'a> Lookup<'a> {
         let (group, partition) = self.target.destination().route(&prefix);
         let entry = self.encoded(&index.key, wanted)?;
         let key = [&partition.id.0.to_be_bytes()[..], &entry].concat().into();
-        Ok(Some(Place { group, partition, key }))
+        Ok(Some(Location { group, partition, key }))
     }
 
     fn encoded(
         &self,
         schema: &partition::key::KeySchema,
-        wanted: &Wanted,
+        wanted: &ParentKey,
     ) -> Result<Bytes, Report> {
         schema.key(&self.ordered(wanted)).map(Bytes::from).map_err(|e| e.report())
     }
 }
 
-/// Keys that are read in one partition, with their places in the answer.
+/// Keys that are read in one partition, with their positions in the result.
 type Asked = (PartitionRef, Vec<(usize, Bytes)>);
 
-/// Reads rows or entries at their owners, all owners at once; nothing where there is no place.
+/// Reads rows or entries at their owners, all owners at once; `None` where there is no location.
 async fn get(
     coordinator: &Coordinator,
     reading: &Reading,
     relation: RelationId,
-    positions: Vec<Option<Place>>,
+    locations: Vec<Option<Location>>,
 ) -> Result<Vec<Option<FoundRow>>, Report> {
-    let mut rows = vec![None; positions.len()];
+    let mut rows = vec![None; locations.len()];
     let mut by_partition: BTreeMap<(GroupId, PartitionId), Asked> = BTreeMap::new();
-    for (at, position) in positions.into_iter().enumerate() {
-        let Some(Place { group, partition, key }) = position else { continue };
+    for (at, location) in locations.into_iter().enumerate() {
+        let Some(Location { group, partition, key }) = location else { continue };
         by_partition
             .entry((group, partition.id))
             .or_insert_with(|| (partition, Vec::new()))

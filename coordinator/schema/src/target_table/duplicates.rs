@@ -1,0 +1,116 @@
+//! Unique violation errors for writes that a worker refused as duplicates.
+
+use catalog::objects::{Enforcement, Index, IndexColumn, IndexScope};
+use catalog::state::CatalogState;
+use catalog::state::pending::own_name;
+use common::datum::Datum;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use query::stored_expression::IndexedValues;
+use types::format_settings::FormatSettings;
+
+use super::TargetTable;
+use crate::names;
+use crate::write_set::{Refusal, RefusalKind};
+
+impl TargetTable {
+    /// The error of a refused write that is a duplicate; `None` when the row merely changed.
+    /// `state` names indexes without a constraint.
+    pub fn duplicate_error(
+        &self,
+        refusal: &Refusal,
+        state: &CatalogState,
+        format: &FormatSettings,
+    ) -> Option<Report> {
+        let RefusalKind::Duplicate { constraint, .. } = &refusal.kind else { return None };
+        let by_index = self
+            .sync_indexes
+            .iter()
+            .find(|i| i.index.storage == refusal.relation)
+            .map(|i| i.index.oid);
+        let named = by_index.or(*constraint);
+        let unique = named.and_then(|oid| {
+            self.table
+                .uniques
+                .iter()
+                .find(|u| u.oid == oid || u.enforced_by == Enforcement::Index(oid))
+        });
+        let index = named.and_then(|oid| state.index(oid));
+        let name = match (unique, &index) {
+            (Some(unique), _) => unique.name.clone(),
+            (None, Some(index)) => own_name(&index.name).to_owned(),
+            (None, None) => format!("{}_pkey", self.table.name),
+        };
+        let columns = unique.map_or_else(
+            || self.table.partitioning.key_columns.clone(),
+            |unique| unique.columns.clone(),
+        );
+        let report = Report::new(
+            SqlState::UNIQUE_VIOLATION,
+            format!("duplicate key value violates unique constraint \"{name}\""),
+        );
+        let report = match self.key_detail(refusal, &columns, index.as_deref(), format) {
+            Some(detail) => report.with_detail(detail),
+            None => report,
+        };
+        Some(self.named(report, Some(&name)))
+    }
+
+    /// `Key (a, b)=(1, x) already exists.`: the values of a global index's entry, of the refused
+    /// row in a local index, or of the table's key.
+    fn key_detail(
+        &self,
+        refusal: &Refusal,
+        columns: &[i16],
+        index: Option<&Index>,
+        format: &FormatSettings,
+    ) -> Option<String> {
+        let of_table =
+            |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
+        let of_index = |column: &IndexColumn| match &column.expression {
+            Some(expression) => {
+                Some((names::index_expression_text(&expression.text), expression.ty))
+            }
+            None => of_table(column.attnum),
+        };
+        let (shown, values): (Option<Vec<(String, SqlType)>>, _) = match (index, &refusal.row) {
+            (Some(index), _) if index.storage == refusal.relation => {
+                let IndexScope::Global { partitioning, .. } = &index.scope else { return None };
+                (
+                    index.columns.iter().map(of_index).collect(),
+                    partitioning.key.decode(&refusal.key).0,
+                )
+            }
+            (Some(index), Some(row)) => {
+                let indexed = IndexedValues::new(&self.table, index).ok()?;
+                (
+                    index.columns.iter().map(of_index).collect(),
+                    indexed.of(&self.decode(row).ok()?).ok()?,
+                )
+            }
+            _ if refusal.relation == self.table.storage => {
+                let keyed = &self.table.partitioning.key_columns;
+                let (all, _) = self.table.partitioning.key.decode(&refusal.key);
+                let value =
+                    |attnum: &i16| all.get(keyed.iter().position(|a| a == attnum)?).cloned();
+                (
+                    columns.iter().map(|attnum| of_table(*attnum)).collect(),
+                    columns.iter().map(value).collect::<Option<_>>()?,
+                )
+            }
+            _ => return None,
+        };
+        let (names, types): (Vec<String>, Vec<SqlType>) = shown?.into_iter().unzip();
+        let text = |(value, ty): (&Datum, SqlType)| match value {
+            Datum::Null => "null".to_owned(),
+            // A key has values without the form that their type gives them.
+            value => match types::value::typmod::apply_typmod(value.clone(), ty, true) {
+                Ok(value) => types::value::text_output::to_text(&value, ty, format),
+                Err(_) => types::value::text_output::to_text(value, ty, format),
+            },
+        };
+        let texts: Vec<String> = values.iter().zip(types).map(text).collect();
+        Some(format!("Key ({})=({}) already exists.", names.join(", "), texts.join(", ")))
+    }
+}

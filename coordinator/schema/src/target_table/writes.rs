@@ -1,0 +1,142 @@
+//! Adds the insertion, update or deletion of a row to a [`WriteSet`], with its synchronous index
+//! entries, mirror copies and row events.
+
+use bytes::Bytes;
+use common::datum::Datum;
+use common::error::Report;
+use rpc::worker_api::Precondition;
+use telemetry::tally::{self, Use};
+
+use super::TargetTable;
+use crate::write_set::{RowEvent, WriteSet};
+
+impl TargetTable {
+    /// Leaves an event with a write, if a foreign key or a trigger is concerned.
+    fn note(
+        &self,
+        writes: &mut WriteSet,
+        key: &Bytes,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        moves: bool,
+    ) {
+        if self.foreign_keys.as_ref().is_some_and(|keys| keys.concern(old, new, moves))
+            || self.fires_after_rows()
+        {
+            let (old, new) = (old.map(<[Datum]>::to_vec), new.map(<[Datum]>::to_vec));
+            writes.add_event(RowEvent {
+                table: self.table.oid,
+                key: key.clone(),
+                old,
+                new,
+                moved_to: None,
+            });
+        }
+    }
+
+    /// Fails for a missing result of a user-defined function before anything is added, so that the
+    /// step can be repeated.
+    fn ask_functions(&self, key: &Bytes, rows: &[&[Datum]]) -> Result<(), Report> {
+        let mut calling = self
+            .sync_indexes
+            .iter()
+            .filter(|sync| self.calls_routines && sync.index.calls_routines());
+        calling
+            .try_for_each(|index| rows.iter().try_for_each(|row| index.entry(row, key).map(drop)))
+    }
+
+    /// Adds a new row and its synchronous index entries.
+    pub fn add_insert(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        stored: &[Datum],
+    ) -> Result<(), Report> {
+        self.ask_functions(&key, &[stored])?;
+        self.note(writes, &key, None, Some(stored), false);
+        tally::count(self.table.oid.0, Use::Insert, 0, 1);
+        self.put(writes, key, stored)
+    }
+
+    fn put(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
+        let row = self.encode(stored, writes.stamp)?;
+        for index in &self.sync_indexes {
+            if let Some(entry) = index.entry(stored, &key)? {
+                let precondition = entry.precondition();
+                writes.add(index.destination(), entry.key, Some(entry.value), precondition);
+            }
+        }
+        self.mirror.iter().try_for_each(|mirror| mirror.put(writes, stored, row.clone()))?;
+        writes.add(self.destination(), key, Some(row), Precondition::Absent);
+        Ok(())
+    }
+
+    /// Adds the removal of a row and of its synchronous index entries.
+    pub fn add_delete(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        old: &[Datum],
+        precondition: Precondition,
+    ) -> Result<(), Report> {
+        self.ask_functions(&key, &[old])?;
+        self.note(writes, &key, Some(old), None, false);
+        tally::count(self.table.oid.0, Use::Delete, 0, 1);
+        self.remove(writes, key, old, precondition)
+    }
+
+    fn remove(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        old: &[Datum],
+        precondition: Precondition,
+    ) -> Result<(), Report> {
+        for index in &self.sync_indexes {
+            if let Some(entry) = index.entry(old, &key)? {
+                writes.add(index.destination(), entry.key, None, Precondition::None);
+            }
+        }
+        self.mirror.iter().try_for_each(|mirror| mirror.remove(writes, old))?;
+        writes.add(self.destination(), key, None, precondition);
+        Ok(())
+    }
+
+    /// Adds the change of a row: in place, or from one key to another.
+    pub fn add_update(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        old: &[Datum],
+        new: &[Datum],
+        precondition: Precondition,
+    ) -> Result<(), Report> {
+        self.ask_functions(&key, &[old, new])?;
+        let new_key = self.key(new)?;
+        self.note(writes, &new_key, Some(old), Some(new), new_key != key);
+        tally::count(self.table.oid.0, Use::Update, 0, 1);
+        if new_key != key {
+            self.remove(writes, key, old, precondition)?;
+            return self.put(writes, new_key, new);
+        }
+        for index in &self.sync_indexes {
+            let (before, after) = (index.entry(old, &key)?, index.entry(new, &key)?);
+            let stays =
+                matches!((&before, &after), (Some(before), Some(after)) if before.key == after.key);
+            if before == after || common::fail_point::is_due("index.entry_lost") {
+                continue;
+            }
+            if let Some(before) = before.filter(|_| !stays) {
+                writes.add(index.destination(), before.key, None, Precondition::None);
+            }
+            if let Some(after) = after {
+                let precondition = if stays { Precondition::None } else { after.precondition() };
+                writes.add(index.destination(), after.key, Some(after.value), precondition);
+            }
+        }
+        let row = self.encode(new, writes.stamp)?;
+        self.mirror.iter().try_for_each(|mirror| mirror.update(writes, old, new, row.clone()))?;
+        writes.add(self.destination(), key, Some(row), precondition);
+        Ok(())
+    }
+}
