@@ -57,6 +57,7 @@ const POSITION: CatalogPosition = CatalogPosition { run: RunId(1), version: Cata
 pub(crate) fn failure() -> Report {
     Report {
         routine: None,
+        kind: None,
         sqlstate: SqlState::UNIQUE_VIOLATION,
         message: "duplicate key „ä“".to_owned(),
         detail: Some("Key (a)=(1) already exists.".to_owned()),

@@ -14,7 +14,7 @@ use rpc::worker_api::{
     WriteRequest, WriteResponse,
 };
 
-use crate::fakes::{FakeWorker, lock_waiter};
+use crate::fakes::{FakeWorker, index_lag, lock_waiter};
 use crate::{CONTEXT, Node, PARTITION, writes};
 
 #[tokio::test]
@@ -58,7 +58,7 @@ async fn reads_cross_the_network() {
         .await
         .unwrap();
     assert_eq!(sizes.iter().map(|s| (s.rows, s.bytes)).collect::<Vec<_>>(), [(8, 7), (9, 1)]);
-    assert_eq!(client.index_lag().await.unwrap(), vec![fakes::index_lag()]);
+    assert_eq!(client.index_lag().await.unwrap(), vec![index_lag()]);
     assert!(
         client
             .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500, None)

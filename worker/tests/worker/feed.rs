@@ -137,21 +137,14 @@ async fn transactions_are_fed_when_they_are_decided() {
         };
         at = at.max(prepared);
     }
-    let prepared_at = cluster.now().await;
+    let now = cluster.now().await;
     let held_up = first
-        .index_fresh(cluster.version(), index.oid, index.storage, prepared_at, 300, None)
+        .index_fresh(cluster.version(), index.oid, index.storage, now, 300, None)
         .await
         .unwrap();
     assert!(!held_up, "a prepare without a decision holds the closed timestamp back");
     let held_up = first
-        .index_fresh(
-            cluster.version(),
-            index.oid,
-            index.storage,
-            prepared_at,
-            300,
-            Some(Vec::new()),
-        )
+        .index_fresh(cluster.version(), index.oid, index.storage, now, 300, Some(Vec::new()))
         .await
         .unwrap();
     assert!(!held_up, "also for a reader of some entries");
@@ -159,8 +152,8 @@ async fn transactions_are_fed_when_they_are_decided() {
     for worker in [&first, &second] {
         worker.decide(open, Outcome::Committed(at)).await.unwrap();
     }
-    fresh(&cluster, &index, prepared_at, 2).await;
-    assert_eq!(check(&cluster, &table, &index, prepared_at).await, 3);
+    fresh(&cluster, &index, now, 2).await;
+    assert_eq!(check(&cluster, &table, &index, now).await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
