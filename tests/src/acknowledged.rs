@@ -1,4 +1,4 @@
-//! What a client was told, and what must therefore be there after a crash.
+//! Acknowledged writes: a client's record of them, and the check that they survive a crash.
 //!
 //! A [`Writer`] changes rows of its own in patterns that it can check later, and money in accounts
 //! that all share:
@@ -28,7 +28,7 @@ const BALANCE: u32 = 1_000;
 /// outcomes).
 const UNKNOWN_OUTCOMES: [&str; 3] = ["40003", "08007", "08006"];
 
-/// Makes the tables. `clause` says how each is cut.
+/// Creates the tables. `clause` gives the partitioning of each.
 pub fn create_tables(client: &mut Client, clause: &str) -> Result<(), ClientError> {
     client.execute(&format!(
         "CREATE TABLE batches (id bigint PRIMARY KEY, writer int, batch int, row_no int) {clause}"
@@ -74,7 +74,7 @@ enum Batch {
     InDoubt,
 }
 
-/// One client and what it was told.
+/// One client and the responses that it received.
 #[derive(Debug)]
 pub struct Writer {
     number: u32,
@@ -108,7 +108,7 @@ impl Writer {
         client.execute(&format!("INSERT INTO counters VALUES ({}, 0)", self.number)).map(|_| ())
     }
 
-    /// How many changes it was told of.
+    /// The number of acknowledged changes.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged
     }
@@ -218,7 +218,7 @@ impl Writer {
         }
     }
 
-    /// Compares what is there with what it was told, and settles what was in doubt.
+    /// Compares the stored rows with the acknowledged writes, and resolves those in doubt.
     pub fn check(&mut self, client: &mut Client) -> Result<(), String> {
         self.check_batches(client)?;
         let sql = format!("SELECT n FROM counters WHERE writer = {}", self.number);

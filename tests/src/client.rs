@@ -146,13 +146,13 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// How many rows the command tag tells of.
+    /// The row count in the command tag.
     pub fn count(&self) -> u64 {
         self.tag.rsplit(' ').next().and_then(|word| word.parse().ok()).unwrap_or(0)
     }
 }
 
-/// What somebody has notified.
+/// A message sent by NOTIFY.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
     pub pid: i32,

@@ -1,4 +1,5 @@
-//! Statements by the tens of thousands that PostgreSQL 15 and Partita are to answer alike.
+//! Differential testing: tens of thousands of statements that PostgreSQL 15 and Partita must answer
+//! alike.
 //!
 //! - [`statement`]: a statement, how it is sent, and the feature that it counts for.
 //! - [`random`], [`values`], [`argument`]: choices that follow from a seed; values of each type;
@@ -29,8 +30,8 @@ pub fn data(name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The words of a file of headings in brackets, by heading, in the file's order. `#` begins a
-/// comment.
+/// The words of a file of headings in square brackets, by heading, in the file's order. `#` begins
+/// a comment.
 fn sections(text: &str) -> Vec<(String, Vec<&str>)> {
     let mut sections: Vec<(String, Vec<&str>)> = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

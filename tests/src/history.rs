@@ -1,12 +1,13 @@
 //! Histories of concurrent transactions, and the search for what their isolation level forbids.
 //!
 //! Clients append numbers that are never used twice to lists, and read whole lists (Elle's
-//! list-append: Kingsbury and Alvaro, VLDB 2020). A list that somebody has read tells in which
+//! list-append: Kingsbury and Alvaro, VLDB 2020). A read of a list shows in which
 //! order its appends were committed, so that the history gives its own dependencies, as Adya
 //! defines them:
 //!
 //! - *ww*: the next element of a list was appended by another transaction. *wr*: a list was read
-//!   that ends with somebody's element. *rw*: a list was read without an element that came next.
+//!   that ends with another transaction's element. *rw*: a list was read without an element that
+//!   came next.
 //! - *real time*: a transaction began after another one's commit was acknowledged.
 //!
 //! [`check::check`] is a pure function from a history to its anomalies. What a level forbids:
@@ -22,7 +23,7 @@
 //! commit was read, and a transaction sees its own writes. Real time counts everywhere, because
 //! every snapshot is taken from one oracle.
 //!
-//! A transaction whose commit got no answer is taken for committed when somebody has seen one of
+//! A transaction whose commit got no answer counts as committed if any read has seen one of
 //! its appends, and is left out otherwise.
 //!
 //! [`run`] and [`wide`] make histories with real clients. Where money moves between accounts while
@@ -67,7 +68,7 @@ impl Level {
 pub enum Outcome {
     Committed,
     Aborted,
-    /// It was told to commit, and nobody answered.
+    /// COMMIT was sent, and no response came.
     Unknown,
 }
 
@@ -94,7 +95,7 @@ pub struct Transaction {
     pub began: u64,
     pub ended: u64,
     pub outcome: Outcome,
-    /// An append whose statement was sent stands here even without an answer.
+    /// An append whose statement was sent is recorded even without a response.
     pub operations: Vec<Operation>,
 }
 

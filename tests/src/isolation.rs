@@ -3,7 +3,7 @@
 //!
 //! A spec (`isolation/specs/NAME.spec`, see [`spec`]) is written in the style of PostgreSQL's
 //! isolation tester; `isolation/expected/NAME.out` is what PostgreSQL 15 answers. A step that waits
-//! for a lock is noted as `<waiting …>`, and its answer stands where it came.
+//! for a lock is noted as `<waiting …>`, and its result appears where it arrived.
 //!
 //! On PostgreSQL, whether a step waits is asked of the server. Elsewhere the expected file says
 //! which steps wait: such a step must not end within [`WAITS`], every other one must end.
@@ -205,7 +205,7 @@ impl<'a> Run<'a> {
         self.out.push('\n');
     }
 
-    /// Takes the steps; the server tells who waits.
+    /// Runs the steps; the server reports which sessions wait.
     fn watch(&mut self, steps: &[String]) {
         for name in steps {
             let session = self.begin(name);
@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Tells the waiting steps that have ended, in the order of the sessions.
+    /// Reports the waiting steps that have ended, in the order of the sessions.
     fn completed(&mut self) -> bool {
         let mut some = false;
         for session in 0..self.workers.len() {
@@ -350,10 +350,10 @@ fn written(outcome: &Outcome) -> String {
 
 /// The sections that differ, each with both texts.
 pub fn differences(expected: &str, found: &str) -> Vec<String> {
-    let cut = |text: &str| -> BTreeMap<usize, String> {
+    let split = |text: &str| -> BTreeMap<usize, String> {
         text.split_inclusive("\n\n").map(str::to_owned).enumerate().collect()
     };
-    let (expected, found) = (cut(expected), cut(found));
+    let (expected, found) = (split(expected), split(found));
     let all = 0..expected.len().max(found.len());
     let different = all.filter(|at| expected.get(at) != found.get(at));
     let text = |side: &BTreeMap<usize, String>, at| {

@@ -112,7 +112,7 @@ impl Nodes {
         self
     }
 
-    /// Starts one more process, which founds the cluster if it is the first; returns its place.
+    /// Starts one more process, which founds the cluster if it is the first; returns its index.
     pub fn add(&mut self, role: Role, arguments: &[&str]) -> usize {
         let at =
             self.declare(role, &format!("{}-{}", role.name(), self.members.len() + 1), arguments);
@@ -121,7 +121,7 @@ impl Nodes {
     }
 
     /// Adds a process that is down, with that data directory below the cluster's; returns its
-    /// place.
+    /// index.
     pub fn declare(&mut self, role: Role, data: &str, arguments: &[&str]) -> usize {
         let at = self.members.len();
         let port =
@@ -145,9 +145,9 @@ impl Nodes {
     }
 
     /// Starts processes together: none is ready before a majority of the catalog runs.
-    pub fn start_all(&mut self, places: &[usize]) {
-        places.iter().for_each(|at| self.spawn(*at));
-        for at in places {
+    pub fn start_all(&mut self, indexes: &[usize]) {
+        indexes.iter().for_each(|at| self.spawn(*at));
+        for at in indexes {
             let ready = wait::until(PROCESS_LIMIT, || {
                 let log = self.log(*at);
                 assert!(self.process(*at).is_running(), "process {at} does not start");
@@ -247,12 +247,12 @@ impl Nodes {
         &self.members[at].data
     }
 
-    /// The id that a process has told at its last start.
+    /// The id that a process reported at its last start.
     pub fn worker(&self, at: usize) -> u32 {
         self.members[at].worker.unwrap()
     }
 
-    /// The place of the process that leads a group; group 0 is the catalog.
+    /// The index of the process that leads a group; group 0 is the catalog.
     pub fn leader(&self, group: u32) -> usize {
         let sql = format!(
             "SELECT max(address) FROM partita.workers JOIN partita.replicas USING (worker) WHERE \

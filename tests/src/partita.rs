@@ -70,19 +70,19 @@ pub fn start(
 ) -> Result<(Process, String), String> {
     let (process, line) =
         Process::start_ready(command(arguments).envs(environment.iter().copied()), log)?;
-    let told =
+    let ready_line =
         line.split_once("is ready: ").ok_or_else(|| format!("not a ready line: {line:?}"))?;
-    Ok((process, told.1.trim_end().to_owned()))
+    Ok((process, ready_line.1.trim_end().to_owned()))
 }
 
 /// From `psql -h 127.0.0.1 -p PORT -U postgres`.
-pub fn client_address(told: &str) -> Address {
-    let port = told
+pub fn client_address(ready_line: &str) -> Address {
+    let port = ready_line
         .split_once(" -p ")
         .and_then(|(_, rest)| rest.split(' ').next())
         .and_then(|port| port.parse().ok());
     Address {
-        port: port.unwrap_or_else(|| panic!("no port in {told:?}")),
+        port: port.unwrap_or_else(|| panic!("no port in {ready_line:?}")),
         database: DATABASE.to_owned(),
         executor: None,
     }
@@ -117,8 +117,8 @@ impl Partita {
         let listen: &[&str] =
             if more.contains(&"--listen") { &[] } else { &["--listen", ANY_PORT] };
         let arguments = [&["start", "--data", data.to_str().unwrap()], listen, more].concat();
-        let (process, told) = start(&arguments, environment, &directory.join("log"))?;
-        Ok(Self { process, address: client_address(&told) })
+        let (process, ready_line) = start(&arguments, environment, &directory.join("log"))?;
+        Ok(Self { process, address: client_address(&ready_line) })
     }
 
     /// Where clients connect.
@@ -249,7 +249,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts one more coordinator; answers its place.
+    /// Starts one more coordinator; returns its index.
     pub fn add_coordinator(&mut self) -> Result<usize, String> {
         let name = format!("coordinator-{}", self.coordinators.len() + 1);
         self.coordinators.push(start_coordinator(
@@ -304,6 +304,7 @@ fn start_coordinator(
     environment: &[(&str, &str)],
 ) -> Result<Coordinator, String> {
     let arguments = ["coordinator", "--listen", listen, "--rpc", ANY_PORT, "--join", join];
-    let (process, told) = start(&arguments, environment, &directory.join(format!("{name}.log")))?;
-    Ok(Coordinator { process, name: name.to_owned(), address: client_address(&told) })
+    let (process, ready_line) =
+        start(&arguments, environment, &directory.join(format!("{name}.log")))?;
+    Ok(Coordinator { process, name: name.to_owned(), address: client_address(&ready_line) })
 }

@@ -1,10 +1,12 @@
-//! What Partita adds to CREATE TABLE and CREATE INDEX, taken out of a text, so that PostgreSQL
+//! Removes Partita's own clauses from CREATE TABLE and CREATE INDEX, so that PostgreSQL
 //! accepts the rest:
 //!
 //! ```sql
-//! CREATE TABLE t (a int PRIMARY KEY) PARTITION BY HASH (a) WITH (partitions = 8)    -- for PostgreSQL: CREATE TABLE t (a int PRIMARY KEY)
-//! CREATE INDEX i ON t (b) PARTITION BY RANGE (b) SPLIT AT VALUES (10) WITH (scope = global, fillfactor = 70)
-//!                                                                                    -- CREATE INDEX i ON t (b) WITH (fillfactor = 70)
+//! CREATE TABLE t (a int PRIMARY KEY) PARTITION BY HASH (a) WITH (partitions = 8)
+//! -- for PostgreSQL: CREATE TABLE t (a int PRIMARY KEY)
+//! CREATE INDEX i ON t (b) PARTITION BY RANGE (b) SPLIT AT VALUES (10)
+//!     WITH (scope = global, fillfactor = 70)
+//! -- for PostgreSQL: CREATE INDEX i ON t (b) WITH (fillfactor = 70)
 //! ```
 //!
 //! A PARTITION BY that PostgreSQL is to have too is marked:
@@ -16,7 +18,7 @@ use std::ops::Range;
 const OPTIONS: [&str; 6] =
     ["partitions", "policy", "colocate_with", "reference", "scope", "maintenance"];
 
-/// Marks a statement that is PostgreSQL's as it stands.
+/// Marks a statement that PostgreSQL gets unchanged.
 const DECLARATIVE: &str = "/* declarative */";
 
 /// The text without Partita's clauses.
@@ -99,7 +101,7 @@ fn collect_removed(sql: &str, statement: &[Token], removed: &mut Vec<Range<usize
     }
 }
 
-/// The place after the next parenthesised list.
+/// The index after the next parenthesised list.
 fn after_parentheses(sql: &str, statement: &[Token], from: usize) -> usize {
     let closed = statement[from..].iter().position(|t| t.depth == 0 && t.text(sql) == ")");
     closed.map_or(statement.len(), |at| from + at + 1)
@@ -134,7 +136,7 @@ fn removed_options(sql: &str, with: &[Token]) -> Vec<Range<usize>> {
     removed
 }
 
-/// Words, strings and single characters; blanks and comments are left out.
+/// Words, strings and single characters; whitespace and comments are left out.
 fn tokens(sql: &str) -> Vec<Token> {
     let (mut tokens, mut depth, mut at) = (Vec::new(), 0_usize, 0);
     while let Some(first) = sql[at..].chars().next() {
@@ -250,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_cut_short_do_no_harm() {
+    fn truncated_texts_do_no_harm() {
         for sql in [
             "create table t (",
             "create table t partition by",

@@ -15,7 +15,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Judges a run by its differences. `Ok` has what to tell of it.
+    /// Judges a run by its differences. `Ok` holds the text to report.
     pub fn judge(&self, name: &str, differences: usize) -> Result<String, String> {
         let Self { differences_max, reason } = self;
         match differences {

@@ -1,5 +1,4 @@
-//! A PostgreSQL 15 of the tests' own, in a temporary directory: what the logic tests are held
-//! against.
+//! A private PostgreSQL 15 server in a temporary directory: the reference for the logic tests.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

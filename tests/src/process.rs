@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::wait;
 
-/// How long a process may take to say that it is ready, and to end when it is told to.
+/// How long a process may take to report that it is ready, and to exit when asked to.
 pub const PROCESS_LIMIT: Duration = Duration::from_secs(60);
 
 /// A signal, as `kill` names it.

@@ -1,4 +1,4 @@
-//! The real psql, for what libpq does on its way in: passwords, TLS, Unix sockets.
+//! Runs psql, to test how libpq connects: passwords, TLS, Unix sockets.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The statements, by kinds.
+//! Statement generators, one for each kind of statement.
 
 pub mod aggregates;
 pub mod calls;

@@ -9,8 +9,8 @@ use postgres_protocol::message::frontend;
 use super::statement::{Protocol, Statement};
 use crate::client::{Address, Client, Report};
 
-/// How many statements are under way at a time: few enough for what is sent to fit in a socket's
-/// buffer, so that nobody waits for nobody.
+/// How many statements are in flight at a time: few enough to fit in a socket's buffer, so that
+/// client and server cannot deadlock.
 const BATCH: usize = 32;
 const TEXT: i16 = 0;
 const BINARY: i16 = 1;

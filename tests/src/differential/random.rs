@@ -1,4 +1,4 @@
-//! Choices that follow from a seed.
+//! A seeded source of random choices.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -22,8 +22,8 @@ impl Random {
     }
 
     /// True that many times of a hundred.
-    pub fn percent(&mut self, chance: u32) -> bool {
-        self.0.random_ratio(chance, 100)
+    pub fn percent(&mut self, percent: u32) -> bool {
+        self.0.random_ratio(percent, 100)
     }
 
     /// One of several.

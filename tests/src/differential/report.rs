@@ -1,4 +1,4 @@
-//! What two servers answered, compared, and the table of docs/compatibility.md.
+//! The comparison of two servers' results, and the table of docs/compatibility.md.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -180,7 +180,7 @@ pub fn user_types(postgresql: &mut Client, partita: &mut Client) -> BTreeMap<u32
     ask(partita).into_iter().zip(expected).collect()
 }
 
-/// Puts a new table in the place of the old one.
+/// Replaces the old table with a new one.
 pub fn replace_table(document: &str, table: &str) -> String {
     let (before, rest) =
         document.split_once(BEGIN).unwrap_or_else(|| panic!("the document has no line {BEGIN}"));

@@ -28,7 +28,7 @@ pub struct Signature {
     pub variadic: bool,
     /// How many of the last arguments may be left out.
     pub defaults: usize,
-    /// How many arguments stand before WITHIN GROUP.
+    /// How many arguments come before WITHIN GROUP.
     pub direct: usize,
     pub returns_set: bool,
     /// The type of the result.
@@ -48,7 +48,7 @@ pub struct Signatures {
     pub calls: Vec<Signature>,
     /// Functions that are not called, by reason.
     pub left_out: Vec<(String, Vec<String>)>,
-    /// How many functions of pg_proc are the server's own.
+    /// How many functions of pg_proc are built in.
     pub internal: usize,
 }
 

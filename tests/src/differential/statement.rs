@@ -60,7 +60,7 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// A statement with the way it is sent chosen at random.
+    /// A statement that is sent by a randomly chosen protocol.
     pub fn new(
         feature: &str,
         sql: String,

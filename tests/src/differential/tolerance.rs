@@ -1,4 +1,4 @@
-//! The ways in which a known difference may let two successful results differ. Everything else in
+//! Tolerances: how far a known difference lets two successful results differ. Everything else in
 //! them must be equal.
 
 use std::sync::LazyLock;

@@ -32,7 +32,7 @@ pub enum Kind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Anomaly {
     pub kind: Kind,
-    /// By their places in the history.
+    /// By their indexes in the history.
     pub transactions: Vec<usize>,
     pub what: String,
 }

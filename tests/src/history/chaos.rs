@@ -1,4 +1,4 @@
-//! What happens to a cluster while histories are made: processes are killed and started again, or
+//! Fault injection while histories are recorded: processes are killed and started again, or
 //! paused for a while; some are started so that they die by themselves at a step of commit.
 
 use std::time::Duration;
@@ -17,10 +17,9 @@ pub struct Plan {
     pub calm: std::ops::Range<u64>,
     /// How long a killed process stays away.
     pub away: std::ops::Range<u64>,
-    /// How long a paused one stands still.
+    /// The length of a pause.
     pub paused: std::ops::Range<u64>,
-    /// How long one that is paused for longer than all time-outs stands still; one pause in eight
-    /// is such.
+    /// The length of a long pause, which exceeds all timeouts; one pause in eight is long.
     pub paused_long: std::ops::Range<u64>,
 }
 
@@ -41,7 +40,7 @@ enum Node {
     Coordinator(usize),
 }
 
-/// Steps at which a process may be told to die, see `common::fail_point`.
+/// Steps at which a process can be made to crash, see `common::fail_point`.
 const WORKER_STEPS: [&str; 6] = [
     "worker.before_vote",
     "worker.voted",
@@ -140,8 +139,8 @@ fn restart(cluster: &mut Cluster, node: Node, die_at: Option<&str>) {
         Node::Coordinator(at) => cluster.restart_coordinator_with(at, &environment),
     };
     // One may die so early that it does not get ready.
-    if let Err(told) = started {
-        assert!(die_at.is_some(), "{node:?} does not come back: {told}\n{}", cluster.log_end());
+    if let Err(error) = started {
+        assert!(die_at.is_some(), "{node:?} does not come back: {error}\n{}", cluster.log_end());
     }
 }
 

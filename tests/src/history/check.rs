@@ -7,7 +7,7 @@ use super::dependencies::Dependencies;
 use super::graph::{Edge, Kinds, ReadWrites};
 use super::{History, Level};
 
-/// Finds what the level forbids. At most one cycle of each kind is told.
+/// Finds what the level forbids. At most one cycle of each kind is reported.
 pub fn check(history: &History) -> Vec<Anomaly> {
     let mut dependencies = Dependencies::new(history);
     let graph = dependencies.graph();
@@ -43,9 +43,9 @@ fn describe(history: &History, kind: Kind, cycle: &[(usize, Edge, usize)]) -> An
 }
 
 /// Anomalies with the transactions that they are made of.
-pub struct Told<'a>(pub &'a History, pub &'a [Anomaly]);
+pub struct AnomalyReport<'a>(pub &'a History, pub &'a [Anomaly]);
 
-impl fmt::Display for Told<'_> {
+impl fmt::Display for AnomalyReport<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 10;
         writeln!(f, "{}: {} anomalies", self.0.level.name(), self.1.len())?;

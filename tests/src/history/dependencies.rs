@@ -1,4 +1,4 @@
-//! From a history to the graph of its dependencies, and what is wrong on the way there.
+//! Builds the dependency graph of a history, and reports the anomalies found while doing so.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,7 +13,7 @@ pub(crate) struct Dependencies<'a> {
     writers: HashMap<(u32, u64), usize>,
     /// The longest read of each list.
     orders: HashMap<u32, &'a [u64]>,
-    /// Which transactions have committed, as far as can be told.
+    /// Which transactions have committed, as far as the history shows.
     committed: Vec<bool>,
     pub(crate) anomalies: Vec<Anomaly>,
 }
@@ -136,8 +136,8 @@ impl<'a> Dependencies<'a> {
             );
             self.report(Kind::IncompatibleOrder, &[at], what);
         }
-        for (place, value) in values.iter().enumerate() {
-            if values[..place].contains(value) {
+        for (position, value) in values.iter().enumerate() {
+            if values[..position].contains(value) {
                 self.report(
                     Kind::DuplicateElement,
                     &[at],
@@ -219,7 +219,7 @@ impl<'a> Dependencies<'a> {
     /// An acknowledged append is in every read that begins later.
     fn check_stale(&mut self) {
         let mut stale = Vec::new();
-        // For each place of a list, which of the appends from there on was acknowledged first.
+        // For each position in a list, which of the appends from there on was acknowledged first.
         let first_ends: HashMap<u32, Vec<(u64, usize)>> = self
             .orders
             .iter()
@@ -351,7 +351,7 @@ impl<'a> Dependencies<'a> {
         ends
     }
 
-    /// The graph of those that have committed. Nodes behind the transactions are moments.
+    /// The graph of committed transactions. The nodes after the transactions are points in time.
     pub(crate) fn graph(&self) -> Graph {
         let count = self.history.transactions.len();
         let mut ends: Vec<usize> =
@@ -395,7 +395,8 @@ impl<'a> Dependencies<'a> {
             {
                 graph.add(*writer, at, Edge::WriteRead);
             }
-            // The next element of somebody else: the own ones come from the same commit.
+            // The next element of another transaction: this one's elements come from the same
+            // commit.
             let order = self.orders.get(list).copied().unwrap_or_default();
             let next = order.get(others..).unwrap_or_default().iter().find(|value| !is_own(value));
             if let Some(writer) = next.and_then(|value| self.writers.get(&(*list, *value))) {

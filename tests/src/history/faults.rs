@@ -1,5 +1,5 @@
-//! What happens to three replicated nodes while histories are made: one fault at a time, each kind
-//! in turn, and how long a client of another node waits for its next commit.
+//! Fault injection on three replicated nodes while histories are recorded: one fault at a time,
+//! each kind in turn, and how long a client of another node waits for its next commit.
 
 use std::fmt;
 use std::time::Duration;
@@ -95,7 +95,7 @@ pub fn disturb(
     faults: &[Fault],
     random: &mut StdRng,
     goes_on: impl Fn() -> bool,
-    mut tell: impl FnMut(Event),
+    mut report: impl FnMut(Event),
 ) {
     let table = "CREATE TABLE probe (id int PRIMARY KEY, n int) WITH (partitions = 6); INSERT \
                  INTO probe SELECT generate_series(1, 30), 0";
@@ -116,7 +116,7 @@ pub fn disturb(
             let failover =
                 inflict(nodes, *fault, node, Duration::from_millis(random.random_range(LASTING)));
             let event = Event { fault: *fault, node, led_catalog: node == leader, failover };
-            tell(event);
+            report(event);
             assert!(failover.is_some() || !fault.fails_over(), "{event}");
             nodes.await_health();
         }
@@ -125,13 +125,13 @@ pub fn disturb(
 
 /// Begins a fault, measures the failover, and ends the fault.
 fn inflict(nodes: &mut Nodes, fault: Fault, node: usize, lasting: Duration) -> Option<Duration> {
-    let [witness, third] = [1, 2].map(|step| (node + step) % NODES);
+    let [observer, third] = [1, 2].map(|step| (node + step) % NODES);
     let (address, client) =
-        (nodes.address(witness).clone(), Client::connect(nodes.address(witness)).ok());
+        (nodes.address(observer).clone(), Client::connect(nodes.address(observer)).ok());
     let cut = |links: &[(usize, usize)], cut| {
         links.iter().for_each(|(from, to)| nodes.network().unwrap().cut(*from, *to, cut))
     };
-    let (outward, inward) = ([(node, witness), (node, third)], [(witness, node), (third, node)]);
+    let (outward, inward) = ([(node, observer), (node, third)], [(observer, node), (third, node)]);
     match fault {
         Fault::Isolated => cut(&[outward, inward].concat(), Cut::Packets),
         Fault::Deaf => cut(&inward, Cut::Packets),

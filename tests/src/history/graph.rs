@@ -1,5 +1,4 @@
-//! Directed graphs whose edges have kinds: is there a cycle of certain kinds, and which is a short
-//! one?
+//! Directed graphs with typed edges, and the search for a short cycle of given edge kinds.
 
 use std::collections::VecDeque;
 
@@ -51,7 +50,7 @@ pub(crate) struct Graph {
 }
 
 /// A node, and whether an rw edge led there: what may follow depends on it.
-type Place = usize;
+type SearchState = usize;
 
 impl Graph {
     pub(crate) fn new(nodes: usize) -> Self {
@@ -64,10 +63,14 @@ impl Graph {
         }
     }
 
-    fn next(&self, place: Place, kinds: Kinds) -> impl Iterator<Item = (Place, Edge)> + '_ {
-        let edges = self.edges[place / 2]
+    fn next(
+        &self,
+        state: SearchState,
+        kinds: Kinds,
+    ) -> impl Iterator<Item = (SearchState, Edge)> + '_ {
+        let edges = self.edges[state / 2]
             .iter()
-            .filter(move |(_, edge)| kinds.takes(*edge, place % 2 == 1));
+            .filter(move |(_, edge)| kinds.takes(*edge, state % 2 == 1));
         edges.map(|(to, edge)| (to * 2 + usize::from(*edge == Edge::ReadWrite), *edge))
     }
 
@@ -82,49 +85,48 @@ impl Graph {
             .filter(|(_, size)| **size > 1)
             .min_by_key(|(_, size)| **size)?
             .0;
-        let places = (0..components.len()).filter(|place| components[*place] == smallest);
-        // A component may be large; a few of its places are enough to find a cycle that can be
-        // read.
+        let states = (0..components.len()).filter(|state| components[*state] == smallest);
+        // A component may be large; a few of its states are enough to find a readable cycle.
         const TRIED: usize = 200;
-        places
+        states
             .take(TRIED)
-            .filter_map(|place| self.shortest(place, kinds, &components))
+            .filter_map(|state| self.shortest(state, kinds, &components))
             .min_by_key(Vec::len)
     }
 
-    /// The shortest way from a place back to it.
+    /// The shortest path from a state back to itself.
     fn shortest(
         &self,
-        start: Place,
+        start: SearchState,
         kinds: Kinds,
         components: &[usize],
     ) -> Option<Vec<(usize, Edge, usize)>> {
-        let mut came_from: Vec<Option<(Place, Edge)>> = vec![None; components.len()];
+        let mut came_from: Vec<Option<(SearchState, Edge)>> = vec![None; components.len()];
         let mut queue = VecDeque::from([start]);
-        while let Some(place) = queue.pop_front() {
+        while let Some(state) = queue.pop_front() {
             for (next, edge) in
-                self.next(place, kinds).filter(|(next, _)| components[*next] == components[start])
+                self.next(state, kinds).filter(|(next, _)| components[*next] == components[start])
             {
                 if came_from[next].is_none() {
-                    came_from[next] = Some((place, edge));
+                    came_from[next] = Some((state, edge));
                     queue.push_back(next);
                 }
             }
         }
-        let mut way = Vec::new();
+        let mut path = Vec::new();
         let mut at = start;
         loop {
             let (from, edge) = came_from[at]?;
-            way.push((from / 2, edge, at / 2));
+            path.push((from / 2, edge, at / 2));
             at = from;
             if at == start {
-                way.reverse();
-                return Some(way);
+                path.reverse();
+                return Some(path);
             }
         }
     }
 
-    /// The strongly connected component of each place (Tarjan, without recursion).
+    /// The strongly connected component of each state (Tarjan, without recursion).
     fn components(&self, kinds: Kinds) -> Vec<usize> {
         const UNSEEN: usize = usize::MAX;
         let count = self.edges.len() * 2;
@@ -139,8 +141,8 @@ impl Graph {
             (index[root], low[root]) = (next_index, next_index);
             next_index += 1;
             stack.push(root);
-            while let Some((place, edges)) = work.last_mut() {
-                let place = *place;
+            while let Some((state, edges)) = work.last_mut() {
+                let state = *state;
                 if let Some((next, _)) = edges.next() {
                     if index[next] == UNSEEN {
                         (index[next], low[next]) = (next_index, next_index);
@@ -148,18 +150,18 @@ impl Graph {
                         stack.push(next);
                         work.push((next, self.next(next, kinds)));
                     } else if component[next] == UNSEEN {
-                        low[place] = low[place].min(index[next]);
+                        low[state] = low[state].min(index[next]);
                     }
                     continue;
                 }
                 work.pop();
                 if let Some((parent, _)) = work.last() {
-                    low[*parent] = low[*parent].min(low[place]);
+                    low[*parent] = low[*parent].min(low[state]);
                 }
-                if low[place] == index[place] {
+                if low[state] == index[state] {
                     while let Some(member) = stack.pop() {
                         component[member] = next_component;
-                        if member == place {
+                        if member == state {
                             break;
                         }
                     }

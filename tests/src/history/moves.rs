@@ -97,15 +97,15 @@ fn change(address: &Address, random: &mut StdRng) -> Result<bool, ClientError> {
          '{relation}'::regclass ORDER BY {order}"
     );
     let rows = client.execute(&partitions)?.rows;
-    let number = |place: usize, column: usize| {
-        rows[place][column].as_deref().unwrap().parse::<u64>().unwrap()
+    let number = |index: usize, column: usize| {
+        rows[index][column].as_deref().unwrap().parse::<u64>().unwrap()
     };
-    let place = random.random_range(0..rows.len());
+    let index = random.random_range(0..rows.len());
     let (id, other_worker) =
-        (number(place, 0), (number(place, 1) + random.random_range(0..2)) % 3 + 1);
+        (number(index, 0), (number(index, 1) + random.random_range(0..2)) % 3 + 1);
     let call = match random.random_range(0..4) {
         0 => format!("split_partition({id})"),
-        1 if place > 0 => format!("merge_partitions({}, {id})", number(place - 1, 0)),
+        1 if index > 0 => format!("merge_partitions({}, {id})", number(index - 1, 0)),
         _ => format!("move_partition({id}, {other_worker})"),
     };
     client.execute(&format!("SELECT partita.wait_plan(partita.{call})"))?;

@@ -1,10 +1,10 @@
-//! Clients that make histories.
+//! Clients that record histories.
 //!
 //! Each level has its own lists and accounts, so that its transactions meet no others. Lists are
 //! kept in two ways: as one row that grows (table `lists`, found by its key, by a global unique
-//! index or by a condition), and as one row for each element (table `elements`, whose places are
-//! counted by the statement that inserts; its rows lie in different partitions, so that a read is a
-//! scan over workers, and an append depends on a condition).
+//! index or by a condition), and as one row for each element (table `elements`, whose positions are
+//! computed by the statement that inserts; its rows lie in different partitions, so that a read is
+//! a scan over workers, and an append depends on a condition).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,8 +17,8 @@ use super::{History, Level, Operation, Outcome, Transaction};
 use crate::client::{Address, Client, ClientError, Report};
 use crate::wait;
 
-/// Lists that are in use at the same time; after [`RETIRED_AFTER`] appends each, others take their
-/// place.
+/// Lists that are in use at the same time; after [`RETIRED_AFTER`] appends each, others replace
+/// them.
 const LISTS: u64 = 6;
 const RETIRED_AFTER: u64 = 60;
 const ACCOUNTS: i64 = 20;
@@ -31,8 +31,8 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// A server that says one of these does not know whether the change was made.
 const UNKNOWN_OUTCOMES: [&str; 3] = ["40003", "08007", "08006"];
 
-/// Makes the tables, with the accounts of all levels. `worded` says how the server at hand wants
-/// statements.
+/// Creates the tables, with the accounts of all levels. `worded` adapts a statement to the server
+/// under test.
 pub fn create_tables(
     client: &mut Client,
     worded: impl Fn(&str) -> String,
@@ -119,7 +119,7 @@ fn is_unknown(report: &Report) -> bool {
     UNKNOWN_OUTCOMES.contains(&report.code.as_str())
 }
 
-/// One client, until it is told to stop. It goes from coordinator to coordinator as connections
+/// Runs one client until it is stopped. It goes from coordinator to coordinator as connections
 /// break.
 pub fn run_client(
     shared: &Shared<'_>,
@@ -142,7 +142,7 @@ pub fn run_client(
         };
         client.set_limit(ANSWER_LIMIT);
         while !shared.stop.load(Ordering::Relaxed) {
-            let mut running = Running {
+            let mut running = ActiveTransaction {
                 shared,
                 client: &mut client,
                 random: &mut random,
@@ -163,14 +163,14 @@ pub fn run_client(
 }
 
 /// A transaction that runs.
-struct Running<'a> {
+struct ActiveTransaction<'a> {
     shared: &'a Shared<'a>,
     client: &'a mut Client,
     random: &'a mut StdRng,
     operations: Vec<Operation>,
 }
 
-impl Running<'_> {
+impl ActiveTransaction<'_> {
     /// Runs one to its end, as a block or as a statement by itself.
     fn transaction(&mut self) -> Result<(), (Outcome, Failure)> {
         if self.random.random_bool(0.2) {

@@ -3,11 +3,13 @@
 //! ```text
 //! setup { SQL }                    before each permutation; any number of them
 //! teardown { SQL }                 after it
-//! isolation "read committed" …     each permutation runs at each of these levels; `:isolation` stands for it in SQL
-//! outcome "serializable" …         at these levels the steps' results are not compared, only how many sessions failed, and the checks
-//! check { SQL }                    asked at the end of each permutation
+//! isolation "read committed" …     each permutation runs at each of these levels;
+//!                                  `:isolation` in SQL is replaced by the level
+//! outcome "serializable" …         at these levels the steps' results are not compared,
+//!                                  only how many sessions failed, and the checks
+//! check { SQL }                    run at the end of each permutation
 //! session name
-//! setup { SQL }                    at the session's begin
+//! setup { SQL }                    at the start of the session
 //! step name { SQL }
 //! teardown { SQL }
 //! permutation step step …

@@ -18,7 +18,7 @@ use rand::Rng;
 pub const SUBNET: &str = "10.0.0";
 const CHAIN: &str = "inet partita input";
 
-/// What is dropped on the way from one host to another.
+/// Which packets are dropped from one host to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
     /// Every packet.

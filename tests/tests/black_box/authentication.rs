@@ -1,5 +1,5 @@
-//! Who gets in without TLS: passwords, the default policy, rules, what a role and a database allow,
-//! Unix sockets.
+//! Authentication without TLS: passwords, the default policy, rules, what a role and a database
+//! allow, Unix sockets.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::os::unix::net::{UnixListener, UnixStream};

@@ -1,6 +1,7 @@
-//! Scans by columns answer as scans by rows do. Two servers are told the same; one is stopped and
-//! started again between the rounds, so that its rows are in the base and its scans leave columns
-//! in memory, the other keeps all that it was told in its memtables, where there are rows only.
+//! Column scans return the same results as row scans. Two servers get the same statements; one is
+//! stopped and started again between the rounds, so that its rows are in the base and its scans
+//! leave columns in memory, the other keeps all its writes in its memtables, where there are rows
+//! only.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use tests::client::{Answer, Client};

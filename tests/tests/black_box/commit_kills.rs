@@ -1,5 +1,5 @@
-//! Processes that die at a named step of commit (`common::fail_point`): everything or nothing is
-//! there, what the client was told holds, and no lock remains.
+//! Processes that die at a named step of commit (`common::fail_point`): the commit is atomic, the
+//! outcome reported to the client is true, and no lock remains.
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -20,13 +20,13 @@ const ROWS: i64 = 30;
 const FREE_LIMIT: Duration = Duration::from_secs(14);
 const FAIL_POINT: &str = "PARTITA_FAIL_POINT";
 
-/// What a client was told of a commit.
+/// The outcome of a commit, as reported to the client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Told {
+enum ReportedOutcome {
     Committed,
     Refused,
-    /// Nothing, or that nobody knows.
-    Nothing,
+    /// No response, or an error that leaves the outcome unknown.
+    Unknown,
 }
 
 /// A cluster with a coordinator that lives (the first) and one that is to die.
@@ -58,25 +58,25 @@ fn run(client: &mut Client, sql: &str) {
     client.execute(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
-/// Runs statements up to the first that fails; what was told of the last one.
-fn told(client: &mut Client, statements: &[&str]) -> Told {
+/// Runs statements up to the first that fails; returns the reported outcome of the last one.
+fn attempt(client: &mut Client, statements: &[&str]) -> ReportedOutcome {
     let (last, before) = statements.split_last().unwrap();
     for sql in before {
         match client.execute(sql) {
             Ok(_) => {}
             // Nothing was asked to commit yet.
-            Err(_) => return Told::Refused,
+            Err(_) => return ReportedOutcome::Refused,
         }
     }
     match client.execute(last) {
-        Ok(_) => Told::Committed,
-        Err(ClientError::Connection(_)) => Told::Nothing,
+        Ok(_) => ReportedOutcome::Committed,
+        Err(ClientError::Connection(_)) => ReportedOutcome::Unknown,
         Err(ClientError::Server(report))
             if ["40003", "08006", "57P01"].contains(&report.code.as_str()) =>
         {
-            Told::Nothing
+            ReportedOutcome::Unknown
         }
-        Err(ClientError::Server(_)) => Told::Refused,
+        Err(ClientError::Server(_)) => ReportedOutcome::Refused,
     }
 }
 
@@ -109,13 +109,15 @@ fn settled(cluster: &Cluster, step: &str) -> i64 {
     })
 }
 
-/// Holds what is there against what was told.
-fn judge(cluster: &Cluster, step: &str, told: Told, before: i64) -> i64 {
+/// Checks the stored rows against the reported outcome.
+fn judge(cluster: &Cluster, step: &str, reported: ReportedOutcome, before: i64) -> i64 {
     let after = settled(cluster, step);
-    match told {
-        Told::Committed => assert_eq!(after, before + 1, "{step}: told that it committed"),
-        Told::Refused => assert_eq!(after, before, "{step}: told that it did not"),
-        Told::Nothing => assert!((before..=before + 1).contains(&after), "{step}"),
+    match reported {
+        ReportedOutcome::Committed => {
+            assert_eq!(after, before + 1, "{step}: reported as committed")
+        }
+        ReportedOutcome::Refused => assert_eq!(after, before, "{step}: reported as refused"),
+        ReportedOutcome::Unknown => assert!((before..=before + 1).contains(&after), "{step}"),
     }
     after
 }
@@ -139,19 +141,19 @@ fn a_coordinator_that_dies_at_any_step_leaves_one_outcome_and_no_lock() {
             let name = format!("coordinator.{step}");
             cluster.restart_coordinator_with(1, &[(FAIL_POINT, &name)]).unwrap();
             let mut client = connect(cluster.address_of(1));
-            let told = told(&mut client, statements);
+            let reported = attempt(&mut client, statements);
             assert_ne!(
                 cluster.coordinators[1].process.wait(PROCESS_LIMIT),
                 Some(0),
                 "{name} was not reached"
             );
-            value = judge(&cluster, &format!("{name} ({told:?})"), told, value);
+            value = judge(&cluster, &format!("{name} ({reported:?})"), reported, value);
         }
     }
 }
 
 #[test]
-fn a_worker_that_dies_at_any_step_keeps_what_was_told() {
+fn a_worker_that_dies_at_any_step_keeps_the_reported_outcome() {
     let (_directory, mut cluster) = start();
     let mut value = 0;
     for step in ["before_vote", "voted", "before_decision", "decided"] {
@@ -163,14 +165,14 @@ fn a_worker_that_dies_at_any_step_keeps_what_was_told() {
             assert!(
                 wait::until(PROCESS_LIMIT, || client.execute("select v from t").ok()).is_some()
             );
-            let (told, ended) = std::thread::scope(|scope| {
-                let telling = scope.spawn(|| told(&mut client, statements));
+            let (reported, ended) = std::thread::scope(|scope| {
+                let committing = scope.spawn(|| attempt(&mut client, statements));
                 let ended = cluster.workers[0].process.wait(PROCESS_LIMIT);
                 cluster.restart_worker(0).unwrap();
-                (telling.join().unwrap(), ended)
+                (committing.join().unwrap(), ended)
             });
             assert_ne!(ended, Some(0), "{name} was not reached");
-            value = judge(&cluster, &format!("{name} ({told:?})"), told, value);
+            value = judge(&cluster, &format!("{name} ({reported:?})"), reported, value);
         }
     }
 }
@@ -186,25 +188,27 @@ fn a_worker_that_dies_at_its_own_commit_is_asked_when_it_is_back() {
         .value("select worker from partita.partitions where relation = 'one'::regclass")
         .unwrap();
     let owner: usize = owner.unwrap().parse().unwrap();
-    for (step, expected) in [("before_commit", Told::Refused), ("committed", Told::Committed)] {
+    for (step, expected) in
+        [("before_commit", ReportedOutcome::Refused), ("committed", ReportedOutcome::Committed)]
+    {
         cluster.restart_worker_with(owner - 1, &[(FAIL_POINT, &format!("worker.{step}"))]).unwrap();
         let mut client = connect(cluster.address());
         assert!(wait::until(PROCESS_LIMIT, || client.execute("select v from one").ok()).is_some());
         let before = client.value("select v from one").unwrap();
-        let told = std::thread::scope(|scope| {
-            let telling = scope.spawn(|| {
-                told(&mut client, &["begin", "update one set v = v + 1 where id = 1", "commit"])
+        let reported = std::thread::scope(|scope| {
+            let committing = scope.spawn(|| {
+                attempt(&mut client, &["begin", "update one set v = v + 1 where id = 1", "commit"])
             });
             cluster.workers[owner - 1].process.wait(PROCESS_LIMIT);
             cluster.restart_worker(owner - 1).unwrap();
-            telling.join().unwrap()
+            committing.join().unwrap()
         });
-        assert_eq!(told, expected, "{step}");
+        assert_eq!(reported, expected, "{step}");
         let mut client = connect(cluster.address());
         let after =
             wait::until(PROCESS_LIMIT, || client.value("select v from one where id = 1").ok())
                 .unwrap();
-        assert_eq!(after == before, told == Told::Refused, "{step}");
+        assert_eq!(after == before, reported == ReportedOutcome::Refused, "{step}");
     }
 }
 
@@ -228,7 +232,7 @@ fn schema_changes_and_rows_have_one_outcome_whenever_their_coordinator_dies() {
         let alter = format!("alter table t add column c_{number} int default {number}");
         cluster.restart_coordinator_with(1, &[(FAIL_POINT, &name)]).unwrap();
         let mut client = connect(cluster.address_of(1));
-        let told = told(
+        let reported = attempt(
             &mut client,
             &["begin", &create, &insert, &alter, "update t set v = v + 1", "commit"],
         );
@@ -237,10 +241,10 @@ fn schema_changes_and_rows_have_one_outcome_whenever_their_coordinator_dies() {
             Some(0),
             "{name} was not reached"
         );
-        let after = judge(&cluster, &format!("{name} ({told:?})"), told, value);
+        let after = judge(&cluster, &format!("{name} ({reported:?})"), reported, value);
         let committed = after == value + 1;
         value = after;
-        // Nothing else is in the way of the next schema change, and the changes are there with the
+        // Nothing blocks the next schema change, and the changes are there with the
         // rows or not at all.
         let mut client = connect(cluster.address());
         let free = wait::until(FREE_LIMIT, || {
@@ -263,7 +267,7 @@ fn schema_changes_and_rows_have_one_outcome_whenever_their_coordinator_dies() {
 
 /// Without rows, the schema changes alone are published, or not.
 #[test]
-fn schema_changes_that_are_left_behind_go() {
+fn abandoned_schema_changes_are_removed() {
     let (_directory, mut cluster) = start();
     for (number, step) in ["before_publish", "published", "shadow"].into_iter().enumerate() {
         let name = format!("coordinator.{step}");
@@ -274,7 +278,7 @@ fn schema_changes_that_are_left_behind_go() {
         cluster.restart_coordinator_with(1, &[(FAIL_POINT, &name)]).unwrap();
         let mut client = connect(cluster.address_of(1));
         let index = format!("create index t_{number} on t (v)");
-        let told = told(&mut client, &["begin", &create, &index, "commit"]);
+        let reported = attempt(&mut client, &["begin", &create, &index, "commit"]);
         assert_ne!(
             cluster.coordinators[1].process.wait(PROCESS_LIMIT),
             Some(0),
@@ -287,8 +291,8 @@ fn schema_changes_that_are_left_behind_go() {
         };
         let made = exists(&mut client, &format!("made_{number}"));
         assert_eq!(made, exists(&mut client, &format!("t_{number}")), "{name}");
-        assert_eq!(made, step == "published", "{name} ({told:?})");
-        assert!(made || told != Told::Committed, "{name}: told that it committed");
+        assert_eq!(made, step == "published", "{name} ({reported:?})");
+        assert!(made || reported != ReportedOutcome::Committed, "{name}: reported as committed");
         // What workers knew of it goes, so that the index is built and maintained no more.
         let left = "select count(*) from partita.open_schema_changes";
         let gone = wait::until(Duration::from_secs(25), || {

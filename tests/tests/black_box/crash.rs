@@ -30,11 +30,11 @@ const WRITE_MS: std::ops::Range<u64> = 50..1_500;
 const AWAY_MS: std::ops::Range<u64> = 0..500;
 /// How long a recovered server may take until it answers.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(30);
-/// Tables are cut by the hash of their primary key.
+/// Tables are partitioned by the hash of their primary key.
 const CLAUSE: &str = "WITH (partitions = 8)";
 
 /// One loop: its clients, its random choices and its end.
-struct Loop {
+struct CrashLoop {
     writers: Vec<Writer>,
     random: StdRng,
     clock: SystemClock,
@@ -42,7 +42,7 @@ struct Loop {
     rounds: u32,
 }
 
-impl Loop {
+impl CrashLoop {
     fn new(name: &str) -> Self {
         let seed =
             number_from_environment("PARTITA_CRASH_SEED", rand::rng().random_range(0..1_000_000));
@@ -84,7 +84,7 @@ impl Loop {
         });
     }
 
-    /// Holds what is there against what the clients were told.
+    /// Checks the stored rows against the acknowledged writes.
     fn check(&mut self, address: &Address, log: impl Fn() -> String) {
         let mut last_error = String::new();
         let checked = wait::until(RECOVERY_LIMIT, || match self.try_check(address) {
@@ -108,14 +108,14 @@ impl Loop {
         Ok(checked.and_then(|()| check_accounts(&mut client)))
     }
 
-    fn tell(&self, name: &str) {
+    fn print_summary(&self, name: &str) {
         let acknowledged: u64 = self.writers.iter().map(Writer::acknowledged).sum();
         println!("{name}: {} rounds, {acknowledged} acknowledged changes", self.rounds);
         assert!(acknowledged > 0, "nothing was written; {}", self.writers[0].last_refusal());
     }
 }
 
-/// Writes until told to stop. One whose connection breaks connects again while the server is there.
+/// Writes until stopped. A client whose connection breaks reconnects while the server is up.
 fn write_until(writer: &mut Writer, address: &Address, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let Ok(mut client) = Client::connect(address) else {
@@ -144,7 +144,7 @@ fn what_several_workers_of_one_process_acknowledged_survives_its_crash() {
 
 fn crash_one_process(name: &str, workers: u32) {
     let directory = tempfile::Builder::new().prefix("partita-crash-").tempdir().unwrap();
-    let mut state = Loop::new(name);
+    let mut state = CrashLoop::new(name);
     let mut partita = Partita::start(directory.path(), workers).unwrap();
     state.prepare(&partita.address().clone(), CLAUSE);
     while state.goes_on() {
@@ -159,19 +159,19 @@ fn crash_one_process(name: &str, workers: u32) {
     partita.stop();
     let partita = restart(directory.path(), workers);
     state.check(&partita.address().clone(), || partita.process.log_end());
-    state.tell(name);
+    state.print_summary(name);
 }
 
 fn restart(directory: &Path, workers: u32) -> Partita {
     Partita::start(directory, workers)
-        .unwrap_or_else(|told| panic!("it does not come back: {told}"))
+        .unwrap_or_else(|error| panic!("it does not come back: {error}"))
 }
 
 #[test]
 fn what_a_cluster_acknowledged_survives_the_crash_of_a_worker() {
     let name = "a worker of a cluster";
     let directory = tempfile::Builder::new().prefix("partita-crash-").tempdir().unwrap();
-    let mut state = Loop::new(name);
+    let mut state = CrashLoop::new(name);
     let mut cluster = Cluster::start(directory.path(), 3).unwrap();
     let address = cluster.address().clone();
     state.prepare(&address, CLAUSE);
@@ -186,19 +186,19 @@ fn what_a_cluster_acknowledged_survives_the_crash_of_a_worker() {
         });
         state.check(&address, || cluster.log_end());
     }
-    state.tell(name);
+    state.print_summary(name);
 }
 
 /// The patterns themselves are right: PostgreSQL keeps to them.
 #[test]
 fn the_patterns_hold_on_postgresql() {
     let server = Postgres::start();
-    let mut state = Loop::new("postgresql");
+    let mut state = CrashLoop::new("postgresql");
     state.prepare(server.address(), "");
     for _ in 0..3 {
         state.goes_on();
         state.write_while(server.address(), |_| pass(300));
         state.check(server.address(), String::new);
     }
-    state.tell("postgresql");
+    state.print_summary("postgresql");
 }

@@ -12,7 +12,7 @@
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a test fails by panicking, and tells what it counted"
+    reason = "a test fails by panicking, and prints what it counted"
 )]
 
 mod access_paths;
@@ -77,7 +77,7 @@ fn postgresql_and_partita_answer_alike() {
     partita.stop();
 
     let known = Known::read();
-    tell(&report, &known);
+    print_summary(&report, &known);
     assert!(!log.contains("panicked at"), "the server has panicked:\n{log}");
     if update {
         let path = tests::workspace_directory().join("docs/compatibility.md");
@@ -143,7 +143,7 @@ fn compare(statements: &[&Statement], postgresql: &Address, partita: &Address) -
     report
 }
 
-fn tell(report: &Report, known: &Known) {
+fn print_summary(report: &Report, known: &Known) {
     for (feature, count) in &report.counts {
         println!(
             "{feature}: {} statements, {} equal, {} different, {} refused",

@@ -1,4 +1,4 @@
-//! A worker's disk as an operator meets it: flipped bits, lost and outdated files, a full disk, and
+//! Faults of a worker's disk: flipped bits, lost and outdated files, a full disk, and
 //! the space of dropped tables.
 //!
 //! `PARTITA_FLIPS` says how many bits are flipped (default 24), `PARTITA_FLIP_SEED` chooses others.
@@ -168,7 +168,7 @@ fn a_flipped_bit_gives_the_right_answer_xx001_or_a_refused_start() {
     for path in worker_files(original.path()).iter().cycle().take(flips) {
         let copy = copy_of(original.path());
         let mut bytes = fs::read(copy.path().join(path)).unwrap();
-        // Most zeros are in places that nothing reads.
+        // Most zeros are at offsets that nothing reads.
         let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
         bytes[used[random.random_range(0..used.len())]] ^= 1 << random.random_range(0..8);
         fs::write(copy.path().join(path), bytes).unwrap();

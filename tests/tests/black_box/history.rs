@@ -19,7 +19,7 @@ use common::clock::{Clock, SystemClock};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tests::client::{Address, Client};
-use tests::history::check::{Told, check};
+use tests::history::check::{AnomalyReport, check};
 use tests::history::faults::{self, Fault, NODES};
 use tests::history::run::{Shared, create_tables, finish, run_client};
 use tests::history::{History, Level, Outcome, chaos, moves};
@@ -104,7 +104,7 @@ fn judge(histories: &[History], seed: u64, events: &[String], log: impl Fn() -> 
         assert!(
             anomalies.is_empty(),
             "seed {seed}\n{}\n{}\n{}",
-            Told(history, &anomalies),
+            AnomalyReport(history, &anomalies),
             events.join("\n"),
             log()
         );
@@ -127,7 +127,7 @@ fn seed(name: &str) -> u64 {
 }
 
 #[test]
-fn a_cluster_whose_processes_die_and_stand_still_keeps_what_each_level_promises() {
+fn a_cluster_whose_processes_die_and_pause_keeps_what_each_level_promises() {
     let seed = seed("a cluster");
     let seconds = number_from_environment("PARTITA_HISTORY_SECONDS", 20);
     let plan = if seconds < LONG_SECONDS { chaos::Plan::SHORT } else { chaos::Plan::LONG };
@@ -148,8 +148,8 @@ fn a_cluster_whose_processes_die_and_stand_still_keeps_what_each_level_promises(
     });
     println!("{} events", events.len());
     let histories = finish(histories, cluster.address(), &clock);
-    let histories = histories.unwrap_or_else(|told| {
-        panic!("seed {seed}: {told}\n{}\n{}", events.join("\n"), cluster.log_end())
+    let histories = histories.unwrap_or_else(|error| {
+        panic!("seed {seed}: {error}\n{}\n{}", events.join("\n"), cluster.log_end())
     });
     judge(&histories, seed, &events, || cluster.log_end());
     moves::check_indexes(cluster.address());
@@ -181,13 +181,13 @@ fn replicated(name: &str, new: impl FnOnce(&Path) -> Nodes, faults: &[Fault]) {
         });
     });
     let histories = finish(histories, &addresses[0], &clock)
-        .unwrap_or_else(|told| panic!("seed {seed}: {told}"));
+        .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     judge(&histories, seed, &[], String::new);
     moves::check_indexes(&addresses[0]);
 }
 
 #[test]
-fn three_nodes_that_die_and_stand_still_keep_what_each_level_promises() {
+fn three_nodes_that_die_and_pause_keep_what_each_level_promises() {
     replicated("three nodes", Nodes::new, &Fault::OF_PROCESSES);
 }
 

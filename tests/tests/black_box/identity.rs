@@ -1,5 +1,5 @@
-//! Directories and nodes in the wrong place are refused, with a message that says what does not
-//! match.
+//! Identity checks: mismatched directories and nodes are refused, with a message that says what
+//! does not match.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;

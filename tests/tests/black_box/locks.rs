@@ -54,7 +54,7 @@ fn create_rows(client: &mut Client) {
     run(client, "insert into t select g, 0 from generate_series(1, 100) as g");
 }
 
-/// Until somebody waits for a lock.
+/// Waits until some session waits for a lock.
 fn until_waiting(client: &mut Client, count: i64) {
     let waiting = wait::until(SOON, || {
         (number(client, "select count(*) from partita.lock_waits") >= count).then_some(())
@@ -417,8 +417,8 @@ fn a_coordinator_that_dies_lets_go_and_one_that_pauses_does_not() {
     );
 }
 
-/// PostgreSQL makes whoever takes a partition away wait for those who read the table. Here they are
-/// told that their snapshot is too old: rows are missed by nobody.
+/// In PostgreSQL, removing a partition waits for the table's readers. Here the readers get an error
+/// that their snapshot is too old, so none of them misses rows.
 #[test]
 fn snapshots_miss_no_rows_of_partitions_that_go() {
     let (_directory, partita) = start(1);

@@ -134,13 +134,13 @@ fn peak_mb(process: &Process) -> u64 {
 }
 
 /// A session, and the processes that must not grow while it runs statements.
-struct Watched<'a> {
+struct MonitoredSession<'a> {
     client: Client,
     /// Each with its peak before the statements.
     processes: Vec<(&'a Process, u64)>,
 }
 
-impl<'a> Watched<'a> {
+impl<'a> MonitoredSession<'a> {
     fn new(mut client: Client, processes: &[&'a Process]) -> Self {
         client.set_limit(STATEMENT_LIMIT);
         for sql in TABLES {
@@ -186,10 +186,13 @@ impl<'a> Watched<'a> {
     }
 }
 
-fn with_one_process(test: impl FnOnce(&mut Watched<'_>)) {
+fn with_one_process(test: impl FnOnce(&mut MonitoredSession<'_>)) {
     let directory = tempfile::tempdir().unwrap();
     let partita = Partita::start_with(directory.path(), &["--workers", "2"], &ENVIRONMENT).unwrap();
-    test(&mut Watched::new(Client::connect(partita.address()).unwrap(), &[&partita.process]));
+    test(&mut MonitoredSession::new(
+        Client::connect(partita.address()).unwrap(),
+        &[&partita.process],
+    ));
 }
 
 #[test]
@@ -214,7 +217,7 @@ fn what_cannot_spill_is_refused_and_gives_its_memory_back() {
     });
 }
 
-/// The probe side becomes wide and narrow again, so that a join changes its batch size on the way.
+/// The probe side becomes wide and narrow again, so that a join changes its batch size as it runs.
 #[test]
 fn a_join_keeps_its_rows_when_their_width_changes() {
     let probe = "(SELECT i, CASE WHEN i % 9000 = 0 THEN repeat('y', i * 20) ELSE '' END AS w FROM \
@@ -291,8 +294,10 @@ fn a_cluster_reads_and_writes_in_pieces() {
     cluster.restart_worker_with(0, &ENVIRONMENT).unwrap();
     cluster.restart_coordinator_with(0, &ENVIRONMENT).unwrap();
     let client = Client::connect(cluster.address()).unwrap();
-    let mut watched =
-        Watched::new(client, &[&cluster.coordinators[0].process, &cluster.workers[0].process]);
+    let mut watched = MonitoredSession::new(
+        client,
+        &[&cluster.coordinators[0].process, &cluster.workers[0].process],
+    );
     watched.expect(&STREAMED[2..5]);
     watched.expect(&SPILLED[..1]);
     // What storage takes for written rows is not the subject here.
@@ -367,7 +372,8 @@ fn large_tables_join_at_the_workers_and_not_at_the_coordinator() {
     cluster.restart_coordinator_with(0, &ENVIRONMENT).unwrap();
     let coordinator = &cluster.coordinators[0].process;
     let processes: Vec<&Process> = cluster.workers.iter().map(|worker| &worker.process).collect();
-    let mut watched = Watched::new(Client::connect(cluster.address()).unwrap(), &processes);
+    let mut watched =
+        MonitoredSession::new(Client::connect(cluster.address()).unwrap(), &processes);
     let join = "SELECT count(*), count(*) FILTER (WHERE s.body < r.body) FROM sent s JOIN \
                 received r USING (k)";
     // A peak also counts the pages of the program, which this brings in.

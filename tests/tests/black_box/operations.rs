@@ -1,4 +1,4 @@
-//! What an operator does: backups, restores and dumps, metrics and statistics, the console, and the
+//! Operator tasks: backups, restores and dumps, metrics and statistics, the console, and the
 //! demo.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

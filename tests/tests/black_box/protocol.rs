@@ -1,4 +1,4 @@
-//! Conversations in bytes, held with PostgreSQL and with Partita: client encodings, reported
+//! Raw protocol exchanges, compared between PostgreSQL and Partita: client encodings, reported
 //! settings, and errors that a session survives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -78,22 +78,42 @@ fn binary_file(value: &[u8]) -> Vec<u8> {
 }
 
 fn latin1() -> Vec<Turn> {
-    let array = b"\0\0\0\x01\0\0\0\x01\0\0\0\x19\0\0\0\x03\0\0\0\x01\0\0\0\x01\xe9\xff\xff\xff\xff\0\0\0\x02\xfc\xdf";
+    let array = b"\0\0\0\x01\0\0\0\x01\0\0\0\x19\0\0\0\x03\0\0\0\x01\
+                  \0\0\0\x01\xe9\xff\xff\xff\xff\0\0\0\x02\xfc\xdf";
     vec![
-        query(b"SELECT '\xe9' AS \"\xe4\", octet_length('\xe9'), pg_client_encoding(), '\\xe9'::bytea, NULL"),
+        query(
+            b"SELECT '\xe9' AS \"\xe4\", octet_length('\xe9'), pg_client_encoding(), \
+              '\\xe9'::bytea, NULL",
+        ),
         query("SELECT chr(8364)"),
         query("SELECT 1 AS U&\"\\20AC\""),
         query(b"SELECT * FROM \"\xe9\""),
         query(b"DO $$ BEGIN RAISE NOTICE '\xe9'; RAISE EXCEPTION '%', chr(8364); END $$"),
         query(b"LISTEN \"\xe9\""),
         query(b"NOTIFY \"\xe9\", '\xfc'"),
-        query(b"CREATE TYPE mood AS ENUM ('\xe9'); CREATE TYPE pair AS (a text, b bytea); CREATE TYPE span AS RANGE (subtype = text)"),
+        query(
+            b"CREATE TYPE mood AS ENUM ('\xe9'); \
+              CREATE TYPE pair AS (a text, b bytea); \
+              CREATE TYPE span AS RANGE (subtype = text)",
+        ),
         extended(b"SELECT $1::text AS \"\xe4\", octet_length($1)", 0, b"\xe9"),
-        extended(b"SELECT $1::text AS a, octet_length($1), $1::mood, to_jsonb($1), ROW($1, 233, ARRAY[$1]), span($1, NULL)", 1, b"\xe9"),
+        extended(
+            b"SELECT $1::text AS a, octet_length($1), $1::mood, \
+              to_jsonb($1), ROW($1, 233, ARRAY[$1]), span($1, NULL)",
+            1,
+            b"\xe9",
+        ),
         extended(b"SELECT $1::bytea AS a", 1, b"\xe9"),
         extended(b"SELECT $1::text[] AS a, octet_length($1[3])", 1, array),
-        extended(b"SELECT $1::pair AS a, octet_length(($1).a)", 1, b"\0\0\0\x02\0\0\0\x19\0\0\0\x01\xe9\0\0\0\x11\0\0\0\x01\xe9"),
-        query("CREATE TABLE keyed (a text PRIMARY KEY, b text); INSERT INTO keyed VALUES (chr(233), chr(252))"),
+        extended(
+            b"SELECT $1::pair AS a, octet_length(($1).a)",
+            1,
+            b"\0\0\0\x02\0\0\0\x19\0\0\0\x01\xe9\0\0\0\x11\0\0\0\x01\xe9",
+        ),
+        query(
+            "CREATE TABLE keyed (a text PRIMARY KEY, b text); \
+             INSERT INTO keyed VALUES (chr(233), chr(252))",
+        ),
         extended(b"SELECT b FROM keyed WHERE a = $1", 0, b"\xe9"),
         query(b"INSERT INTO keyed VALUES ('\xe4', pg_client_encoding()) RETURNING *"),
         query("SET client_encoding = 'utf-8'; SELECT chr(233)"),
@@ -115,7 +135,10 @@ fn copy() -> Vec<Turn> {
         copy_in("COPY t FROM STDIN (FORMAT binary)", &[&[file.as_slice(), &file].concat()]),
         copy_in("COPY t FROM STDIN (FORMAT binary)", &[&file, b"x"]),
         query("COPY (SELECT a FROM t ORDER BY a) TO STDOUT (ENCODING 'UTF8')"),
-        query(b"COPY (SELECT a AS \"\xe4\" FROM t WHERE a LIKE 'caf%') TO STDOUT (FORMAT csv, HEADER)"),
+        query(
+            b"COPY (SELECT a AS \"\xe4\" FROM t WHERE a LIKE 'caf%') TO STDOUT \
+              (FORMAT csv, HEADER)",
+        ),
         query("COPY (SELECT a FROM t WHERE a LIKE 'caf%') TO STDOUT (FORMAT binary)"),
         query("COPY (SELECT a FROM t ORDER BY a) TO STDOUT"),
         query("COPY t TO STDOUT (ENCODING 'nosuch')"),

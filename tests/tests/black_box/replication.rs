@@ -1,4 +1,4 @@
-//! Replicated clusters of real processes, as clients and operators meet them.
+//! Replicated clusters of real processes, as clients and operators see them.
 //!
 //! On a busy machine a leader can change at any moment. So these tests assert no duration but
 //! generous ones, and repeat what may fail with 40001.

@@ -229,7 +229,8 @@ fn client_certificates_name_their_role() {
         issue("forged", "postgres", &foreign),
     );
     std::fs::write(path(&directory, "clients.crt"), trusted.pem()).unwrap();
-    let rules = r#"hba = ["hostssl postgres all all cert", "hostssl all all all scram-sha-256 clientcert=verify-ca"]"#;
+    let rules = "hba = [\"hostssl postgres all all cert\", \
+                 \"hostssl all all all scram-sha-256 clientcert=verify-ca\"]";
     std::fs::write(path(&directory, "partita.toml"), rules).unwrap();
     let more = [
         "--config",

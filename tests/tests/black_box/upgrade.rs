@@ -113,7 +113,8 @@ fn a_gin_index_without_entries_gets_them() {
         run(
             &mut client,
             &format!(
-                r#"SET partita.executor = auto; INSERT INTO docs VALUES (5000, '{{"n": 7}}'); {query}"#
+                "SET partita.executor = auto; INSERT INTO docs VALUES (5000, '{{\"n\": 7}}'); \
+                 {query}"
             )
         ),
         "7 5000"

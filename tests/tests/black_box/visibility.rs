@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use tests::client::Address;
-use tests::history::check::{Told, check};
+use tests::history::check::{AnomalyReport, check};
 use tests::history::wide;
 use tests::partita::{Cluster, Partita};
 
@@ -11,7 +11,7 @@ const COMMITS: u64 = 6;
 fn check_commits(address: &Address, table: &str, partitioning: &str) {
     let history = wide::history(address, table, partitioning, COMMITS).unwrap();
     let anomalies = check(&history);
-    assert!(anomalies.is_empty(), "{table}: {}", Told(&history, &anomalies));
+    assert!(anomalies.is_empty(), "{table}: {}", AnomalyReport(&history, &anomalies));
 }
 
 #[test]

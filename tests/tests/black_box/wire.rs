@@ -1,4 +1,4 @@
-//! What is no client: garbage, half of a message, counts that lie, too much of everything. The
+//! Malformed input: garbage, truncated messages, false counts, and excess of every kind. The
 //! server answers with a clear error or closes the connection, within a limit, and goes on with its
 //! work.
 //!

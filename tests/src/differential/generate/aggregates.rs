@@ -56,14 +56,14 @@ const IN_ORDER: [&str; 8] = [
 ];
 
 /// Writes a call of a signature.
-type Write = fn(&Signature, &mut Random) -> Option<String>;
+type CallWriter = fn(&Signature, &mut Random) -> Option<String>;
 
 /// All of them.
 pub fn statements(source: &Source<'_>) -> Vec<Statement> {
     let mut random = source.random("aggregates");
     let mut statements = Vec::new();
     for signature in &source.signatures.calls {
-        let (count, write): (usize, Write) = match signature.kind {
+        let (count, write): (usize, CallWriter) = match signature.kind {
             Kind::Aggregate => (PER_SIGNATURE, aggregate),
             Kind::OrderedSet => (PER_SIGNATURE * 2, ordered_set),
             Kind::Window => (PER_WINDOW, window),

@@ -46,9 +46,9 @@ const QUOTED: [&str; 12] = [
 ];
 
 /// Values for single arguments, as the format of to_char: by function and position.
-struct Special(BTreeMap<(String, usize), Vec<String>>);
+struct SpecialArguments(BTreeMap<(String, usize), Vec<String>>);
 
-impl Special {
+impl SpecialArguments {
     /// Lines of `arguments.txt`: names, a position, values between ` | `.
     fn read() -> Self {
         let mut special = BTreeMap::new();
@@ -81,7 +81,7 @@ impl Special {
 
 /// Calls of each signature.
 pub fn statements(source: &Source<'_>) -> Vec<Statement> {
-    let special = Special::read();
+    let special = SpecialArguments::read();
     let mut random = source.random("calls");
     let mut statements = Vec::new();
     for signature in &source.signatures.calls {
@@ -104,7 +104,7 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
 fn call(
     signature: &Signature,
     values: &Values,
-    special: &Special,
+    special: &SpecialArguments,
     random: &mut Random,
 ) -> Statement {
     let mut draft = Draft::new(values);

@@ -1,4 +1,4 @@
-//! Statements by a grammar: `forms.txt`.
+//! Statements generated from the grammar in `forms.txt`.
 //!
 //! Under the heading of a feature, each line is a form. `[[int4]]` becomes a value of the type in
 //! some form, `[[a|b|c]]` one of the words, `[[name]]` one of the productions that lines `@name: …`
@@ -84,11 +84,11 @@ fn expand(
     let mut out = String::new();
     let mut rest = form;
     while let Some((before, after)) = rest.split_once("[[") {
-        let (slot, behind) = after.split_once("]]").unwrap_or_else(|| panic!("no ]] in {form}"));
-        // An array type's name ends in brackets too.
-        let (slot, behind) = match behind.strip_prefix(']') {
-            Some(behind) if slot.ends_with('[') => (format!("{slot}]"), behind),
-            _ => (slot.to_owned(), behind),
+        let (slot, tail) = after.split_once("]]").unwrap_or_else(|| panic!("no ]] in {form}"));
+        // An array type's name ends in square brackets too.
+        let (slot, tail) = match tail.strip_prefix(']') {
+            Some(tail) if slot.ends_with('[') => (format!("{slot}]"), tail),
+            _ => (slot.to_owned(), tail),
         };
         out.push_str(before);
         if let Some(list) = productions.get(slot.as_str()) {
@@ -100,7 +100,7 @@ fn expand(
             let words: Vec<&str> = slot.split('|').collect();
             out.push_str(random.word(&words));
         }
-        rest = behind;
+        rest = tail;
     }
     out.push_str(rest);
     out

@@ -1,9 +1,9 @@
 //! Queries of any shape: joins, subqueries, groups, windows and set operations inside of each
 //! other, with references across all levels.
 //!
-//! Every relation has the whole-number columns `x`, `y` and `z`, so that any part fits any place.
-//! Nothing here can fail or depends on the order in which rows are read: a difference is a fault of
-//! binding or planning.
+//! Every relation has the whole-number columns `x`, `y` and `z`, so that any part fits any
+//! position. Nothing here can fail or depends on the order in which rows are read: a difference is
+//! a fault of binding or planning.
 
 use super::Source;
 use crate::differential::random::Random;
@@ -50,7 +50,7 @@ fn columns_of(item: &str) -> Vec<String> {
     ["x", "y", "z"].iter().map(|column| format!("{item}.{column}")).collect()
 }
 
-/// Writes one query after the other. `seen` are the values that a place may name, the nearest last.
+/// Writes one query after the other. `seen` are the values in scope, the innermost last.
 struct Writer {
     random: Random,
     names: usize,
@@ -59,8 +59,8 @@ struct Writer {
 
 impl Writer {
     /// Whether one more part comes here.
-    fn grows(&mut self, chance: u32) -> bool {
-        let grows = self.parts_left > 0 && self.random.percent(chance);
+    fn grows(&mut self, percent: u32) -> bool {
+        let grows = self.parts_left > 0 && self.random.percent(percent);
         self.parts_left -= usize::from(grows);
         grows
     }
@@ -111,8 +111,8 @@ impl Writer {
         }
         let has_sets = self.random.percent(7);
         if has_sets {
-            // Without a fence, PostgreSQL 15 takes columns that are equal or constant before
-            // grouping sets to be so behind them.
+            // Without an optimisation barrier, PostgreSQL 15 assumes that columns which are equal
+            // or constant before grouping sets still are after them.
             let name = self.name();
             rest = format!("(SELECT {} FROM {rest} OFFSET 0) {name}", self.outputs(3, &seen));
             own = columns_of(&name);
@@ -194,7 +194,7 @@ impl Writer {
         }
     }
 
-    /// What stands behind FROM, and its columns.
+    /// The text of a FROM clause, and its columns.
     fn joined(&mut self, outer: &[String]) -> (String, Vec<String>) {
         let (mut text, mut own) = self.item("", outer);
         while self.grows(35) {

@@ -1,4 +1,4 @@
-//! The checker finds what is planted, and nothing in what a right database does.
+//! Tests of the checker: it finds injected anomalies, and none in a correct database's histories.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng};
 use super::super::{Operation, Outcome, Transaction};
 use super::*;
 
-/// `"w1:5 r2:1,2"`: appends 5 to list 1, reads list 2. Times follow from the place: each begins
+/// `"w1:5 r2:1,2"`: appends 5 to list 1, reads list 2. Times follow from the position: each begins
 /// after the one before has ended, unless `together`.
 fn transaction(at: u64, together: bool, outcome: Outcome, text: &str) -> Transaction {
     let operations = text.split_whitespace().map(|word| {
@@ -203,7 +203,7 @@ enum Fault {
 }
 
 #[derive(Default)]
-struct Running {
+struct ActiveTransaction {
     snapshot: usize,
     began: u64,
     operations: Vec<Operation>,
@@ -232,46 +232,55 @@ impl Database {
             .collect()
     }
 
-    fn step(&mut self, clients: &mut [Running], at: usize, random: &mut StdRng) {
+    /// The elements of `list` that the client at index `at` sees.
+    fn read(&self, clients: &[ActiveTransaction], at: usize, list: u32) -> Vec<u64> {
+        let up_to = if self.level == Level::ReadCommitted {
+            self.commits.len()
+        } else {
+            clients[at].snapshot
+        };
+        let mut values = self.list(list, up_to);
+        if self.fault == Fault::DirtyReads {
+            let others = clients
+                .iter()
+                .enumerate()
+                .filter(|(other, client)| *other != at && client.is_running);
+            values.extend(
+                others
+                    .flat_map(|(_, client)| &client.writes)
+                    .filter(|write| write.0 == list)
+                    .map(|write| write.1),
+            );
+        }
+        values
+            .extend(clients[at].writes.iter().filter(|write| write.0 == list).map(|write| write.1));
+        values
+    }
+
+    fn step(&mut self, clients: &mut [ActiveTransaction], at: usize, random: &mut StdRng) {
         const LISTS: u32 = 3;
         self.now += 1;
         if !clients[at].is_running {
             let back =
                 if self.fault == Fault::OldSnapshots { random.random_range(0..3) } else { 0 };
             let snapshot = self.commits.len().saturating_sub(back);
-            clients[at] =
-                Running { snapshot, began: self.now, is_running: true, ..Running::default() };
+            clients[at] = ActiveTransaction {
+                snapshot,
+                began: self.now,
+                is_running: true,
+                ..ActiveTransaction::default()
+            };
             return;
         }
         let list = random.random_range(0..LISTS);
         match random.random_range(0..10) {
             0..4 => {
-                let up_to = if self.level == Level::ReadCommitted {
-                    self.commits.len()
-                } else {
-                    clients[at].snapshot
-                };
-                let mut values = self.list(list, up_to);
-                if self.fault == Fault::DirtyReads {
-                    let others = clients
-                        .iter()
-                        .enumerate()
-                        .filter(|(other, client)| *other != at && client.is_running);
-                    values.extend(
-                        others
-                            .flat_map(|(_, client)| &client.writes)
-                            .filter(|write| write.0 == list)
-                            .map(|write| write.1),
-                    );
-                }
-                values.extend(
-                    clients[at].writes.iter().filter(|write| write.0 == list).map(|write| write.1),
-                );
+                let values = self.read(clients, at, list);
                 clients[at].operations.push(Operation::Read { list, values });
             }
             4..7 => {
-                // A row that somebody else has locked, or has changed since the snapshot, ends the
-                // transaction.
+                // A row that another transaction has locked, or has changed since the snapshot,
+                // aborts this transaction.
                 let is_locked = clients.iter().enumerate().any(|(other, client)| {
                     other != at
                         && client.is_running
@@ -300,8 +309,8 @@ impl Database {
                     || self.fault == Fault::NoValidation
                     || clients[at].writes.is_empty()
                     || clients[at].operations.iter().all(holds);
-                let is_told = random.random_range(0..10) > 0;
-                match (is_valid, is_told) {
+                let is_acknowledged = random.random_range(0..10) > 0;
+                match (is_valid, is_acknowledged) {
                     (true, true) => self.end(&mut clients[at], Outcome::Committed),
                     (true, false) => self.end(&mut clients[at], Outcome::Unknown),
                     (false, _) => self.end(&mut clients[at], Outcome::Aborted),
@@ -310,8 +319,8 @@ impl Database {
         }
     }
 
-    fn end(&mut self, client: &mut Running, outcome: Outcome) {
-        let Running { began, operations, mut writes, .. } = std::mem::take(client);
+    fn end(&mut self, client: &mut ActiveTransaction, outcome: Outcome) {
+        let ActiveTransaction { began, operations, mut writes, .. } = std::mem::take(client);
         // Half of those without an answer have committed.
         if outcome == Outcome::Committed
             || outcome == Outcome::Unknown && self.now.is_multiple_of(2)
@@ -328,7 +337,8 @@ impl Database {
 
 fn simulated(seed: u64, level: Level, fault: Fault) -> History {
     let mut random = StdRng::seed_from_u64(seed);
-    let mut clients: Vec<Running> = (0..4).map(|_| Running::default()).collect();
+    let mut clients: Vec<ActiveTransaction> =
+        (0..4).map(|_| ActiveTransaction::default()).collect();
     let mut database =
         Database { level, fault, commits: Vec::new(), now: 0, next: 0, done: Vec::new() };
     for _ in 0..300 {
@@ -361,7 +371,7 @@ fn a_right_database_has_no_anomaly() {
         for seed in 0..SEEDS {
             let history = simulated(seed, level, Fault::None);
             let anomalies = check(&history);
-            assert!(anomalies.is_empty(), "seed {seed}: {}", Told(&history, &anomalies));
+            assert!(anomalies.is_empty(), "seed {seed}: {}", AnomalyReport(&history, &anomalies));
         }
     }
 }

@@ -146,12 +146,12 @@ const SORTED: &[&str] = &["id", "g", "a", "b", "n", "m", "f", "s", "c", "d", "at
 const JOINED: &[&str] = &["id", "id", "g", "a", "b", "n", "m"];
 
 /// Makes one query.
-struct Maker<'r> {
+struct QueryGenerator<'r> {
     random: &'r mut Random,
     parameters: Vec<&'static str>,
 }
 
-impl Maker<'_> {
+impl QueryGenerator<'_> {
     fn value(&mut self, of: &[&'static str]) -> String {
         let value = self.random.word(of);
         if self.random.percent(50) {
@@ -307,7 +307,7 @@ impl Maker<'_> {
 
 /// A text that prepares a query and runs it.
 fn statement(random: &mut Random, postgres: &mut Client) -> String {
-    let mut maker = Maker { random, parameters: Vec::new() };
+    let mut maker = QueryGenerator { random, parameters: Vec::new() };
     let query = maker.query();
     if maker.parameters.is_empty() {
         return query;

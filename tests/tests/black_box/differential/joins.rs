@@ -1,5 +1,5 @@
 //! Random joins of up to five tables, on PostgreSQL and on three worker processes, in every order
-//! and with every way of bringing rows together.
+//! and with every strategy for distributing rows.
 //!
 //! The second half runs in a serializable transaction that has changed rows. `PARTITA_JOIN_SEED`
 //! and `PARTITA_JOIN_QUERIES` choose other and more queries.

@@ -116,6 +116,46 @@ fn transfer(client: &mut Client, newest: &AtomicU64) -> Result<(), ClientError> 
     Ok(())
 }
 
+/// Moves one partition of `accounts` to the next worker, and waits for the move.
+fn move_one(client: &mut Client, position: u32) {
+    let partition = format!(
+        "SELECT partition_id, worker FROM partita.partitions WHERE relation = \
+         'accounts'::regclass AND position = {position}"
+    );
+    run(
+        client,
+        &format!(
+            "SELECT partita.wait_plan(partita.move_partition(partition_id, worker % 3 + 1)) \
+             FROM ({partition}) p"
+        ),
+    );
+}
+
+/// Restores `moment` into `count` new nodes, which must have the transfer `before` and not `later`.
+fn assert_restores(location: &Path, moment: &str, before: u64, later: &str, count: usize) {
+    let folder = directory();
+    let nodes = Nodes::new(folder.path()).grown_to(count);
+    restore(nodes.address(0), location, &["--until", moment]).unwrap();
+    let mut client = nodes.client(0);
+    assert_eq!(run(&mut client, BALANCED), "300000|0");
+    assert_eq!(
+        run(&mut client, &format!("SELECT id FROM transfers WHERE id IN ({before}, {later})")),
+        before.to_string(),
+        "{moment}"
+    );
+    assert_eq!(run(&mut client, INDEX_FAULTS), "0");
+    assert_eq!(
+        run(&mut client, "SELECT nextval('transfers_id_seq') > max(id) FROM transfers"),
+        "t"
+    );
+    assert_eq!(refusal(&mut client, "INSERT INTO accounts VALUES (0, 0, 'code 7')").code, "23505");
+    await_rows(
+        &mut client,
+        "SELECT count(DISTINCT worker) FROM partita.partitions",
+        &count.to_string(),
+    );
+}
+
 #[test]
 fn a_moment_among_transfers_moves_and_a_failover_is_restored() {
     let (folder, newest) = (directory(), AtomicU64::new(0));
@@ -126,19 +166,6 @@ fn a_moment_among_transfers_moves_and_a_failover_is_restored() {
     let (address, mut client) =
         (nodes.address((victim + 1) % 3).clone(), nodes.client((victim + 1) % 3));
     client.set_limit(2 * SOON);
-    let move_one = |client: &mut Client, place: u32| {
-        let partition = format!(
-            "SELECT partition_id, worker FROM partita.partitions WHERE relation = \
-             'accounts'::regclass AND position = {place}"
-        );
-        run(
-            client,
-            &format!(
-                "SELECT partita.wait_plan(partita.move_partition(partition_id, worker % 3 + 1)) \
-                 FROM ({partition}) p"
-            ),
-        );
-    };
     let mut moments = Vec::new();
     let clients = (0..3).map(|_| Client::connect(&address).unwrap()).collect();
     let tallies = under_load(
@@ -148,7 +175,7 @@ fn a_moment_among_transfers_moves_and_a_failover_is_restored() {
             std::thread::scope(|scope| {
                 let full = scope
                     .spawn(|| back_up(&address, &location, &["--rate-mb", "1", "--jobs", "1"]));
-                (1..=3).for_each(|place| move_one(&mut client, 7 - place));
+                (1..=3).for_each(|position| move_one(&mut client, 7 - position));
                 assert!(full.join().unwrap().unwrap().contains("(full"));
             });
             let mut note = |client: &mut Client| {
@@ -191,30 +218,7 @@ fn a_moment_among_transfers_moves_and_a_failover_is_restored() {
     assert_eq!(verify(&location).unwrap().matches("is intact").count(), 3);
     drop(nodes);
     for ((moment, before, later), count) in moments.into_iter().zip([1, 3]) {
-        let folder = directory();
-        let nodes = Nodes::new(folder.path()).grown_to(count);
-        restore(nodes.address(0), &location, &["--until", &moment]).unwrap();
-        let mut client = nodes.client(0);
-        assert_eq!(run(&mut client, BALANCED), "300000|0");
-        assert_eq!(
-            run(&mut client, &format!("SELECT id FROM transfers WHERE id IN ({before}, {later})")),
-            before.to_string(),
-            "{moment}"
-        );
-        assert_eq!(run(&mut client, INDEX_FAULTS), "0");
-        assert_eq!(
-            run(&mut client, "SELECT nextval('transfers_id_seq') > max(id) FROM transfers"),
-            "t"
-        );
-        assert_eq!(
-            refusal(&mut client, "INSERT INTO accounts VALUES (0, 0, 'code 7')").code,
-            "23505"
-        );
-        await_rows(
-            &mut client,
-            "SELECT count(DISTINCT worker) FROM partita.partitions",
-            &count.to_string(),
-        );
+        assert_restores(&location, &moment, before, &later, count);
     }
 }
 
@@ -268,9 +272,9 @@ fn the_schema_of_each_moment_comes_with_its_rows() {
         );
         restored.run("INSERT INTO keyless VALUES (0); CREATE TABLE later (n int)");
         if at == 0 {
-            let places = "SELECT count(DISTINCT (position, worker)), (SELECT n FROM brief) FROM \
+            let layout = "SELECT count(DISTINCT (position, worker)), (SELECT n FROM brief) FROM \
                           partita.partitions WHERE relation::text IN ('a', 'beside')";
-            assert_eq!(restored.run(places), "4|7");
+            assert_eq!(restored.run(layout), "4|7");
         }
     }
     assert_eq!(server.restored(1, &[]).run("SELECT to_regclass('a')"), "NULL");

@@ -1,6 +1,7 @@
 //! The console: in a browser, against requests that it must refuse, and in `partita demo`.
 
 use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use tests::client::Client;
@@ -72,22 +73,21 @@ fn a_browser_finds_the_hot_key_and_approves_a_plan() {
 }
 
 /// A configuration file in which this rule comes before one that trusts everybody else.
-fn rules(folder: &std::path::Path, first: &str) -> String {
+fn rules(folder: &Path, first: &str) -> String {
     let path = folder.join("partita.toml");
     std::fs::write(&path, format!("hba = [\"{first}\", \"host all all 127.0.0.1/32 trust\"]\n"))
         .unwrap();
     path.to_str().unwrap().to_owned()
 }
 
-#[test]
-fn it_uses_tls_and_the_rights_of_the_role_and_refuses_other_sites() {
-    let (folder, port) = (directory(), client_port());
-    let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+/// Starts a server whose console uses TLS, and creates its certificates in `folder`.
+fn start_with_tls(folder: &Path, port: u16) -> Partita {
+    let file = |name: &str| folder.join(name).to_str().unwrap().to_owned();
     outcome(&mut command(&["certs", &file(""), "127.0.0.1"])).unwrap();
     let (certificate, key, rules) = (
         file("node.crt"),
         file("node.key"),
-        rules(folder.path(), "hostssl all plain 127.0.0.1/32 scram-sha-256"),
+        rules(folder, "hostssl all plain 127.0.0.1/32 scram-sha-256"),
     );
     let arguments = [
         "--http",
@@ -101,30 +101,14 @@ fn it_uses_tls_and_the_rights_of_the_role_and_refuses_other_sites() {
         "--config",
         &rules,
     ];
-    let partita = Partita::start_with(folder.path(), &arguments, &[]).unwrap();
-    let mut client = Client::connect(partita.address()).unwrap();
-    run(
-        &mut client,
-        "CREATE ROLE plain LOGIN PASSWORD 'secret'; CREATE TABLE secrets (k text PRIMARY KEY); \
-         INSERT INTO secrets VALUES ('classified')",
-    );
-    let request = |path: &str, more: &[&str]| {
-        curl(
-            &format!("https://127.0.0.1:{port}/{path}"),
-            &[&["--cacert", &file("ca.crt")], more].concat(),
-        )
-    };
-    let post = |path: &str, token: &str, body: &str| {
-        request(&format!("api/{path}"), &["--json", body, "--oauth2-bearer", token])
-    };
-    let log_in = |user: &str, password: &str| {
-        post(
-            "login",
-            "none",
-            &format!(r#"{{"user": "{user}", "password": "{password}", "database": "postgres"}}"#),
-        )
-    };
+    Partita::start_with(folder, &arguments, &[]).unwrap()
+}
 
+/// `request` sends an HTTPS request for a path, with further arguments of curl.
+fn assert_refuses_plain_http_and_other_sites(
+    port: u16,
+    request: impl Fn(&str, &[&str]) -> (u16, String),
+) {
     assert_eq!(
         ["", "metrics", "ready"]
             .map(|path| curl(&format!("http://127.0.0.1:{port}/{path}"), &[]).0),
@@ -148,6 +132,37 @@ fn it_uses_tls_and_the_rights_of_the_role_and_refuses_other_sites() {
         headers.map(|header| request("", &["--header", header]).0),
         [200, 200, 403, 403, 403, 403]
     );
+}
+
+#[test]
+fn it_uses_tls_and_the_privileges_of_the_role_and_refuses_other_sites() {
+    let (folder, port) = (directory(), client_port());
+    let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let partita = start_with_tls(folder.path(), port);
+    let mut client = Client::connect(partita.address()).unwrap();
+    run(
+        &mut client,
+        "CREATE ROLE plain LOGIN PASSWORD 'secret'; CREATE TABLE secrets (k text PRIMARY KEY); \
+         INSERT INTO secrets VALUES ('classified')",
+    );
+    let request = |path: &str, more: &[&str]| {
+        curl(
+            &format!("https://127.0.0.1:{port}/{path}"),
+            &[&["--cacert", &file("ca.crt")], more].concat(),
+        )
+    };
+    let post = |path: &str, token: &str, body: &str| {
+        request(&format!("api/{path}"), &["--json", body, "--oauth2-bearer", token])
+    };
+    let log_in = |user: &str, password: &str| {
+        post(
+            "login",
+            "none",
+            &format!(r#"{{"user": "{user}", "password": "{password}", "database": "postgres"}}"#),
+        )
+    };
+
+    assert_refuses_plain_http_and_other_sites(port, request);
     assert_eq!(
         [
             log_in("plain", "wrong").0,

@@ -1,4 +1,4 @@
-//! pg_dump and pg_restore in their formats, for each way to partition a table, and the snapshots
+//! pg_dump and pg_restore in their formats, for each partitioning method, and the snapshots
 //! that parallel dumps share.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

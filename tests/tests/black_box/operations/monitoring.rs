@@ -23,6 +23,21 @@ fn metric(port: u16, series: &str) -> f64 {
         .sum()
 }
 
+/// Every series that the manual names is served.
+fn assert_serves_documented_series(port: u16) {
+    let (manual, served) = (
+        std::fs::read_to_string(tests::workspace_directory().join("docs/monitoring.md")).unwrap(),
+        curl(&format!("http://127.0.0.1:{port}/metrics"), &[]).1,
+    );
+    for name in Regex::new(r"partita_(\w+?)(_total|_bucket|_count)?\b")
+        .unwrap()
+        .captures_iter(&manual)
+        .map(|found| found[1].to_owned())
+    {
+        assert!(served.contains(&format!("# TYPE partita_{name} ")), "{name}");
+    }
+}
+
 #[test]
 fn three_nodes_show_their_work_and_their_troubles() {
     let (folder, ports) = (directory(), [(); 3].map(|()| client_port()));
@@ -91,18 +106,7 @@ fn three_nodes_show_their_work_and_their_troubles() {
             && String::from_utf8_lossy(&output.stdout).contains("worker_down"),
         "{output:?}"
     );
-    // Every series that the manual names is served.
-    let (manual, served) = (
-        std::fs::read_to_string(tests::workspace_directory().join("docs/monitoring.md")).unwrap(),
-        curl(&format!("http://127.0.0.1:{}/metrics", ports[0]), &[]).1,
-    );
-    for name in Regex::new(r"partita_(\w+?)(_total|_bucket|_count)?\b")
-        .unwrap()
-        .captures_iter(&manual)
-        .map(|found| found[1].to_owned())
-    {
-        assert!(served.contains(&format!("# TYPE partita_{name} ")), "{name}");
-    }
+    assert_serves_documented_series(ports[0]);
     nodes.kill(1);
     wait::until(SOON, || (probe("ready") == 503).then_some(())).unwrap();
     assert_eq!(probe("health"), 200);

@@ -137,8 +137,8 @@ fn beyond_loopback_a_node_needs_authentication_and_cluster_tls_or_insecure() {
             "needs authentication (--auth password, or PARTITA_PASSWORD); --insecure",
         ),
     ] {
-        let told = start(&arguments).unwrap_err();
-        assert!(told.contains(missing), "{told}");
+        let error = start(&arguments).unwrap_err();
+        assert!(error.contains(missing), "{error}");
         assert!(!directory.path().join("data").exists());
     }
     start(&[&clients_open[..], &password, &tls].concat()).unwrap();

@@ -32,9 +32,9 @@ fn a_move_survives_a_crash_at_each_stage() {
     let mut cluster = Cluster::start(directory.path(), 3).unwrap();
     let mut client = Client::connect(cluster.address()).unwrap();
     run(&mut client, BANK);
-    for (place, (stage, victim)) in STAGES.into_iter().enumerate() {
+    for (index, (stage, victim)) in STAGES.into_iter().enumerate() {
         (0..5).for_each(|_| transfer(&mut client, 1).unwrap());
-        let (id, from) = partition(&mut client, "accounts", place);
+        let (id, from) = partition(&mut client, "accounts", index);
         let worker = match victim {
             Victim::Catalog => None,
             Victim::Source => Some(from as usize - 1),
@@ -56,9 +56,9 @@ fn a_move_survives_a_crash_at_each_stage() {
             "{stage} ends it by a signal"
         );
         restart(&mut cluster, worker, &[]);
-        let done = format!("SELECT state FROM partita.rebalance_plans WHERE plan = {}", place + 1);
+        let done = format!("SELECT state FROM partita.rebalance_plans WHERE plan = {}", index + 1);
         await_rows(&mut client, &done, "done");
-        assert_eq!(partition(&mut client, "accounts", place), (id, from % 3 + 1), "{stage}");
+        assert_eq!(partition(&mut client, "accounts", index), (id, from % 3 + 1), "{stage}");
         check_bank(&mut client);
     }
     let plan = start_move(&mut client, "accounts_color", 0);

@@ -48,15 +48,15 @@ impl Load {
 }
 
 /// Ends the clients, also when the test fails.
-struct Ending<'a>(&'a Load);
+struct StopGuard<'a>(&'a Load);
 
-impl Drop for Ending<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.is_over.store(true, Ordering::SeqCst);
     }
 }
 
-/// Runs `transaction` on each client, with the client's place, from before `scenario` until after
+/// Runs `transaction` on each client, with the client's index, from before `scenario` until after
 /// it.
 pub(crate) fn under_load(
     clients: Vec<Client>,
@@ -79,7 +79,7 @@ pub(crate) fn under_load(
         tally
     };
     std::thread::scope(|scope| {
-        let ending = Ending(&load);
+        let ending = StopGuard(&load);
         let threads: Vec<_> = clients
             .into_iter()
             .enumerate()

@@ -1,4 +1,4 @@
-//! More than one of three nodes is away: for a while, or for good.
+//! Loss of the majority of three nodes, temporary or permanent.
 
 use std::path::Path;
 use std::time::Duration;
@@ -124,12 +124,12 @@ fn a_node_with_a_new_address_completes_a_majority() {
 fn recover(data: &Path, more: &[&str]) -> Result<String, String> {
     let output =
         command(&[&["recover", "--data", data.to_str().unwrap()], more].concat()).output().unwrap();
-    let told = format!(
+    let printed = format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
-    if output.status.success() { Ok(told) } else { Err(told) }
+    if output.status.success() { Ok(printed) } else { Err(printed) }
 }
 
 #[test]
@@ -155,11 +155,11 @@ fn the_survivor_of_a_lost_majority_is_recovered_and_grows_again() {
         "{listed}"
     );
     assert!(recover(&data, &["--lost", "2,3"]).unwrap_err().contains("worker 3"));
-    let told = recover(&data, &["--lost", "1,2"]).unwrap();
+    let printed = recover(&data, &["--lost", "1,2"]).unwrap();
     assert!(
-        told.matches("this copy takes over").count() == 4
-            && told.contains("although they were acknowledged"),
-        "{told}"
+        printed.matches("this copy takes over").count() == 4
+            && printed.contains("although they were acknowledged"),
+        "{printed}"
     );
     assert_checks(&data);
 

@@ -1,5 +1,5 @@
-//! What clients see while partitions move, split and merge: nothing. The workers have one copy
-//! each, so no failover can get in the way.
+//! Partitions move, split and merge without clients noticing. The workers have one copy
+//! each, so no failover can interfere.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use super::load::under_load;
 use super::{await_rows, directory, refusal, run};
 
 /// Co-located tables with every kind of index.
-pub(super) const BANK: &str = "CREATE TABLE accounts (id int PRIMARY KEY, balance int, code int UNIQUE, tag int, color int) \
+pub(super) const BANK: &str = "\
+     CREATE TABLE accounts (id int PRIMARY KEY, balance int, code int UNIQUE, tag int, color int) \
      WITH (partitions = 4); CREATE INDEX accounts_tag ON accounts (tag); CREATE INDEX \
      accounts_color ON accounts (color) WITH (scope = global, maintenance = async); CREATE TABLE \
      entries (account int REFERENCES accounts, n bigserial, amount int, PRIMARY KEY (account, n)) \
@@ -76,8 +77,8 @@ pub(super) fn transfer(client: &mut Client, at: usize) -> Result<(), ClientError
     client.execute("COMMIT").map(drop)
 }
 
-/// The partition of a relation at a place in the order of their ids, and its worker.
-pub(super) fn partition(client: &mut Client, relation: &str, place: usize) -> (u64, u32) {
+/// The partition of a relation at an index in the order of their ids, and its worker.
+pub(super) fn partition(client: &mut Client, relation: &str, index: usize) -> (u64, u32) {
     let all = run(
         client,
         &format!(
@@ -86,26 +87,26 @@ pub(super) fn partition(client: &mut Client, relation: &str, place: usize) -> (u
         ),
     );
     let all: Vec<&str> = all.split(' ').collect();
-    let (id, worker) = all[place % all.len()].split_once('|').unwrap();
+    let (id, worker) = all[index % all.len()].split_once('|').unwrap();
     (id.parse().unwrap(), worker.parse().unwrap())
 }
 
 /// Starts to move such a partition to the next of three workers; returns the plan.
-pub(super) fn start_move(client: &mut Client, relation: &str, place: usize) -> String {
-    let (id, worker) = partition(client, relation, place);
+pub(super) fn start_move(client: &mut Client, relation: &str, index: usize) -> String {
+    let (id, worker) = partition(client, relation, index);
     run(client, &format!("SELECT partita.move_partition({id}, {})", worker % 3 + 1))
 }
 
-fn move_on(client: &mut Client, relation: &str, place: usize) {
+fn move_on(client: &mut Client, relation: &str, index: usize) {
     let ((id, worker), plan) =
-        (partition(client, relation, place), start_move(client, relation, place));
+        (partition(client, relation, index), start_move(client, relation, index));
     run(client, &format!("SELECT partita.wait_plan({plan})"));
-    assert_eq!(partition(client, relation, place), (id, worker % 3 + 1));
+    assert_eq!(partition(client, relation, index), (id, worker % 3 + 1));
 }
 
 /// Splits a partition; returns the statement that merges it again.
-fn split(client: &mut Client, relation: &str, place: usize) -> String {
-    let (id, _) = partition(client, relation, place);
+fn split(client: &mut Client, relation: &str, index: usize) -> String {
+    let (id, _) = partition(client, relation, index);
     run(client, &format!("SELECT partita.split_partition({id})"));
     let right = run(
         client,
@@ -140,11 +141,11 @@ fn clients_get_no_error_and_no_wrong_answer() {
         }
     };
     let tallies = under_load(clients, work, |load| {
-        for (place, relation) in
+        for (index, relation) in
             ["accounts", "accounts_color", "accounts_code_key", "entries"].into_iter().enumerate()
         {
-            move_on(&mut operator, relation, place);
-            let merge = split(&mut operator, relation, place);
+            move_on(&mut operator, relation, index);
+            let merge = split(&mut operator, relation, index);
             load.await_progress();
             move_on(&mut operator, relation, 4);
             run(&mut operator, &merge);

@@ -78,7 +78,7 @@ fn a_slow_node_loses_no_data() {
                      partition_id) FROM partita.partitions)::text, (SELECT array_agg((group_id, \
                      worker) ORDER BY group_id, worker) FROM partita.replicas)::text";
     let before = run(&mut client, placement);
-    // It stands still most of the time, and once for long enough to be marked down.
+    // It is paused most of the time, and once for long enough to be marked down.
     for stop_ms in [400, 400, 400, 9_000] {
         nodes.process(2).signal(Signal::Stop);
         wait::pass(Duration::from_millis(stop_ms));

@@ -1,4 +1,4 @@
-//! Each recipe of docs/recipes.md, as it stands there, has the property for which its system is
+//! Each recipe of docs/recipes.md, exactly as written, has the property for which its system is
 //! known.
 
 use tests::client::Client;

@@ -1,4 +1,4 @@
-//! Copies that are lost or far behind are rebuilt.
+//! Replicas that are lost or lag far behind are rebuilt.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -7,7 +7,7 @@ use tokio_postgres::NoTls;
 use super::hot_spots::traffic;
 use super::{ITEMS, SOON, await_rows, cluster, define, directory, run};
 
-/// The place of the node that serves clients at an address.
+/// The index of the node that serves clients at an address.
 fn node_at(nodes: &Nodes, address: &str) -> usize {
     (0..3)
         .find(|node| address.ends_with(&format!(":{}", nodes.address(*node).port)))
